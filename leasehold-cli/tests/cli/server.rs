@@ -1,0 +1,172 @@
+//! What only a server can do to `leasehold run`.
+
+use std::time::Duration;
+
+use crate::support::{Place, alive, eventually, timed};
+
+#[test]
+fn a_silent_server_ends_the_command_before_the_lease_is_over() {
+    let place = Place::redis();
+    let run = place.run(&["--ttl", "3s"], "echo $$ > pid; exec sleep 60");
+    let command = place.read("pid");
+    place.server().signal("STOP");
+    let ((), took) = timed(|| eventually("the end of the command", || !alive(&command)));
+    // Time stands still for the server's keys as well, but not for a server that others would ask.
+    assert!(took < Duration::from_secs(3), "{took:?}");
+    let done = run.done();
+    place.server().signal("CONT");
+    assert_eq!(done.code, 76, "{done:?}");
+    assert!(done.err.contains("about to end"), "{done:?}");
+}
+
+#[test]
+fn a_deleted_key_ends_the_command_within_a_third_of_the_ttl() {
+    let place = Place::redis();
+    let run = place.run(&["--ttl", "3s"], "echo $$ > pid; exec sleep 60");
+    let command = place.read("pid");
+    assert_eq!(place.server().command("DEL job"), ":1\r\n");
+    let ((), took) = timed(|| eventually("the end of the command", || !alive(&command)));
+    assert!(took < Duration::from_millis(1300), "{took:?}");
+    assert_eq!(run.done().code, 76);
+}
+
+#[test]
+fn a_standard_error_that_nobody_reads_does_not_delay_the_end() {
+    use std::io::Write;
+    let place = Place::redis();
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    let script = "exec 2> log; echo $$ > pid; exec sleep 60";
+    let options = ["run", "--ttl", "6s", "--grace", "100ms"];
+    let words = [&options[..], &["job", "--", "sh", "-c", script]].concat();
+    let mut command = place.leasehold(&words);
+    let run = crate::support::Running::spawn(command.stderr(writer.try_clone().unwrap()));
+    let command = place.read("pid");
+    // As much as a pipe takes.
+    writer.write_all(&[0; 65_536]).unwrap();
+    place.done(&["unlock", "job", "--force"]);
+    let ((), took) = timed(|| eventually("the end of the command", || !alive(&command)));
+    // A third of the TTL and a little, not all that is left of the lease.
+    assert!(took < Duration::from_secs(3), "{took:?}");
+    drop(reader);
+    assert_eq!(run.done().code, 76);
+}
+
+#[test]
+fn a_refused_login_gives_77() {
+    let place = Place::redis_with(&["--requirepass", "open sesame"]);
+    let done = place.run(&[], "echo no").done();
+    assert_eq!((done.code, done.out.as_str()), (77, ""), "{done:?}");
+    let url = format!("redis://:wrong-one@127.0.0.1:{}", place.server().port());
+    let done = place.done(&["--url", &url, "run", "job", "--", "true"]);
+    assert_eq!(done.code, 77, "{done:?}");
+    assert!(!done.err.contains("wrong-one"), "{done:?}");
+}
+
+#[test]
+fn the_command_does_not_see_the_password() {
+    let place = Place::redis_with(&["--requirepass", "sesame"]);
+    let url = format!("redis://:sesame@127.0.0.1:{}", place.server().port());
+    let mut command = place.leasehold(&["run", "job", "--", "sh", "-c", "env; $LEASEHOLD ls"]);
+    let done = crate::support::Running::spawn(command.env("LEASEHOLD_URL", url)).done();
+    assert!(!done.out.contains("sesame"), "{done:?}");
+    // The inner one is refused; it does not fall back to this machine.
+    assert_eq!(done.code, 77, "{done:?}");
+}
+
+#[test]
+fn a_silent_server_ends_a_bounded_wait_with_69() {
+    let place = Place::redis();
+    let mut holder = place.run(&["--ttl", "1h"], "echo > held; exec sleep 60");
+    place.read("held");
+    let clients = || {
+        place
+            .server()
+            .command("CLIENT LIST")
+            .matches("addr=")
+            .count()
+    };
+    let before = clients();
+    let waiter = place.start(&["wait", "job", "--wait", "1s"]);
+    eventually("a connection", || clients() > before);
+    place.server().signal("STOP");
+    assert_eq!(waiter.done().code, 69);
+    place.server().signal("CONT");
+    holder.signal("TERM");
+    assert_eq!(holder.done().code, 143);
+}
+
+#[test]
+fn a_dead_server_holds_the_end_up_no_longer_than_the_lease() {
+    let place = Place::redis();
+    let script = "echo > held; until [ -e go ]; do sleep 0.02; done; exit 5";
+    let run = place.run(&["--lease", "2s", "--grace", "10ms"], script);
+    place.read("held");
+    place.server().signal("STOP");
+    let (done, took) = timed(|| {
+        std::fs::write(place.file("go"), "").unwrap();
+        run.done()
+    });
+    place.server().signal("CONT");
+    assert_eq!(done.code, 5, "{done:?}");
+    assert!(done.err.contains("not given back yet"), "{done:?}");
+    // What is left of the lease, and a second.
+    assert!(took < Duration::from_millis(3_500), "{took:?}");
+}
+
+#[test]
+fn the_second_signal_ends_what_a_dead_server_holds_up() {
+    let place = Place::redis();
+    let mut run = place.run(&["--ttl", "1h"], "echo $PPID > supervisor; exec sleep 60");
+    let supervisor = place.read("supervisor");
+    place.server().signal("STOP");
+    let (done, took) = timed(|| {
+        run.signal("TERM");
+        eventually("the end of the supervisor", || !alive(&supervisor));
+        run.signal("TERM");
+        run.done()
+    });
+    place.server().signal("CONT");
+    assert_eq!(done.code, 143, "{done:?}");
+    assert!(done.err.contains("not given back yet"), "{done:?}");
+    assert!(took < Duration::from_secs(2), "{took:?}");
+}
+
+#[test]
+fn a_nested_leasehold_works_at_the_same_server() {
+    let place = Place::redis();
+    let url = place.server().url();
+    let script = "$LEASEHOLD status job --json";
+    let words = ["--url", &url, "run", "job", "--", "sh", "-c", script];
+    let mut command = place.leasehold(&words);
+    let done = crate::support::Running::spawn(command.env_remove("LEASEHOLD_URL")).done();
+    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
+    assert!(done.out.contains("\"held\":true"), "{done:?}");
+}
+
+#[test]
+fn a_key_of_another_type_gives_65_and_is_left_alone() {
+    let place = Place::redis();
+    place.server().command("SET job precious");
+    assert_eq!(place.run(&["-n"], "true").done().code, 65);
+    assert_eq!(place.done(&["unlock", "job", "--force"]).code, 65);
+    assert!(place.server().command("GET job").contains("precious"));
+}
+
+#[test]
+fn a_server_url_needs_no_remark() {
+    let place = Place::redis();
+    let done = place.done(&["--require-distributed", "run", "job", "--", "true"]);
+    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
+}
+
+#[test]
+fn a_grandchild_does_not_keep_the_lock_of_a_server() {
+    let place = Place::redis();
+    let done = place
+        .run(&[], "sleep 60 >/dev/null 2>&1 & echo $! > child")
+        .done();
+    assert_eq!(done.code, 0, "{done:?}");
+    assert!(alive(&place.read("child")));
+    assert!(place.is_free("job"));
+    crate::support::kill("TERM", &place.read("child"));
+}

@@ -1,0 +1,163 @@
+//! What ends a wait, and what does not.
+
+use leasehold::Error;
+use leasehold::blocking::Interrupt;
+
+use crate::blocking::everywhere;
+use crate::blocking::support::{BRIEF, Bench, SOON, eventually, ms, now, work};
+
+everywhere! {
+    ac_05_a_plain_lock_is_not_ended_by_an_interrupt,
+    ac_05_an_interruptible_wait_is_ended_and_holds_nothing,
+    ac_06_a_wait_for_several_locks_ends_with_all_or_with_an_error,
+    an_interrupted_waiter_behind_another_leaves_the_line,
+    a_bounded_wait_is_interrupted_too,
+    an_interrupt_before_the_wait_ends_it_at_once,
+    an_interrupt_that_was_cleared_ends_nothing,
+    one_interrupt_ends_many_waits,
+    an_interruptible_lock_with_a_lease_ends_with_it,
+}
+
+fn ac_05_a_plain_lock_is_not_ended_by_an_interrupt(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let guard = a.mutex("m").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let (mutex, seen) = (b.mutex("m"), interrupt.clone());
+    let waiting = work(move || (mutex.lock(), seen.is_interrupted()));
+    assert!(waiting.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(waiting.within(BRIEF).is_none(), "it waits on");
+    guard.release().unwrap();
+    let (held, still_asked) = waiting.soon();
+    let held = held.expect("it returns only with the lock");
+    assert!(held.is_held() && still_asked);
+    held.release().unwrap();
+}
+
+fn ac_05_an_interruptible_wait_is_ended_and_holds_nothing(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let guard = a.mutex("m").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let (mutex, asked) = (b.mutex("m"), interrupt.clone());
+    let waiting = work(move || mutex.lock_interruptibly(&asked));
+    assert!(waiting.within(BRIEF).is_none());
+    let begun = now();
+    interrupt.interrupt();
+    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    assert!(begun.elapsed() < SOON);
+    guard.release().unwrap();
+    eventually("the lock is free", || !a.mutex("m").is_locked().unwrap());
+    let next = a.mutex("m").try_lock_for(SOON).unwrap().unwrap();
+    next.release().unwrap();
+}
+
+fn ac_06_a_wait_for_several_locks_ends_with_all_or_with_an_error(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let names = ["m1", "m2", "m3"];
+    let busy = a.mutex("m2").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let (locks, asked) = (b.multi_lock(names), interrupt.clone());
+    let ended = work(move || locks.lock_interruptibly(&asked).map(drop));
+    let locks = b.multi_lock(names);
+    let plain = work(move || locks.lock());
+    assert!(ended.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(matches!(ended.soon(), Err(Error::Interrupted)));
+    assert!(plain.within(BRIEF).is_none(), "it waits on");
+    for name in ["m1", "m3"] {
+        let free = a.mutex(name).try_lock_for(SOON).unwrap();
+        free.expect("nobody has it").release().unwrap();
+    }
+    busy.release().unwrap();
+    let guard = plain.soon().unwrap();
+    assert_eq!(guard.holds().len(), 3);
+    guard.release().unwrap();
+}
+
+fn an_interrupted_waiter_behind_another_leaves_the_line(bench: &Bench) {
+    let client = bench.client();
+    let guard = client.mutex("m").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let (mutex, asked) = (client.mutex("m"), interrupt.clone());
+    let first = work(move || mutex.lock_interruptibly(&asked));
+    assert!(first.within(BRIEF).is_none());
+    let mutex = client.mutex("m");
+    let second = work(move || mutex.lock_interruptibly(&Interrupt::new()));
+    assert!(second.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(matches!(first.soon(), Err(Error::Interrupted)));
+    guard.release().unwrap();
+    second.soon().unwrap().release().unwrap();
+}
+
+fn a_bounded_wait_is_interrupted_too(bench: &Bench) {
+    let client = bench.client();
+    let guard = client.mutex("m").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let mutex = client.mutex("m");
+    let busy = mutex.try_lock_for_interruptibly(BRIEF, &interrupt);
+    assert!(busy.unwrap().is_none());
+    let asked = interrupt.clone();
+    let waiting = work(move || mutex.try_lock_for_interruptibly(10 * SOON, &asked));
+    assert!(waiting.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    guard.release().unwrap();
+}
+
+fn an_interrupt_before_the_wait_ends_it_at_once(bench: &Bench) {
+    let client = bench.client();
+    let interrupt = Interrupt::new();
+    interrupt.interrupt();
+    let mutex = client.mutex("m");
+    let ended = mutex.lock_interruptibly(&interrupt);
+    assert!(matches!(ended, Err(Error::Interrupted)));
+    assert!(!mutex.is_locked().unwrap(), "nothing was asked for");
+}
+
+fn an_interrupt_that_was_cleared_ends_nothing(bench: &Bench) {
+    let client = bench.client();
+    let interrupt = Interrupt::new();
+    interrupt.interrupt();
+    assert!(interrupt.clear() && !interrupt.clear());
+    let guard = client.mutex("m").lock_interruptibly(&interrupt).unwrap();
+    interrupt.interrupt();
+    assert!(guard.is_held(), "a hold is not ended by an interrupt");
+    guard.release().unwrap();
+}
+
+fn one_interrupt_ends_many_waits(bench: &Bench) {
+    let client = bench.client();
+    let guard = client.mutex("m").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let waits: Vec<_> = (0..4)
+        .map(|_| {
+            let (mutex, asked) = (client.mutex("m"), interrupt.clone());
+            work(move || mutex.lock_interruptibly(&asked))
+        })
+        .collect();
+    assert!(waits[3].within(BRIEF).is_none());
+    interrupt.interrupt();
+    for wait in waits {
+        assert!(matches!(wait.soon(), Err(Error::Interrupted)));
+    }
+    guard.release().unwrap();
+}
+
+fn an_interruptible_lock_with_a_lease_ends_with_it(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let leased = a.mutex("m").fixed_lease(ms(700));
+    let guard = leased.lock_interruptibly(&Interrupt::new()).unwrap();
+    assert!(b.mutex("m").try_lock().unwrap().is_none());
+    eventually("the lease is over", || !b.mutex("m").is_locked().unwrap());
+    assert!(matches!(guard.release(), Err(Error::Lost(_))));
+    // Waiting for it, and then interrupted: as without a lease.
+    let held = b.mutex("m").lock().unwrap();
+    let interrupt = Interrupt::new();
+    let asked = interrupt.clone();
+    let waiting = work(move || leased.lock_interruptibly(&asked));
+    assert!(waiting.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    held.release().unwrap();
+}

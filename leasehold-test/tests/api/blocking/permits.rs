@@ -1,0 +1,86 @@
+//! Permits, through the façade.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+
+use leasehold::Error;
+use leasehold::blocking::Interrupt;
+
+use crate::blocking::everywhere;
+use crate::blocking::support::{BRIEF, Bench, SOON, now, work};
+
+everywhere! {
+    threads_share_permits_and_never_exceed_them,
+    a_bounded_wait_for_a_permit_ends_in_its_time,
+    a_wait_for_a_permit_is_interrupted_and_holds_nothing,
+    several_permits_pass_between_clients,
+}
+
+fn threads_share_permits_and_never_exceed_them(bench: &Bench) {
+    let client = bench.client();
+    let semaphore = client.permit_semaphore("s");
+    assert!(semaphore.try_set_permits(2).unwrap());
+    let inside = AtomicU32::new(0);
+    thread::scope(|scope| {
+        for _ in 0..6 {
+            scope.spawn(|| {
+                for _ in 0..5 {
+                    let work = |_| {
+                        assert!(inside.fetch_add(1, Ordering::SeqCst) < 2, "three at a time");
+                        thread::yield_now();
+                        inside.fetch_sub(1, Ordering::SeqCst);
+                    };
+                    semaphore.with(work).unwrap();
+                }
+            });
+        }
+    });
+    assert_eq!(semaphore.available_permits().unwrap(), 2);
+}
+
+fn a_bounded_wait_for_a_permit_ends_in_its_time(bench: &Bench) {
+    let semaphore = bench.client().permit_semaphore("s");
+    semaphore.set_permits(1).unwrap();
+    let permit = semaphore.acquire().unwrap();
+    let begun = now();
+    assert!(semaphore.try_acquire_for(BRIEF).unwrap().is_none());
+    let waited = begun.elapsed();
+    assert!(waited >= BRIEF && waited < SOON, "{waited:?}");
+    assert!(semaphore.try_acquire().unwrap().is_none());
+    permit.release().unwrap();
+    semaphore
+        .try_acquire()
+        .unwrap()
+        .expect("it is free")
+        .release()
+        .unwrap();
+}
+
+fn a_wait_for_a_permit_is_interrupted_and_holds_nothing(bench: &Bench) {
+    let semaphore = bench.client().permit_semaphore("s");
+    let interrupt = Interrupt::new();
+    let (waiting, asked) = (semaphore.clone(), interrupt.clone());
+    let waiting = work(move || waiting.acquire_interruptibly(&asked));
+    assert!(waiting.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    semaphore.set_permits(1).unwrap();
+    assert_eq!(semaphore.available_permits().unwrap(), 1);
+}
+
+fn several_permits_pass_between_clients(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let (a, b) = (a.permit_semaphore("s"), b.permit_semaphore("s"));
+    a.set_permits(3).unwrap();
+    b.add_permits(1).unwrap();
+    let hold = a.acquire_many(3).unwrap().forget();
+    assert!(b.try_acquire_many(2).unwrap().is_none());
+    assert!(b.try_acquire_many_for(2, BRIEF).unwrap().is_none());
+    let adopted = b.adopt(hold).unwrap();
+    assert_eq!(
+        (a.acquired_permits().unwrap(), a.permits().unwrap()),
+        (3, 4)
+    );
+    adopted.release().unwrap();
+    assert!(b.delete().unwrap());
+}

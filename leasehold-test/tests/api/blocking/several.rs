@@ -1,0 +1,67 @@
+//! Several locks as one, through the façade.
+
+use leasehold::blocking::{Client, Interrupt, Member, MultiLock};
+use leasehold::{Error, LeaseState};
+
+use crate::blocking::everywhere;
+use crate::blocking::support::{BRIEF, Bench, SOON, eventually, work};
+
+everywhere! {
+    threads_take_locks_of_every_kind_and_client_together,
+    a_bounded_wait_for_several_locks_is_interrupted,
+    a_thread_that_has_several_locks_hears_that_one_is_lost,
+}
+
+const NAMES: [&str; 4] = ["{t}:m", "{t}:f", "{t}:r", "{t}:w"];
+
+fn locks(one: &Client, two: &Client) -> MultiLock {
+    let [mutex, fair, read, write] = NAMES;
+    MultiLock::of([
+        one.mutex(mutex).into(),
+        two.fair_mutex(fair).into(),
+        Member::Read(one.rw_lock(read)),
+        Member::Write(two.rw_lock(write)),
+    ])
+}
+
+fn held(client: &Client) -> usize {
+    client.list("{t}:*").unwrap().len()
+}
+
+fn threads_take_locks_of_every_kind_and_client_together(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let guard = locks(&a, &b).lock().unwrap();
+    assert_eq!((guard.holds().len(), held(&a)), (4, 4));
+    let others = locks(&b, &a);
+    assert!(others.try_lock().unwrap().is_none());
+    let next = work(move || others.lock().unwrap().release());
+    assert!(next.within(BRIEF).is_none());
+    guard.release().unwrap();
+    next.soon().unwrap();
+    assert_eq!(held(&a), 0);
+}
+
+fn a_bounded_wait_for_several_locks_is_interrupted(bench: &Bench) {
+    let client = bench.client();
+    let busy = client.rw_lock(NAMES[2]).write().unwrap();
+    let (locks, interrupt) = (locks(&client, &client), Interrupt::new());
+    let late = locks.try_lock_for_interruptibly(BRIEF, &interrupt);
+    assert!(late.unwrap().is_none());
+    let asked = interrupt.clone();
+    let waiting = work(move || locks.try_lock_for_interruptibly(10 * SOON, &asked));
+    assert!(waiting.within(BRIEF).is_none());
+    interrupt.interrupt();
+    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    eventually("only the busy one is held", || held(&client) == 1);
+    busy.release().unwrap();
+}
+
+fn a_thread_that_has_several_locks_hears_that_one_is_lost(bench: &Bench) {
+    let (a, b) = (bench.client(), bench.client());
+    let guard = locks(&a, &b).ttl(SOON / 5).lock().unwrap();
+    bench.remove(NAMES[3]);
+    guard.lost();
+    assert_eq!(guard.state(), LeaseState::Lost);
+    eventually("the rest is free", || held(&b) == 0);
+    assert!(matches!(guard.release(), Err(Error::Lost(_))));
+}

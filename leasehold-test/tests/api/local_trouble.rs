@@ -1,0 +1,222 @@
+//! The local store where its files are damaged, and where its directory is not this user's alone.
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use leasehold::{Client, Error, LeaseState};
+use leasehold_test::Taker;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+const TAKER: &str = env!("CARGO_BIN_EXE_taker");
+/// Two descriptors stand at the head of a lock file, one behind the other.
+const DESCRIPTOR: usize = 32;
+/// Users that no system has.
+const STRANGERS: [u32; 2] = [64_001, 64_002];
+
+fn directory() -> TempDir {
+    let owners = fs::Permissions::from_mode(0o700);
+    let mut builder = tempfile::Builder::new();
+    builder.permissions(owners).tempdir().unwrap()
+}
+
+fn url(dir: &Path) -> String {
+    format!("local:{}", dir.display())
+}
+
+async fn client(dir: &Path) -> Client {
+    Client::connect(&url(dir)).await.unwrap()
+}
+
+async fn refused(dir: &Path) -> String {
+    match Client::connect(&url(dir)).await {
+        Err(Error::Config(message)) => message,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The file of the locks with the tag `x`.
+fn lock_file(dir: &Path) -> PathBuf {
+    let mut names = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let ours = |path: &PathBuf| {
+        path.file_name()
+            .unwrap()
+            .to_string_lossy()
+            .starts_with("x-")
+    };
+    names.find(ours).unwrap()
+}
+
+/// Where the newest descriptor begins, and the state that it points to.
+fn newest(file: &[u8]) -> (usize, usize) {
+    let number = |at: usize| usize::from_le_bytes(file[at..at + 8].try_into().unwrap());
+    let [first, second] = [0, DESCRIPTOR].map(|at| (number(at + 8), at));
+    let (_, at) = first.max(second);
+    (at, number(at + 16))
+}
+
+fn flip(file: &mut [u8], at: usize) {
+    file[at] ^= 0xFF;
+}
+
+type Damage = fn(&mut Vec<u8>);
+
+const TOLD: [(&str, Damage); 7] = [
+    ("another's", |file| *file = b"somebody's notes".to_vec()),
+    ("zeros", |file| file.fill(0)),
+    ("a head cut short", |file| file.truncate(DESCRIPTOR + 8)),
+    ("no state", |file| file.truncate(2 * DESCRIPTOR)),
+    ("a state cut short", |file| file.truncate(file.len() - 1)),
+    ("another state", |file| {
+        let (_, state) = newest(file);
+        flip(file, state + 8);
+    }),
+    ("no checksum", |file| {
+        flip(file, DESCRIPTOR - 1);
+        flip(file, 2 * DESCRIPTOR - 1);
+    }),
+];
+
+#[tokio::test]
+async fn a_damaged_file_is_reported_and_left() {
+    for (what, damage) in TOLD {
+        let dir = directory();
+        let client = client(dir.path()).await;
+        let first = client.mutex("{x}1").lock().await.unwrap();
+        let _second = client.mutex("{x}2").lock().await.unwrap();
+        let path = lock_file(dir.path());
+        let mut file = fs::read(&path).unwrap();
+        damage(&mut file);
+        fs::write(&path, &file).unwrap();
+        let answer = client.mutex("{x}3").try_lock().await;
+        assert!(
+            matches!(answer, Err(Error::Protocol(_))),
+            "{what}: {answer:?}"
+        );
+        let answer = first.release().await;
+        assert!(
+            matches!(answer, Err(Error::Protocol(_))),
+            "{what}: {answer:?}"
+        );
+        assert_eq!(client.list("*").await.unwrap(), [], "{what}");
+        assert_eq!(fs::read(&path).unwrap(), file, "{what}");
+    }
+}
+
+/// It cannot be told from a write that was cut off. So the last write is gone, and whoever counts
+/// on it learns that at the next renewal.
+#[tokio::test]
+async fn a_damaged_descriptor_costs_the_last_write_and_that_is_told() {
+    let dir = directory();
+    let client = client(dir.path()).await;
+    let lock = async |name| {
+        let mutex = client.mutex(name).ttl(Duration::from_secs(6));
+        mutex.lock().await.unwrap()
+    };
+    let (first, second) = (lock("{x}1").await, lock("{x}2").await);
+    let mut options = fs::OpenOptions::new();
+    let file = options.write(true).open(lock_file(dir.path())).unwrap();
+    file.lock().unwrap();
+    let (descriptor, _) = newest(&fs::read(lock_file(dir.path())).unwrap());
+    file.write_all_at(&[0; 4], u64::try_from(descriptor).unwrap())
+        .unwrap();
+    file.unlock().unwrap();
+    let told = timeout(Duration::from_secs(5), second.lost()).await;
+    assert!(told.is_ok(), "the next renewal finds it");
+    assert_ne!(first.lease().state(), LeaseState::Lost);
+    first.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_directory_that_cannot_be_trusted_is_refused() {
+    let dir = directory();
+    let inner = dir.path().join("inner");
+    fs::create_dir(&inner).unwrap();
+    fs::set_permissions(&inner, fs::Permissions::from_mode(0o750)).unwrap();
+    assert!(refused(&inner).await.contains("750"));
+    let link = dir.path().join("link");
+    symlink(dir.path(), &link).unwrap();
+    assert!(refused(&link).await.contains("link"));
+    let file = dir.path().join("file");
+    fs::File::create(&file).unwrap().write_all(b"x").unwrap();
+    assert!(refused(&file).await.contains("no directory"));
+    let long = dir.path().join("x".repeat(80));
+    assert!(refused(&long).await.contains("longer"));
+    assert!(!long.exists());
+}
+
+#[tokio::test]
+async fn a_directory_of_another_user_is_refused() {
+    let dir = directory();
+    // Who may give nothing away finds one that is root's.
+    let given = chown(dir.path(), Some(STRANGERS[0]), None).is_ok();
+    let theirs = if given { dir.path() } else { Path::new("/") };
+    let told = refused(theirs).await;
+    assert!(told.contains("belongs to user"), "{told}");
+    assert!(!theirs.join("holds").exists());
+}
+
+/// How to start a process as each of two users; just as oneself for who may be no other.
+fn users() -> Vec<(u32, Vec<String>)> {
+    let me = fs::metadata("/proc/self").unwrap().uid();
+    if me != 0 {
+        return vec![(me, vec![])];
+    }
+    let become_user = |user: u32| {
+        let (user_id, group) = (format!("--reuid={user}"), format!("--regid={user}"));
+        ["setpriv", &user_id, &group, "--clear-groups"].map(str::to_owned)
+    };
+    STRANGERS
+        .iter()
+        .map(|&user| (user, become_user(user).to_vec()))
+        .collect()
+}
+
+#[tokio::test]
+async fn each_user_has_locks_of_its_own() {
+    // Where everybody may run it.
+    let bin = TempDir::new().unwrap();
+    fs::set_permissions(bin.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let taker = bin.path().join("taker");
+    fs::copy(TAKER, &taker).unwrap();
+    let taker = taker.to_str().unwrap();
+    let name = format!("users-{}", std::process::id());
+    let mut takers = vec![];
+    for (user, starter) in users() {
+        let starter = ["env", "-u", "LEASEHOLD_DIR"]
+            .into_iter()
+            .chain(starter.iter().map(String::as_str));
+        let starter: Vec<_> = starter.collect();
+        let mut one = Taker::spawn_by(&starter, taker, "local:", &name, &[]);
+        // Although the one before has the lock of that name.
+        one.held().await;
+        takers.push((user, one));
+    }
+    for (user, mut one) in takers {
+        let dir = ["/run/lock", "/tmp"].map(|base| format!("{base}/leasehold-{user}"));
+        let dir = dir.iter().find(|dir| Path::new(dir).exists()).unwrap();
+        let seen = fs::metadata(dir).unwrap();
+        assert_eq!((seen.uid(), seen.mode() & 0o777), (user, 0o700));
+        one.release().await;
+        one.kill().await;
+        if STRANGERS.contains(&user) {
+            enter_as_another(taker, dir);
+            fs::remove_dir_all(dir).unwrap();
+        }
+    }
+}
+
+/// Shows that a user who names the directory of another is sent away.
+fn enter_as_another(taker: &str, dir: &str) {
+    let mut other = Command::new("setpriv");
+    other.args(["--reuid=64003", "--regid=64003", "--clear-groups", taker]);
+    let output = other.args([&format!("local:{dir}"), "m"]).output().unwrap();
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(told.contains("not to user 64003"), "{told}");
+}

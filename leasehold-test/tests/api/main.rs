@@ -1,0 +1,22 @@
+//! The public API, async and blocking, on the memory, local and Redis stores.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "test helpers fail by panicking"
+)]
+
+mod blocking;
+mod conformance;
+mod engine;
+mod full_disk;
+mod local_store;
+mod local_trouble;
+mod memory;
+mod observing;
+mod owners;
+mod recipes;
+mod records;
+mod settings;
+mod shape;
+mod spinning;

@@ -1,0 +1,153 @@
+//! Which settings go together: every pair is tried, and the manual has those that are refused.
+
+use std::time::Duration;
+
+use leasehold::{
+    Backoff, Client, Error, FairMutex, Memory, MultiLock, Mutex, PermitSemaphore, Result, RwLock,
+    Wait, Wire,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The settings that every kind has that is held under a lease.
+macro_rules! common {
+    ($lock:ty; $($more:expr),* $(,)?) => {
+        vec![
+            ("fixed_lease", |lock: $lock, _| lock.fixed_lease(SECOND)),
+            ("ttl", |lock: $lock, _| lock.ttl(SECOND)),
+            ("max_hold", |lock: $lock, _| lock.max_hold(SECOND)),
+            ("outage", |lock: $lock, _| lock.outage(SECOND)),
+            ("wait", |lock: $lock, _| lock.wait(Wait::Poll(Backoff::constant(SECOND)))),
+            $($more),*
+        ]
+    };
+}
+
+type Settings<L> = Vec<(&'static str, fn(L, &Client) -> L)>;
+
+/// The pairs of which the lock is refused.
+async fn refused<L: Clone>(
+    lock: impl Fn(&Client) -> L,
+    settings: Settings<L>,
+    take: impl AsyncFn(L) -> Result<()>,
+) -> Vec<[&'static str; 2]> {
+    let client = Client::memory();
+    let mut refused = vec![];
+    for (one, first) in &settings {
+        for (two, second) in &settings {
+            let set = second(first(lock(&client), &client), &client);
+            match take(set).await {
+                Ok(()) => {}
+                Err(Error::Config(_)) => refused.push([*one, *two]),
+                Err(other) => panic!("{one}, {two}: {other}"),
+            }
+        }
+    }
+    // What is said first makes no difference, but for two that say the same.
+    for [one, two] in &refused {
+        assert!(refused.contains(&[two, one]), "{one}, {two}");
+    }
+    refused.retain(|[one, two]| one < two);
+    refused.sort_unstable();
+    refused
+}
+
+/// The rows of the manual on what does not go together.
+fn manual() -> impl Iterator<Item = &'static str> {
+    let manual = include_str!("../../../leasehold/src/manual/choosing.md");
+    let rows = manual.split("## What does not go together").nth(1).unwrap();
+    let rows = rows.split("And these are not").next().unwrap();
+    rows.lines().filter(|line| line.starts_with("| "))
+}
+
+#[tokio::test]
+async fn the_pairs_that_are_refused_are_those_of_the_manual() {
+    let mutex = refused(
+        |client| client.mutex("m"),
+        common![Mutex;
+            ("owner", |lock: Mutex, client: &Client| lock.owner(&client.owner())),
+            ("fenced", |lock: Mutex, _| lock.fenced()),
+            ("wire", |lock: Mutex, _| lock.wire(Wire::Plain)),
+        ],
+        async |lock| lock.lock().await?.release().await,
+    );
+    let fair = refused(
+        |client| client.fair_mutex("m"),
+        common![FairMutex;
+            ("owner", |lock: FairMutex, client: &Client| lock.owner(&client.owner())),
+            ("fenced", |lock: FairMutex, _| lock.fenced()),
+            ("keep_place", |lock: FairMutex, _| lock.keep_place(2 * SECOND)),
+        ],
+        async |lock| lock.lock().await?.release().await,
+    );
+    let read_write = refused(
+        |client| client.rw_lock("m"),
+        common![RwLock;
+            ("owner", |lock: RwLock, client: &Client| lock.owner(&client.owner())),
+            ("fenced", |lock: RwLock, _| lock.fenced()),
+        ],
+        async |lock| {
+            lock.read().await?.release().await?;
+            lock.write().await?.release().await
+        },
+    );
+    let permits = refused(
+        |client| client.permit_semaphore("s"),
+        common![PermitSemaphore;],
+        async |semaphore| {
+            semaphore.try_set_permits(1).await?;
+            semaphore.acquire().await?.release().await
+        },
+    );
+    let several = refused(
+        |client| client.multi_lock(["a", "b"]),
+        common![MultiLock;],
+        async |locks| locks.lock().await?.release().await,
+    );
+    let fixed = ["fixed_lease", "max_hold"];
+    let owned = ["max_hold", "owner"];
+    assert_eq!(mutex.await, [fixed, owned, ["owner", "wire"]]);
+    assert_eq!(fair.await, [fixed, ["keep_place", "wait"], owned]);
+    assert_eq!(read_write.await, [fixed, owned]);
+    assert_eq!(permits.await, [fixed]);
+    assert_eq!(several.await, [fixed]);
+    for pair in [fixed, owned, ["owner", "wire"], ["keep_place", "wait"]] {
+        let told = |row: &str| pair.iter().all(|name| row.contains(name));
+        assert!(manual().any(told), "{pair:?}");
+    }
+}
+
+fn is_refused<T>(answer: &Result<T>) -> bool {
+    matches!(answer, Err(Error::Config(_)))
+}
+
+#[tokio::test]
+async fn what_does_not_go_with_an_owner_or_a_hold_is_refused() {
+    let memory = Memory::new();
+    let client = Client::builder().memory(&memory);
+    let other = Client::builder().memory(&memory);
+    let owner = client.owner();
+    let mutex = client.mutex("m");
+    assert!(is_refused(&other.mutex("m").owner(&owner).lock().await));
+    // What belongs to a first entry.
+    let first = mutex.clone().owner(&owner).lock().await.unwrap();
+    let fenced = mutex.clone().owner(&owner).fenced().lock().await;
+    assert!(is_refused(&fenced));
+    assert!(is_refused(&first.extend(SECOND).await));
+    first.release().await.unwrap();
+    // What another client holds, and what this one does.
+    let held = other.mutex("m").lock().await.unwrap();
+    let hold = || held.hold_id().clone();
+    assert!(is_refused(&mutex.clone().owner(&owner).adopt(hold()).await));
+    assert!(is_refused(&mutex.clone().fenced().adopt(hold()).await));
+    assert!(is_refused(&other.mutex("m").adopt(hold()).await));
+    // Who would wait for itself.
+    let lock = client.rw_lock("rw").owner(&owner);
+    let _reads = lock.read().await.unwrap();
+    assert!(is_refused(&lock.write().await));
+    assert!(matches!(lock.try_write().await, Ok(None)));
+    let twice = MultiLock::of([client.mutex("a"), other.mutex("a")]);
+    assert!(is_refused(&twice.lock().await));
+    let twice = MultiLock::of([client.mutex("a"), client.mutex("a").ttl(SECOND)]);
+    assert!(is_refused(&twice.lock().await));
+}

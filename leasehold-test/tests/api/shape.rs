@@ -1,0 +1,275 @@
+//! The auto traits of everything public: users spawn it, share it and move it.
+
+use std::time::Duration;
+
+use leasehold::{
+    Backoff, Client, ClientBuilder, CloseReport, Counter, Error, Examined, Finding, FloatCounter,
+    HoldId, Holder, Latch, Lease, LeaseState, Member, Memory, MultiGuard, MultiHold, MultiLock,
+    Mutex, MutexGuard, Owner, Permit, PermitSemaphore, Refusal, Semaphore, Status, Wait, blocking,
+};
+
+fn whole<T: Send + Sync + Unpin + 'static>() {}
+fn debug<T: std::fmt::Debug>() {}
+fn cloned<T: Clone>() {}
+fn send<T: Send>(_: &T) {}
+
+#[test]
+fn every_public_type_can_be_sent_shared_and_kept() {
+    whole::<Client>();
+    whole::<ClientBuilder>();
+    whole::<CloseReport>();
+    whole::<Mutex>();
+    whole::<MutexGuard>();
+    whole::<PermitSemaphore>();
+    whole::<Permit>();
+    whole::<MultiLock>();
+    whole::<Member>();
+    whole::<MultiGuard>();
+    whole::<MultiHold>();
+    whole::<Lease>();
+    whole::<LeaseState>();
+    whole::<HoldId>();
+    whole::<Owner>();
+    whole::<Holder>();
+    whole::<Status>();
+    whole::<Examined>();
+    whole::<Finding>();
+    whole::<Memory>();
+    whole::<Wait>();
+    whole::<Backoff>();
+    whole::<Error>();
+    whole::<Refusal>();
+    whole::<Semaphore>();
+    whole::<Latch>();
+    whole::<Counter>();
+    whole::<FloatCounter>();
+    whole::<blocking::Semaphore>();
+    whole::<blocking::Latch>();
+    whole::<blocking::Counter>();
+    whole::<blocking::FloatCounter>();
+    whole::<blocking::Client>();
+    whole::<blocking::ClientBuilder>();
+    whole::<blocking::Mutex>();
+    whole::<blocking::MutexGuard>();
+    whole::<blocking::PermitSemaphore>();
+    whole::<blocking::Permit>();
+    whole::<blocking::MultiLock>();
+    whole::<blocking::MultiGuard>();
+    whole::<blocking::Lease>();
+    whole::<blocking::Interrupt>();
+}
+
+#[test]
+fn every_public_type_prints_for_debugging() {
+    debug::<Client>();
+    debug::<ClientBuilder>();
+    debug::<Mutex>();
+    debug::<MutexGuard>();
+    debug::<PermitSemaphore>();
+    debug::<Permit>();
+    debug::<MultiLock>();
+    debug::<MultiGuard>();
+    debug::<Lease>();
+    debug::<Memory>();
+    debug::<Owner>();
+    debug::<Semaphore>();
+    debug::<Latch>();
+    debug::<Counter>();
+    debug::<FloatCounter>();
+    debug::<blocking::Semaphore>();
+    debug::<blocking::Latch>();
+    debug::<blocking::Counter>();
+    debug::<blocking::FloatCounter>();
+    debug::<blocking::Client>();
+    debug::<blocking::ClientBuilder>();
+    debug::<blocking::Mutex>();
+    debug::<blocking::MutexGuard>();
+    debug::<blocking::PermitSemaphore>();
+    debug::<blocking::Permit>();
+    debug::<blocking::MultiLock>();
+    debug::<blocking::MultiGuard>();
+    debug::<blocking::Lease>();
+    debug::<blocking::Interrupt>();
+}
+
+/// A traced function records what it is given.
+#[tokio::test]
+async fn a_client_with_many_holds_prints_itself_in_short() {
+    let client = Client::memory();
+    let mut guards = vec![];
+    for number in 0..100 {
+        let mutex = client.mutex(&format!("m:{number}"));
+        guards.push(mutex.lock().await.unwrap());
+    }
+    let mutex = client.mutex("orders:42").owner(&client.owner());
+    let seen = [
+        format!("{client:?}"),
+        format!("{mutex:?}"),
+        format!("{:?}", guards[0]),
+        format!("{:?}", guards[0].lease()),
+    ];
+    assert_eq!(seen[1], r#"Mutex { name: "orders:42", .. }"#);
+    let threads = std::thread::spawn(|| {
+        let client = blocking::Client::memory();
+        let mutex = client.mutex("orders:42");
+        let guard = mutex.lock().unwrap();
+        [
+            format!("{client:?}"),
+            format!("{mutex:?}"),
+            format!("{guard:?}"),
+        ]
+    });
+    for line in seen.into_iter().chain(threads.join().unwrap()) {
+        assert!(line.len() < 500, "{}: {line:.500}", line.len());
+    }
+}
+
+#[test]
+fn a_client_without_a_runtime_panics_where_it_was_to_be_made() {
+    let (place, seen) = std::sync::mpsc::channel();
+    std::panic::set_hook(Box::new(move |panic| {
+        let file = panic.location().map(|place| place.file().to_owned());
+        place.send(file).unwrap();
+    }));
+    let made = std::panic::catch_unwind(|| Client::memory());
+    drop(std::panic::take_hook());
+    assert!(made.is_err());
+    assert_eq!(seen.recv().unwrap().as_deref(), Some(file!()));
+}
+
+#[test]
+fn handles_are_cloned_cheaply() {
+    cloned::<Client>();
+    cloned::<Mutex>();
+    cloned::<Lease>();
+    cloned::<HoldId>();
+    cloned::<Owner>();
+    cloned::<Memory>();
+    cloned::<Error>();
+}
+
+#[test]
+fn an_error_is_an_error() {
+    fn error<T: std::error::Error + Send + Sync + 'static>() {}
+    error::<Error>();
+    error::<Refusal>();
+    let boxed: Box<dyn std::error::Error + Send + Sync> = Error::Lost("it is gone").into();
+    assert!(boxed.downcast_ref::<Error>().is_some());
+}
+
+#[tokio::test]
+async fn every_public_future_can_be_sent() {
+    let client = Client::memory();
+    let mutex = client.mutex("m");
+    let wait = Duration::from_millis(1);
+    send(&Client::connect("local:/nowhere"));
+    send(&Client::builder().connect("local:/nowhere"));
+    send(&client.list("*"));
+    send(&client.examine());
+    send(&Client::builder().examine("redis://nowhere"));
+    send(&client.clone().close());
+    send(&client.clone().close_and_release());
+    send(&mutex.lock());
+    send(&mutex.try_lock());
+    send(&mutex.try_lock_for(wait));
+    send(&mutex.force_unlock());
+    send(&mutex.is_locked());
+    send(&mutex.remaining());
+    send(&mutex.status());
+    send(&mutex.holders());
+    let guard = mutex.lock().await.unwrap();
+    send(&mutex.hold_count(guard.hold_id()));
+    send(&mutex.is_held_by(&client.owner()));
+    send(&mutex.adopt(guard.hold_id().clone()));
+    send(&guard.lost());
+    send(&guard.extend(wait));
+    send(&guard.while_held(async {}));
+    let all = client.multi_lock(["a", "b"]);
+    send(&all.lock());
+    send(&all.try_lock());
+    send(&all.try_lock_for(wait));
+    send(&all.with(async |_lease| ()));
+    let several = all.lock().await.unwrap();
+    send(&several.lost());
+    send(&several.while_held(async {}));
+    send(&several.release());
+    let lease = guard.lease();
+    send(&lease.lost());
+    send(&lease.ends_within(wait));
+    send(&lease.while_held(async {}));
+    send(&guard.reenter().hand_over());
+    send(&guard.release());
+}
+
+#[tokio::test]
+async fn every_future_of_a_count_can_be_sent() {
+    let client = Client::memory();
+    let wait = Duration::from_millis(1);
+    let semaphore = client.semaphore("s");
+    send(&semaphore.acquire());
+    send(&semaphore.acquire_many(2));
+    send(&semaphore.try_acquire_for(wait));
+    send(&semaphore.release());
+    send(&semaphore.try_set_permits(2));
+    send(&semaphore.drain_permits());
+    send(&semaphore.available_permits());
+    let latch = client.latch("l");
+    send(&latch.wait());
+    send(&latch.try_wait_for(wait));
+    send(&latch.count_down());
+    send(&latch.try_set(1));
+    send(&latch.delete());
+    let (whole, float) = (client.counter("n"), client.float_counter("f"));
+    send(&whole.fetch_add(1));
+    send(&whole.compare_exchange(1, 2));
+    send(&whole.store_if(..3, 1));
+    send(&float.fetch_add(1.0));
+    send(&float.delete_if(..3.0));
+}
+
+#[tokio::test]
+async fn guards_leases_and_whole_sections_can_be_spawned() {
+    let client = Client::memory();
+    let mutex = client.mutex("m");
+    let handle = mutex.clone();
+    let work = async move |lease: Lease| {
+        tokio::task::yield_now().await;
+        lease.state()
+    };
+    let section = tokio::spawn(async move { handle.with(work).await });
+    assert_eq!(section.await.unwrap().unwrap(), LeaseState::Held);
+    let guard = mutex.lock().await.unwrap();
+    let (lease, waiting) = (guard.lease(), guard.lease());
+    let told = tokio::spawn(async move { waiting.lost().await });
+    let state = tokio::spawn(async move { lease.state() });
+    assert_eq!(state.await.unwrap(), LeaseState::Held);
+    tokio::spawn(guard.release()).await.unwrap().unwrap();
+    told.abort();
+}
+
+#[test]
+fn what_is_printed_names_the_lock() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    runtime.unwrap().block_on(async {
+        let client = Client::memory();
+        let guard = client.mutex("orders:42").lock().await.unwrap();
+        let printed = [format!("{guard:?}"), format!("{:?}", guard.lease())];
+        for text in printed {
+            assert!(text.contains("orders:42"), "{text}");
+            assert!(text.contains(guard.hold_id().as_str()), "{text}");
+        }
+    });
+}
+
+#[tokio::test]
+async fn a_task_that_waits_for_a_lock_is_small() {
+    let mutex = Client::memory().mutex("shape");
+    let waiting = size_of_val(&mutex.lock());
+    assert!(waiting <= 1_500, "{waiting} bytes");
+    let (semaphore, latch) = (Client::memory().semaphore("s"), Client::memory().latch("l"));
+    let waiting = [
+        size_of_val(&semaphore.acquire()),
+        size_of_val(&latch.wait()),
+    ];
+    assert!(waiting.iter().all(|&size| size <= 1_500), "{waiting:?}");
+}

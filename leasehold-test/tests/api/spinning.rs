@@ -1,0 +1,196 @@
+//! Waiters that ask again and again, as Redisson's spin lock.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex as StdMutex};
+use std::time::Duration;
+
+use leasehold::testing::{self, stats};
+use leasehold::{Backoff, Client, Memory, Wait};
+use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::{Proxy, Random, Server, eventually, within};
+use tokio::time::{Instant, sleep};
+
+const MILLI: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+/// A hold as a Java client writes it.
+const JAVA: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:42";
+
+fn two_clients() -> (Client, Client) {
+    let memory = Memory::new();
+    let client = || Client::builder().memory(&memory);
+    (client(), client())
+}
+
+/// Writes down when a client on the memory store asks.
+fn record(client: &Client, asked: &Arc<StdMutex<Vec<Instant>>>) {
+    let (again, times) = (client.clone(), Arc::clone(asked));
+    let note = move || {
+        times.lock().unwrap().push(Instant::now());
+        record(&again, &times);
+    };
+    testing::meanwhile(client, note).unwrap();
+}
+
+/// The pauses between the tries of a waiter for as long as `wait`.
+async fn pauses(backoff: Backoff, wait: Duration) -> Vec<Duration> {
+    let (one, two) = two_clients();
+    let held = one.mutex("m").lock().await.unwrap();
+    let asked = Arc::default();
+    record(&two, &asked);
+    let mutex = two.mutex("m").wait(Wait::Poll(backoff));
+    let begun = Instant::now();
+    assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
+    let took = begun.elapsed();
+    assert!(took >= wait && took <= wait + 2 * MILLI, "{took:?}");
+    assert_eq!(stats(&two).left(), 0);
+    held.release().await.unwrap();
+    let asked = asked.lock().unwrap();
+    asked.windows(2).map(|pair| pair[1] - pair[0]).collect()
+}
+
+/// Timers have a resolution of a millisecond.
+fn is_within(pause: Duration, least: Duration, most: Duration) -> bool {
+    pause >= least && pause <= most + MILLI
+}
+
+#[tokio::test(start_paused = true)]
+async fn pauses_grow_to_the_longest_each_with_jitter_of_a_half() {
+    let backoff = Backoff::exponential(10 * MILLI, 100 * MILLI, 3);
+    let pauses = pauses(backoff, 2 * SECOND).await;
+    assert!(pauses.len() >= 20, "{pauses:?}");
+    let full = [10, 30, 90].into_iter().chain(std::iter::repeat(100));
+    for (pause, full) in pauses.iter().zip(full) {
+        let full = full * MILLI;
+        assert!(is_within(*pause, full / 2, full), "{full:?}: {pauses:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_constant_pause_is_always_the_same() {
+    let pauses = pauses(Backoff::constant(30 * MILLI), SECOND).await;
+    assert!((31..=33).contains(&pauses.len()), "{}", pauses.len());
+    let same = |pause: &Duration| is_within(*pause, 30 * MILLI, 30 * MILLI);
+    assert!(pauses.iter().all(same), "{pauses:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn sp_02_the_last_pause_is_cut_to_the_limit() {
+    let backoff = Backoff::exponential(64 * MILLI, 2 * SECOND, 2);
+    let pauses = pauses(backoff, SECOND).await;
+    assert!((3..=7).contains(&pauses.len()), "{pauses:?}");
+}
+
+/// What Redisson's spin lock does: it takes the same hash, and publishes nothing when it goes.
+#[tokio::test]
+async fn a_holder_that_announces_nothing_is_found_gone_within_a_pause() {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let wait = Wait::Poll(Backoff::default());
+    for _ in 0..3 {
+        server.query::<u64>(&["HSET", "m", JAVA, "1"]).await;
+        server.query::<u64>(&["PEXPIRE", "m", "30000"]).await;
+        let mutex = client.mutex("m").wait(wait.clone());
+        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        eventually("it waits", async || stats(&client).lines == 1).await;
+        sleep(300 * MILLI).await;
+        assert!(!waiter.is_finished());
+        assert_eq!(stats(&client).listening, 0);
+        let gone = Instant::now();
+        assert_eq!(server.query::<u64>(&["DEL", "m"]).await, 1);
+        let guard = within("the waiter", waiter).await.unwrap();
+        assert!(gone.elapsed() < SECOND, "{:?}", gone.elapsed());
+        guard.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn work_of_pollers_never_overlaps() {
+    let server = Server::start().await;
+    let inside = Arc::new(AtomicBool::new(false));
+    let mut workers = tokio::task::JoinSet::new();
+    for _ in 0..8 {
+        let client = Client::connect(&server.url()).await.unwrap();
+        let mutex = client.mutex("m").wait(Wait::Poll(Backoff::default()));
+        let inside = Arc::clone(&inside);
+        workers.spawn(async move {
+            for _ in 0..10 {
+                let guard = mutex.lock().await.unwrap();
+                assert!(!inside.swap(true, Ordering::SeqCst), "two at a time");
+                tokio::task::yield_now().await;
+                inside.store(false, Ordering::SeqCst);
+                guard.release().await.unwrap();
+            }
+        });
+    }
+    while let Some(worker) = within("a worker", workers.join_next()).await {
+        worker.unwrap();
+    }
+    assert!(server.keys().await.is_empty());
+}
+
+#[tokio::test]
+async fn who_polls_wakes_who_listens() {
+    let server = Server::start().await;
+    let one = Client::connect(&server.url()).await.unwrap();
+    let two = Client::connect(&server.url()).await.unwrap();
+    let polling = one.mutex("m").wait(Wait::Poll(Backoff::default()));
+    let held = polling.lock().await.unwrap();
+    let mutex = two.mutex("m");
+    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    eventually("it listens", async || stats(&two).listening == 1).await;
+    sleep(100 * MILLI).await;
+    let begun = Instant::now();
+    held.release().await.unwrap();
+    within("the waiter", waiter)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    assert!(begun.elapsed() < SECOND);
+    assert_eq!(stats(&two).woken_by_timer, 0);
+}
+
+/// On a way of 25 ms each way, a lock is freed just when its waiter's time ends. Whatever the
+/// waiter is told, it has the lock if and only if it has a guard.
+#[tokio::test]
+async fn sp_01_a_lock_that_is_got_at_the_last_moment_is_had_or_given_back() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    for lane in [Lane::Requests, Lane::Replies] {
+        proxy.pace(lane, Pace::Delayed(25 * MILLI));
+    }
+    let far = Client::connect(&proxy.url()).await.unwrap();
+    let near = Client::connect(&server.url()).await.unwrap();
+    let mut random = Random::seeded("sp_01_a_lock_that_is_got_at_the_last_moment");
+    let mut rounds = tokio::task::JoinSet::new();
+    for round in 0..60 {
+        let name = format!("m:{round}");
+        let held = near.mutex(&name).lock().await.unwrap();
+        let (near, mutex) = (near.mutex(&name), far.mutex(&name));
+        let mutex = mutex.wait(Wait::Poll(Backoff::constant(10 * MILLI)));
+        let freed = 380 * MILLI + random.up_to(140 * MILLI);
+        rounds.spawn(async move {
+            let (got, ()) = tokio::join!(mutex.try_lock_for(500 * MILLI), async {
+                sleep(freed).await;
+                held.release().await.unwrap();
+            });
+            let had = match got {
+                Ok(Some(guard)) => {
+                    assert!(near.is_held_by(guard.hold_id()).await.unwrap());
+                    guard.release().await.unwrap();
+                    true
+                }
+                Ok(None) | Err(_) => false,
+            };
+            (had, near)
+        });
+    }
+    let mut had = 0;
+    while let Some(round) = within("a round", rounds.join_next()).await {
+        let (got, near) = round.unwrap();
+        had += u32::from(got);
+        eventually("it is free", async || !near.is_locked().await.unwrap()).await;
+    }
+    assert!((1..60).contains(&had), "{had} of 60: the moment was missed");
+}

@@ -1,0 +1,46 @@
+//! Servers whose clocks are wrong. Needs one that bears libfaketime, as `./check faults` chooses.
+
+use leasehold::{Client, Severity, Topic};
+use leasehold_test::{Server, eventually};
+
+/// What is said of the clock of each server.
+async fn clocks(url: &str) -> Vec<Option<String>> {
+    let all = Client::builder().examine(url).await.unwrap();
+    let clock = |server: &leasehold::Examined| {
+        let mut findings = server.findings.iter();
+        let found = findings.find(|finding| finding.topic == Topic::Clock)?;
+        assert_eq!(found.severity, Severity::Warning);
+        Some(found.seen.clone())
+    };
+    all.iter().map(clock).collect()
+}
+
+#[tokio::test]
+async fn a_clock_that_is_off_is_compared_with_ours_and_with_the_masters() {
+    let master = Server::start_with_clock(&[]).await;
+    assert_eq!(clocks(&master.url()).await, [None]);
+    let port = master.port().to_string();
+    let of = ["--replicaof", "127.0.0.1", &port];
+    let replica = Server::start_with_clock(&of).await;
+    eventually("the replica follows", async || {
+        let info: String = master.query(&["INFO", "replication"]).await;
+        info.contains("state=online")
+    })
+    .await;
+    assert_eq!(clocks(&master.url()).await, [None, None]);
+
+    replica.shift_clock(5);
+    let [None, Some(seen)] = &clocks(&master.url()).await[..] else {
+        panic!("the clock of the replica is 5 s ahead");
+    };
+    assert!(seen.contains("ahead of this machine's"), "{seen}");
+    assert!(seen.contains("ahead of its master's"), "{seen}");
+
+    master.shift_clock(5);
+    let both = clocks(&master.url()).await;
+    for seen in both {
+        let seen = seen.unwrap();
+        assert!(seen.contains("ahead of this machine's"), "{seen}");
+        assert!(!seen.contains("master's"), "{seen}");
+    }
+}

@@ -1,0 +1,14 @@
+//! Random workloads under repeated faults, checked for safety violations.
+//!
+//! Part of `./check full`, which provides libfaketime and a server that runs under it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "test helpers fail by panicking"
+)]
+
+mod clocks;
+mod faults;
+mod majority;
+mod masters;

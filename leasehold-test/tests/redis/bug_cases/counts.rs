@@ -1,0 +1,203 @@
+//! SM, LT: semaphores and latches.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, Refusal, testing};
+use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+use leasehold_test::{Backend, Server, eventually};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use crate::bug_cases::{on_server, on_stores};
+
+on_stores! {
+    memory: Memory [
+        sm_04_of_ten_who_set_one_does, sm_17_a_semaphore_may_go_under_its_users,
+        lt_04_a_latch_that_many_count_down_is_gone, lt_06_no_round_is_missed_for_long,
+    ]
+    local: Local [
+        sm_04_of_ten_who_set_one_does, sm_17_a_semaphore_may_go_under_its_users,
+        lt_04_a_latch_that_many_count_down_is_gone, lt_06_no_round_is_missed_for_long,
+    ]
+    redis: Redis [
+        sm_04_of_ten_who_set_one_does, sm_17_a_semaphore_may_go_under_its_users,
+        lt_04_a_latch_that_many_count_down_is_gone, lt_06_no_round_is_missed_for_long,
+    ]
+}
+
+on_server! {
+    sm_07_more_permits_than_an_int_holds_are_permits,
+    om_01_a_full_server_takes_permits_back,
+    lt_02_who_cannot_subscribe_waits_all_the_same,
+    ps_17_odd_announcements_of_permits_wake_for_a_look_at_most,
+}
+
+/// Well before a waiter looks by itself.
+const SOON: Duration = Duration::from_secs(2);
+
+async fn listens(client: &Client, channels: usize) {
+    eventually("it listens", async || {
+        testing::stats(client).listening == channels
+    })
+    .await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
+}
+
+async fn sm_04_of_ten_who_set_one_does(backend: Backend) {
+    let mut racers = JoinSet::new();
+    for permits in 1..=10 {
+        let semaphore = backend.client().await.semaphore("s");
+        racers.spawn(async move {
+            let first = semaphore.try_set_permits(permits).await.unwrap();
+            first.then_some(permits)
+        });
+    }
+    let set: Vec<_> = racers.join_all().await.into_iter().flatten().collect();
+    let semaphore = backend.client().await.semaphore("s");
+    let free = semaphore.available_permits().await.unwrap();
+    assert_eq!(
+        set.iter().map(|&one| i64::from(one)).collect::<Vec<_>>(),
+        [free]
+    );
+}
+
+async fn sm_07_more_permits_than_an_int_holds_are_permits(server: Server) {
+    let [one, two] =
+        [server.url(), server.url()].map(|url| async move { Client::connect(&url).await.unwrap() });
+    let (one, two) = (one.await, two.await);
+    server.query::<()>(&["SET", "s", "5000000000"]).await;
+    let mut takers = JoinSet::new();
+    for client in [&one, &two] {
+        let semaphore = client.semaphore("s");
+        takers.spawn(async move {
+            for _ in 0..300 {
+                semaphore.acquire().await.unwrap();
+                semaphore.release().await.unwrap();
+            }
+        });
+    }
+    takers.join_all().await;
+    let semaphore = one.semaphore("s");
+    assert_eq!(semaphore.available_permits().await.unwrap(), 5_000_000_000);
+    semaphore.add_permits(i32::MAX).await.unwrap();
+    let free = semaphore.available_permits().await.unwrap();
+    assert_eq!(free, 5_000_000_000 + i64::from(i32::MAX));
+    assert_eq!(testing::stats(&one).left() + testing::stats(&two).left(), 0);
+}
+
+/// A permit given back after that makes a semaphore, as with Redisson, unless one asks first.
+async fn sm_17_a_semaphore_may_go_under_its_users(backend: Backend) {
+    let (x, b) = backend.clients().await;
+    let semaphore = x.semaphore("s");
+    semaphore.try_set_permits(3).await.unwrap();
+    semaphore.acquire_many(3).await.unwrap();
+    let waiting = b.semaphore("s");
+    let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
+    listens(&b, 1).await;
+    assert!(semaphore.delete().await.unwrap());
+    assert!(!semaphore.release_if_exists(1).await.unwrap());
+    assert!(semaphore.try_set_permits(3).await.unwrap());
+    timeout(SOON, waiting).await.expect("B is woken").unwrap();
+    semaphore.release().await.unwrap();
+    assert_eq!(semaphore.available_permits().await.unwrap(), 3);
+}
+
+async fn lt_02_who_cannot_subscribe_waits_all_the_same(server: Server) {
+    let proxy = Proxy::start(server.port()).await;
+    let b = Client::connect(&proxy.url()).await.unwrap();
+    let a = Client::connect(&server.url()).await.unwrap();
+    a.latch("l").try_set(1).await.unwrap();
+    let mute = proxy.plan(
+        Aim::command("SUBSCRIBE"),
+        Point::BeforeExecution,
+        Then::Mute,
+    );
+    let (begun, wait) = (Instant::now(), Duration::from_secs(1));
+    let open = b.latch("l").try_wait_for(wait).await;
+    assert!(!open.unwrap(), "it is not open");
+    assert!(begun.elapsed() < wait * 2);
+    assert!(mute.has_fired());
+    let latch = b.latch("l");
+    let waiting = tokio::spawn(async move { latch.wait().await.unwrap() });
+    a.latch("l").count_down().await.unwrap();
+    // It looks without a subscription, or with the next one.
+    let done = timeout(Duration::from_secs(8), waiting).await;
+    done.expect("B goes on").unwrap();
+}
+
+async fn lt_04_a_latch_that_many_count_down_is_gone(backend: Backend) {
+    let latch = backend.client().await.latch("l");
+    latch.count_down().await.unwrap();
+    assert!(latch.try_set(1).await.unwrap(), "nothing made a key");
+    let mut counting = JoinSet::new();
+    for _ in 0..10 {
+        let latch = backend.client().await.latch("l");
+        counting.spawn(async move { latch.count_down().await.unwrap() });
+    }
+    counting.join_all().await;
+    assert_eq!(latch.count().await.unwrap(), 0);
+    assert!(latch.try_set(2).await.unwrap(), "it is gone");
+    assert_eq!(latch.count().await.unwrap(), 2);
+}
+
+/// Who is slow to look after one round waits for the next, and no longer.
+async fn lt_06_no_round_is_missed_for_long(backend: Backend) {
+    let (driver, others) = backend.clients().await;
+    let latch = driver.latch("l");
+    for _ in 0..20 {
+        latch.try_set(1).await.unwrap();
+        let mut waiters = JoinSet::new();
+        for _ in 0..10 {
+            let latch = others.latch("l");
+            waiters.spawn(async move { latch.try_wait_for(SOON).await.unwrap() });
+        }
+        listens(&others, 1).await;
+        latch.count_down().await.unwrap();
+        latch.try_set(1).await.unwrap();
+        tokio::task::yield_now().await;
+        latch.count_down().await.unwrap();
+        let all = waiters.join_all().await;
+        assert!(all.into_iter().all(|open| open), "somebody is left behind");
+    }
+}
+
+async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
+    latch.try_set(1).await.unwrap();
+    let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
+    listens(&client, 2).await;
+    for channel in ["redisson_sc:{s}", "redisson_countdownlatch__channel__{l}"] {
+        for odd in ["", "text", "\u{0}\u{1}", "-4", "99999999999", " 1 "] {
+            server.query::<u64>(&["PUBLISH", channel, odd]).await;
+        }
+    }
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert!(!waiting.is_finished());
+    client.semaphore("s").release().await.unwrap();
+    client.latch("l").count_down().await.unwrap();
+    let (acquired, open): (Result<(), Error>, _) = timeout(SOON, waiting)
+        .await
+        .expect("both are woken")
+        .unwrap();
+    acquired.unwrap();
+    open.unwrap();
+}
+
+async fn om_01_a_full_server_takes_permits_back(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
+    semaphore.try_set_permits(2).await.unwrap();
+    latch.try_set(1).await.unwrap();
+    semaphore.acquire().await.unwrap();
+    server
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    let refused = semaphore.try_acquire().await;
+    let full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
+    assert!(full, "{refused:?}");
+    semaphore.release().await.unwrap();
+    latch.count_down().await.unwrap();
+    latch.wait().await.unwrap();
+    assert_eq!(semaphore.available_permits().await.unwrap(), 2);
+}

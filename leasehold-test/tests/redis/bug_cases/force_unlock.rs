@@ -1,0 +1,53 @@
+//! FU: breaking a lock whose holder is alive.
+
+use std::time::Duration;
+
+use leasehold::{Error, testing};
+use leasehold_test::{Backend, eventually};
+use tokio::time::{Instant, timeout};
+
+use crate::bug_cases::{on_stores, waiter};
+
+const TTL: Duration = Duration::from_secs(3);
+
+on_stores! {
+    memory: Memory [fu_03_a_broken_lock_stays_with_its_next_holder]
+    local: Local [fu_03_a_broken_lock_stays_with_its_next_holder]
+    redis: Redis [fu_03_a_broken_lock_stays_with_its_next_holder]
+}
+
+async fn fu_03_a_broken_lock_stays_with_its_next_holder(backend: Backend) {
+    let (a, b) = backend.clients().await;
+    let operator = backend.client().await;
+    let owner = a.owner();
+    let nested = a.mutex("x").owner(&owner).ttl(TTL);
+    let mut guards = Vec::new();
+    for _ in 0..3 {
+        guards.push(nested.lock().await.unwrap());
+    }
+    let next = b.mutex("x").ttl(TTL);
+    let waiting = waiter(&b, &next).await;
+
+    let begun = Instant::now();
+    assert!(operator.mutex("x").force_unlock().await.unwrap());
+    let held = timeout(backend.slack(), waiting).await;
+    let held = held.expect("B is woken at once").unwrap();
+    let told = TTL / 3 + backend.slack();
+    timeout(told.saturating_sub(begun.elapsed()), guards[0].lost())
+        .await
+        .expect("A is told within a third of the TTL");
+    for guard in guards {
+        let released = guard.release().await;
+        assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+        eventually("nothing of it is left", async || {
+            let left = testing::stats(&a);
+            (left.watched, left.owed) == (0, 0)
+        })
+        .await;
+    }
+    // Long enough for a renewal of A's, had it any.
+    tokio::time::sleep(TTL / 2).await;
+    assert_eq!(next.hold_count(held.hold_id()).await.unwrap(), 1);
+    held.release().await.unwrap();
+    assert!(!operator.mutex("x").force_unlock().await.unwrap());
+}

@@ -1,0 +1,177 @@
+//! KN: names whose keys hold something else. On a server, where other programs write.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, HoldId, Mutex, Wire, testing};
+use leasehold_test::server::ask;
+use leasehold_test::{Server, within};
+use redis::aio::MultiplexedConnection;
+
+use crate::bug_cases::on_server;
+
+on_server! {
+    kn_01_a_key_of_another_type_is_refused_by_every_call_of_every_kind,
+    kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken,
+    kn_04_a_lock_of_another_kind_is_never_taken_nor_broken,
+}
+
+const SHORT: Duration = Duration::from_millis(500);
+
+/// Every kind of mutex that a client makes under one name.
+pub(crate) fn kinds(client: &Client, name: &str) -> Vec<(&'static str, Mutex)> {
+    let mutex = || client.mutex(name);
+    vec![
+        ("reentrant", mutex()),
+        ("owned", mutex().owner(&client.owner())),
+        ("fenced", mutex().fenced()),
+        ("plain", mutex().wire(Wire::Plain)),
+        ("plain and fenced", mutex().wire(Wire::Plain).fenced()),
+    ]
+}
+
+/// What every call of a mutex says of a key that is none of its locks.
+async fn answers(mutex: &Mutex) -> Vec<(&'static str, Option<Error>)> {
+    let stranger: HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap();
+    vec![
+        ("lock", mutex.lock().await.err()),
+        ("try_lock", mutex.try_lock().await.err()),
+        (
+            "try_lock_for",
+            mutex.try_lock_for(Duration::from_secs(2)).await.err(),
+        ),
+        ("force_unlock", mutex.force_unlock().await.err()),
+        ("status", mutex.status().await.err()),
+        ("is_locked", mutex.is_locked().await.err()),
+        ("remaining", mutex.remaining().await.err()),
+        ("holders", mutex.holders().await.err()),
+        ("hold_count", mutex.hold_count(&stranger).await.err()),
+        ("is_held_by", mutex.is_held_by(&stranger).await.err()),
+    ]
+}
+
+pub(crate) fn nothing_left(client: &Client, what: &str) {
+    let seen = testing::stats(client);
+    assert_eq!(seen.left(), 0, "{what} left something behind: {seen:?}");
+}
+
+async fn dump(server: &mut MultiplexedConnection, key: &str) -> (Vec<u8>, i64) {
+    (
+        ask(server, &["DUMP", key]).await,
+        ask(server, &["PTTL", key]).await,
+    )
+}
+
+async fn kn_01_a_key_of_another_type_is_refused_by_every_call_of_every_kind(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mut raw = server.connection().await;
+    let foreign: [(&str, &[&str]); 5] = [
+        ("text", &["SET", "text", "somebody's text"]),
+        ("list", &["RPUSH", "list", "a", "b"]),
+        ("zset", &["ZADD", "zset", "1", "a"]),
+        ("set", &["SADD", "set", "a"]),
+        ("stream", &["XADD", "stream", "1-1", "field", "value"]),
+    ];
+    for (name, write) in foreign {
+        let _: redis::Value = ask(&mut raw, write).await;
+        let before = dump(&mut raw, name).await;
+        for (kind, mutex) in kinds(&client, name) {
+            if name == "text" && kind.starts_with("plain") {
+                // Any text is somebody's lock there.
+                assert!(mutex.try_lock().await.unwrap().is_none());
+                continue;
+            }
+            let calls = server.calls("evalsha").await;
+            let answers = within(name, answers(&mutex)).await;
+            let took = server.calls("evalsha").await - calls;
+            for (call, answer) in &answers {
+                let refused = matches!(answer, Some(Error::Protocol(_)));
+                assert!(refused, "{kind} on a {name}: {call} said {answer:?}");
+            }
+            // One try each.
+            assert_eq!(took, answers.len() as u64, "{kind} on a {name}");
+            nothing_left(&client, kind);
+        }
+        assert_eq!(dump(&mut raw, name).await, before, "the {name} was touched");
+    }
+}
+
+async fn kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mut raw = server.connection().await;
+    let field = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+    let hashes: [(&str, &[&str]); 4] = [
+        ("user", &["HSET", "user", "mail", "a@b.c", "age", "7"]),
+        ("one", &["HSET", "one", "mail", "a@b.c"]),
+        ("odd", &["HSET", "odd", field, "abc"]),
+        ("late", &["HSET", "late", field, "1", "mail", "a@b.c"]),
+    ];
+    for (name, write) in hashes {
+        let _: u64 = ask(&mut raw, write).await;
+        let before = dump(&mut raw, name).await;
+        let mutex = client.mutex(name);
+        for answer in [
+            within(name, mutex.lock()).await.err(),
+            mutex.try_lock().await.err(),
+            mutex.try_lock_for(SHORT).await.err(),
+            mutex.force_unlock().await.err(),
+            mutex.status().await.err(),
+            mutex.is_locked().await.err(),
+        ] {
+            let refused = matches!(answer, Some(Error::Protocol(_)));
+            assert!(refused, "{name}: {answer:?}");
+        }
+        // What was refused may still be cleared away in the background.
+        let paid = async || testing::stats(&client).owed == 0;
+        leasehold_test::eventually("nothing is owed", paid).await;
+        nothing_left(&client, name);
+        assert_eq!(dump(&mut raw, name).await, before, "{name} was touched");
+    }
+    // Whose own field holds no number.
+    let adopted = client.mutex("odd").adopt(field.parse().unwrap()).await;
+    assert!(
+        matches!(adopted, Err(Error::Lost(_) | Error::Protocol(_))),
+        "{adopted:?}"
+    );
+    assert_eq!(ask::<i64>(&mut raw, &["PTTL", "odd"]).await, -1);
+}
+
+/// The read-write lock of Java peers, in either mode, and our own two formats.
+async fn kn_04_a_lock_of_another_kind_is_never_taken_nor_broken(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mut raw = server.connection().await;
+    let owner = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+    let writer = format!("{owner}:write");
+    for (name, mode, field) in [("r", "read", owner), ("w", "write", writer.as_str())] {
+        let write = ["HSET", name, "mode", mode, field, "1"];
+        let _: u64 = ask(&mut raw, &write).await;
+        let _: u64 = ask(&mut raw, &["PEXPIRE", name, "600000"]).await;
+        for (kind, mutex) in kinds(&client, name) {
+            match mutex.try_lock().await {
+                Ok(None) | Err(Error::Protocol(_)) => {}
+                other => panic!("a {kind} mutex beside a {mode} lock: {other:?}"),
+            }
+            for answer in [
+                mutex.force_unlock().await.err(),
+                mutex.status().await.err(),
+                mutex.is_locked().await.err(),
+            ] {
+                let refused = matches!(answer, Some(Error::Protocol(_)));
+                assert!(refused, "{kind} beside a {mode} lock: {answer:?}");
+            }
+        }
+        let fields: Vec<String> = ask(&mut raw, &["HKEYS", name]).await;
+        assert_eq!(fields, ["mode", field]);
+        let left: i64 = ask(&mut raw, &["PTTL", name]).await;
+        assert!(left > 500_000, "{left}");
+    }
+    for (ours, theirs) in [(0, 3), (3, 0)] {
+        let guard = kinds(&client, "m")[ours].1.lock().await.unwrap();
+        let other = &kinds(&client, "m")[theirs].1;
+        match other.try_lock().await {
+            Ok(None) | Err(Error::Protocol(_)) => {}
+            taken => panic!("two formats hold one name: {taken:?}"),
+        }
+        guard.release().await.unwrap();
+    }
+    nothing_left(&client, "two formats");
+}

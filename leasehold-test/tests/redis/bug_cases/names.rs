@@ -1,0 +1,88 @@
+//! KN: names that look like the parts of other names.
+
+use leasehold::testing;
+use leasehold_test::{Backend, eventually};
+use tokio::time::timeout;
+
+use crate::bug_cases::{on_stores, waiter};
+
+on_stores! {
+    memory: Memory [kn_08_separators_in_names_mean_nothing, kn_09_every_byte_of_a_name_counts]
+    local: Local [kn_08_separators_in_names_mean_nothing, kn_09_every_byte_of_a_name_counts]
+    redis: Redis [kn_08_separators_in_names_mean_nothing, kn_09_every_byte_of_a_name_counts]
+}
+
+async fn kn_08_separators_in_names_mean_nothing(backend: Backend) {
+    let (a, b) = backend.clients().await;
+    let names = [
+        "a",
+        "a:b",
+        "a:b:c",
+        "a:b:",
+        "a:rwlock_timeout:1",
+        "redisson_lock__channel:{a:b}",
+        "redisson_lock_queue:{a:b}",
+        "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1",
+    ];
+    // One owner for all of them: a hold belongs to owner and name.
+    let owner = a.owner();
+    let mut guards = Vec::new();
+    for (number, name) in names.into_iter().enumerate() {
+        let free = b.mutex(name).try_lock().await.unwrap();
+        free.expect("no other name holds it")
+            .release()
+            .await
+            .unwrap();
+        let mutex = a.mutex(name).owner(&owner);
+        for _ in 0..=number {
+            guards.push((name, mutex.lock().await.unwrap()));
+        }
+    }
+    for (number, name) in names.into_iter().enumerate() {
+        let count = a.mutex(name).hold_count(&owner).await.unwrap();
+        assert_eq!(count, number as u64 + 1, "{name}");
+        for (_, guard) in guards.extract_if(.., |(held, _)| *held == name) {
+            guard.release().await.unwrap();
+        }
+        let free = b.mutex(name).try_lock().await.unwrap();
+        free.expect("nothing of it is left")
+            .release()
+            .await
+            .unwrap();
+    }
+    assert_eq!(b.list("*").await.unwrap(), []);
+}
+
+/// Names are text, so what is no text cannot be one.
+async fn kn_09_every_byte_of_a_name_counts(backend: Backend) {
+    let (a, b) = backend.clients().await;
+    let long = "n".repeat(64 << 10);
+    let twins = [
+        // What a lossy conversion makes of bytes that are no text, and its neighbour.
+        ("\u{fffd}\u{fffd}".to_owned(), "\u{fffd}\u{fffe}".to_owned()),
+        ("nul\0a".to_owned(), "nul\0b".to_owned()),
+        ("line\r\na".to_owned(), "line\r\nb".to_owned()),
+        // One letter, or a letter and its accent.
+        ("\u{e9}".to_owned(), "e\u{301}".to_owned()),
+        (format!("{long}a"), format!("{long}b")),
+    ];
+    for (one, two) in &twins {
+        let shown: String = one.escape_debug().take(20).collect();
+        let guard = a.mutex(one).lock().await.unwrap();
+        let other = b.mutex(two).try_lock().await.unwrap();
+        let other = other.unwrap_or_else(|| panic!("{shown}: two names are one lock"));
+        for (name, held) in [(one, guard), (two, other)] {
+            let waiting = waiter(&b, &b.mutex(name)).await;
+            held.release().await.unwrap();
+            let next = timeout(backend.slack() * 4, waiting).await;
+            let next = next.unwrap_or_else(|_| panic!("{shown}: nobody was woken"));
+            next.unwrap().release().await.unwrap();
+            eventually("it is deaf again", async || {
+                testing::stats(&b).listening == 0
+            })
+            .await;
+        }
+    }
+    assert_eq!(b.list("*").await.unwrap(), []);
+    assert_eq!(testing::stats(&b).woken_by_timer, 0);
+}

@@ -1,0 +1,134 @@
+//! SM, and what other groups have on semaphores whose permits have leases.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, testing};
+use leasehold_test::{Backend, Server, eventually, within};
+use tokio::time::{Instant, sleep};
+
+use crate::bug_cases::{on_server, on_stores};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// A server that remembers every command.
+const ALL_IS_LOGGED: [&str; 4] = [
+    "--slowlog-log-slower-than",
+    "0",
+    "--slowlog-max-len",
+    "1000",
+];
+
+on_stores! {
+    memory: Memory [sm_04_of_many_who_set_the_number_one_does, sm_07_numbers_beyond_32_bits_count]
+    local: Local [sm_04_of_many_who_set_the_number_one_does, sm_07_numbers_beyond_32_bits_count]
+    redis: Redis [sm_04_of_many_who_set_the_number_one_does, sm_07_numbers_beyond_32_bits_count]
+}
+
+on_server! {
+    tt_01_a_permit_has_a_lease_of_sane_length_or_none,
+    ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look,
+    ck_02_no_client_tells_the_time_of_day with ALL_IS_LOGGED,
+}
+
+async fn sm_04_of_many_who_set_the_number_one_does(backend: Backend) {
+    let mut racers = tokio::task::JoinSet::new();
+    for _ in 0..10 {
+        let client = backend.client().await;
+        racers.spawn(async move { client.permit_semaphore("x").try_set_permits(2).await });
+    }
+    let mut set = 0;
+    while let Some(won) = racers.join_next().await {
+        set += u8::from(won.unwrap().unwrap());
+    }
+    assert_eq!(set, 1);
+}
+
+async fn sm_07_numbers_beyond_32_bits_count(backend: Backend) {
+    const MANY: u64 = 5_000_000_000;
+    let (a, b) = backend.clients().await;
+    let (a, b) = (a.permit_semaphore("x"), b.permit_semaphore("x"));
+    assert!(a.try_set_permits(MANY).await.unwrap());
+    for _ in 0..50 {
+        let (one, two) = tokio::join!(a.acquire(), b.acquire_many(2));
+        one.unwrap().release().await.unwrap();
+        two.unwrap().release().await.unwrap();
+    }
+    assert_eq!(a.available_permits().await.unwrap(), 5_000_000_000);
+    b.add_permits(-4_999_999_999).await.unwrap();
+    let _last = a.acquire().await.unwrap();
+    let waiting = b.clone();
+    let waiter = tokio::spawn(async move { waiting.acquire_many(1000).await });
+    a.add_permits(4_999_999_999).await.unwrap();
+    let held = within("the waiter", waiter).await.unwrap().unwrap();
+    assert_eq!(a.available_permits().await.unwrap(), 4_999_998_999);
+    held.release().await.unwrap();
+}
+
+async fn tt_01_a_permit_has_a_lease_of_sane_length_or_none(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let semaphore = client.permit_semaphore("x");
+    semaphore.set_permits(1).await.unwrap();
+    for millis in [u64::MAX, u64::MAX - 1, u64::MAX / 2] {
+        let long = semaphore.clone().fixed_lease(Duration::from_millis(millis));
+        let refused = long.acquire().await;
+        assert!(matches!(refused, Err(Error::Config(_))), "{refused:?}");
+        assert_eq!(server.keys().await, ["x"]);
+    }
+    let century = Duration::from_secs(100 * 365 * 24 * 3600);
+    let held = semaphore.clone().fixed_lease(century).acquire().await;
+    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    held.unwrap().release().await.unwrap();
+    assert_eq!(semaphore.available_permits().await.unwrap(), 1);
+}
+
+async fn ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let semaphore = client.permit_semaphore("x");
+    semaphore.set_permits(1).await.unwrap();
+    let held = semaphore.acquire().await.unwrap();
+    let waiting = semaphore.clone();
+    let waiter = tokio::spawn(async move { waiting.acquire().await });
+    let listens = async || testing::stats(&client).listening == 1;
+    eventually("it listens", listens).await;
+    sleep(SECOND / 10).await;
+    let before = server.calls("evalsha").await;
+    let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];
+    for payload in odd {
+        let publish = ["PUBLISH", "redisson_sc:{x}", payload];
+        assert_eq!(server.query::<u64>(&publish).await, 1);
+    }
+    sleep(SECOND / 2).await;
+    let looks = server.calls("evalsha").await - before;
+    assert!(looks <= odd.len() as u64, "{looks} looks");
+    assert!(!waiter.is_finished());
+    let released = Instant::now();
+    held.release().await.unwrap();
+    drop(within("the waiter", waiter).await.unwrap().unwrap());
+    assert!(released.elapsed() < SECOND);
+}
+
+/// A clock that nobody is told of cannot be wrong: the ends of leases go by the server's.
+async fn ck_02_no_client_tells_the_time_of_day(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let semaphore = client.permit_semaphore("x").ttl(SECOND);
+    semaphore.set_permits(2).await.unwrap();
+    let renewed = semaphore.acquire().await.unwrap();
+    let fixed = semaphore.clone().fixed_lease(SECOND).acquire().await;
+    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    let sent = async || testing::stats(&client).renewal_batches > 0;
+    eventually("the renewal is sent", sent).await;
+    drop((renewed, fixed));
+    let back = async || semaphore.available_permits().await.unwrap() == 2;
+    eventually("the permits are back", back).await;
+    type Entry = (u64, u64, u64, Vec<Vec<u8>>, String, String);
+    let log: Vec<Entry> = server.query(&["SLOWLOG", "GET", "-1"]).await;
+    let calls = log.iter().map(|entry| &entry.3);
+    let calls: Vec<_> = calls.filter(|call| call[0] == b"EVALSHA").collect();
+    assert!(calls.len() > 6, "{} calls", calls.len());
+    for word in calls.into_iter().flat_map(|call| &call[2..]) {
+        let number = str::from_utf8(word).ok().and_then(|word| word.parse().ok());
+        assert!(
+            number.is_none_or(|number: u64| number < 1_000_000),
+            "{number:?}"
+        );
+    }
+}

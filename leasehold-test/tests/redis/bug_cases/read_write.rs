@@ -1,0 +1,205 @@
+//! RW, and what else concerns read-write locks. Most of the group is in the conformance suite.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, HoldId, LeaseState, Refusal, testing};
+use leasehold_test::{Backend, Server, eventually};
+use tokio::time::sleep;
+
+use crate::bug_cases::keys::nothing_left;
+use crate::bug_cases::{on_server, on_stores};
+
+on_stores! {
+    memory: Memory [
+        rw_07_nested_writes_last_as_long_as_the_longest,
+        rw_13_nothing_is_renewed_after_the_last_of_nested_reads,
+    ]
+    local: Local [
+        rw_07_nested_writes_last_as_long_as_the_longest,
+        rw_13_nothing_is_renewed_after_the_last_of_nested_reads,
+    ]
+    redis: Redis [
+        rw_07_nested_writes_last_as_long_as_the_longest,
+        rw_13_nothing_is_renewed_after_the_last_of_nested_reads,
+    ]
+}
+
+on_server! {
+    kn_01_readers_and_writers_refuse_a_key_of_another_type,
+    kn_07_every_key_of_a_reader_has_the_prefix_once,
+    kn_08_separators_in_names_mean_nothing_to_readers,
+    om_01_a_full_server_renews_and_releases_both_sides,
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn rw_07_nested_writes_last_as_long_as_the_longest(backend: Backend) {
+    let client = backend.client().await;
+    let lock = client.rw_lock("m").owner(&client.owner());
+    let lease = |seconds| lock.clone().fixed_lease(SECOND * seconds);
+    let mut guards = vec![];
+    for seconds in [10, 1, 10, 1] {
+        guards.push(lease(seconds).write().await.unwrap());
+    }
+    let left = lock.remaining().await.unwrap().unwrap();
+    assert!(left > SECOND * 8 && left <= SECOND * 10, "{left:?}");
+    for guard in guards {
+        guard.release().await.unwrap();
+    }
+}
+
+async fn rw_13_nothing_is_renewed_after_the_last_of_nested_reads(backend: Backend) {
+    let client = backend.client().await;
+    let ttl = Duration::from_millis(450);
+    let lock = client.rw_lock("m").owner(&client.owner()).ttl(ttl);
+    let mut guards = vec![];
+    for _ in 0..3 {
+        guards.push(lock.read().await.unwrap());
+    }
+    eventually("it is renewed", async || {
+        testing::stats(&client).renewal_batches > 0
+    })
+    .await;
+    for guard in guards {
+        guard.release().await.unwrap();
+    }
+    nothing_left(&client, "the last release");
+    let before = testing::stats(&client).renewal_batches;
+    sleep(ttl * 2).await;
+    assert_eq!(testing::stats(&client).renewal_batches, before);
+}
+
+/// Who holds is named by the client alone, and no name of a hold is one of the lock's own fields.
+#[test]
+fn rw_17_nobody_chooses_a_field_of_the_lock() {
+    let writes = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
+    for reserved in ["mode", "read", "write", writes] {
+        assert!(reserved.parse::<HoldId>().is_err(), "{reserved}");
+    }
+}
+
+async fn kn_01_readers_and_writers_refuse_a_key_of_another_type(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let lock = client.rw_lock("m");
+    for put in [
+        &["SET", "m", "text"][..],
+        &["RPUSH", "m", "a"],
+        &["ZADD", "m", "1", "a"],
+        &["HSET", "m", "user", "data"],
+    ] {
+        server.query::<::redis::Value>(put).await;
+        let before: Vec<u8> = server.query(&["DUMP", "m"]).await;
+        let said = [
+            lock.read().await.err(),
+            lock.write().await.err(),
+            lock.try_read_for(SECOND).await.err(),
+            lock.try_write_for(SECOND).await.err(),
+            lock.force_unlock().await.err(),
+            lock.status().await.err(),
+        ];
+        for (call, error) in said.into_iter().enumerate() {
+            let refused = matches!(error, Some(Error::Protocol(_)));
+            assert!(refused, "{put:?} {call}: {error:?}");
+        }
+        assert_eq!(server.query::<Vec<u8>>(&["DUMP", "m"]).await, before);
+        server.query::<u64>(&["DEL", "m"]).await;
+        nothing_left(&client, "a refusal");
+    }
+}
+
+async fn kn_07_every_key_of_a_reader_has_the_prefix_once(server: Server) {
+    let builder = Client::builder().prefix("p:");
+    let client = builder.connect(&server.url()).await.unwrap();
+    let (lock, plain) = (client.rw_lock("m"), Client::connect(&server.url()).await);
+    let reader = lock.read().await.unwrap();
+    let next = tokio::spawn(async move { lock.write().await.unwrap() });
+    eventually("it listens", async || {
+        let channels: Vec<String> = server.query(&["PUBSUB", "CHANNELS"]).await;
+        channels == ["redisson_rwlock:{p:m}"]
+    })
+    .await;
+    let own = format!("{{p:m}}:{}:rwlock_timeout:1", reader.hold_id());
+    assert_eq!(server.keys().await, ["p:m", &own]);
+    assert!(
+        plain
+            .unwrap()
+            .rw_lock("p:m")
+            .is_read_locked()
+            .await
+            .unwrap()
+    );
+    reader.release().await.unwrap();
+    next.await.unwrap().release().await.unwrap();
+}
+
+async fn kn_08_separators_in_names_mean_nothing_to_readers(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let other = Client::connect(&server.url()).await.unwrap();
+    let owner = client.owner();
+    let names = [
+        "a",
+        "a:b",
+        "a:b:",
+        "a:b:c",
+        "{a}:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1",
+        "a:rwlock_timeout:1",
+        "{a}:b:rwlock_timeout:1",
+        "a:write",
+        "mode",
+    ];
+    let mut guards = vec![];
+    for name in names {
+        let free = other.rw_lock(name).try_write().await.unwrap();
+        free.expect("no other name holds it")
+            .release()
+            .await
+            .unwrap();
+        let lock = client.rw_lock(name).owner(&owner);
+        let writer = lock.write().await.unwrap();
+        guards.push([lock.read().await.unwrap(), lock.read().await.unwrap()]);
+        writer.release().await.unwrap();
+    }
+    for (name, guards) in names.into_iter().zip(guards) {
+        assert!(other.rw_lock(name).try_write().await.unwrap().is_none());
+        for guard in guards {
+            guard.release().await.unwrap();
+        }
+        let free = other.rw_lock(name).try_write().await.unwrap();
+        free.expect("nothing of it is left")
+            .release()
+            .await
+            .unwrap();
+    }
+    assert_eq!(server.keys().await, Vec::<String>::new());
+}
+
+async fn om_01_a_full_server_renews_and_releases_both_sides(server: Server) {
+    let client = Client::connect(&server.url()).await.unwrap();
+    let ttl = Duration::from_millis(900);
+    let lock = |name| client.rw_lock(name).ttl(ttl).owner(&client.owner());
+    let (both, shared) = (lock("both"), lock("shared"));
+    let (writer, reader) = (both.write().await.unwrap(), both.read().await.unwrap());
+    let readers = [shared.read().await.unwrap(), shared.read().await.unwrap()];
+    let other = client.rw_lock("shared").read().await.unwrap();
+    server
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    let refused = [
+        client.rw_lock("more").try_read().await.err(),
+        client.rw_lock("shared").try_read().await.err(),
+        client.rw_lock("more").try_write().await.err(),
+    ];
+    for error in refused {
+        let full = matches!(error, Some(Error::Refused(Refusal::OutOfMemory(_))));
+        assert!(full, "{error:?}");
+    }
+    sleep(ttl * 2).await;
+    assert_eq!(writer.lease().state(), LeaseState::Held);
+    writer.release().await.unwrap();
+    for guard in readers.into_iter().chain([reader, other]) {
+        assert_eq!(guard.lease().state(), LeaseState::Held);
+        guard.release().await.unwrap();
+    }
+    assert_eq!(server.keys().await, Vec::<String>::new());
+    nothing_left(&client, "a release");
+}

@@ -1,0 +1,227 @@
+//! SC, OM, KN: servers that forget their scripts, are full, or have many databases.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, LeaseState, Mutex, Refusal, testing};
+use leasehold_test::server::ask;
+use leasehold_test::{Server, eventually, within};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::bug_cases::keys::{kinds, nothing_left};
+use crate::bug_cases::{on_server, waiter};
+
+on_server! {
+    sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing,
+    sc_01_a_lock_is_released_after_a_restart with DURABLE,
+    om_01_a_full_server_renews_and_releases_every_kind,
+    om_02_every_evicted_lock_is_a_loss_that_is_told,
+    kn_10_a_release_in_another_database_wakes_and_frees_nobody_here,
+}
+
+/// A server that forgets nothing by a restart.
+const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+const SECOND: Duration = Duration::from_secs(1);
+const TTL: Duration = Duration::from_millis(900);
+
+async fn client(server: &Server) -> Client {
+    Client::connect(&server.url()).await.unwrap()
+}
+
+/// A mutex of each kind, each with a name of its own.
+fn one_of_each(client: &Client) -> Vec<(&'static str, Mutex)> {
+    let all = kinds(client, "m").into_iter();
+    let own = |(number, _)| kinds(client, &format!("m{number}")).swap_remove(number);
+    all.enumerate().map(own).collect()
+}
+
+/// Every call on one lock, with a waiter of another client.
+async fn everything(client: Client, mutex: Mutex, other: Mutex, end: Instant) -> u32 {
+    let mut rounds = 0;
+    while Instant::now() < end {
+        let guard = mutex.lock().await.unwrap();
+        let waiting = other.clone();
+        let waiting = tokio::spawn(async move { waiting.lock().await.unwrap() });
+        // Some renewals fall into it.
+        sleep(TTL / 2).await;
+        assert_eq!(guard.lease().state(), LeaseState::Held);
+        assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
+        assert!(other.try_lock().await.unwrap().is_none());
+        assert_eq!(mutex.holders().await.unwrap().len(), 1);
+        client.list("*").await.unwrap();
+        guard.release().await.unwrap();
+        let next = waiting.await.unwrap();
+        assert_eq!(other.hold_count(next.hold_id()).await.unwrap(), 1);
+        assert!(mutex.force_unlock().await.unwrap());
+        assert!(matches!(next.release().await, Err(Error::Lost(_))));
+        rounds += 1;
+    }
+    rounds
+}
+
+async fn sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing(server: Server) {
+    let clients = [client(&server).await, client(&server).await];
+    let end = Instant::now() + SECOND * 5;
+    let mut work = JoinSet::new();
+    let [one, two] = clients.each_ref().map(one_of_each);
+    for ((_, mutex), (_, other)) in one.into_iter().zip(two) {
+        let (mutex, other) = (mutex.ttl(TTL), other.ttl(TTL));
+        work.spawn(everything(clients[0].clone(), mutex, other, end));
+    }
+    let mut raw = server.connection().await;
+    let mut flushes = 0;
+    while !work.is_empty() {
+        ask::<()>(&mut raw, &["SCRIPT", "FLUSH"]).await;
+        flushes += 1;
+        while let Some(rounds) = work.try_join_next() {
+            assert!(rounds.unwrap() > 0);
+        }
+    }
+    assert!(flushes > 100, "{flushes}");
+    for client in &clients {
+        eventually("nothing is owed", async || testing::stats(client).owed == 0).await;
+        nothing_left(client, "a flush");
+    }
+    let keys = server.keys().await;
+    let locks = keys.iter().filter(|key| !key.contains("token"));
+    assert_eq!(locks.count(), 0, "{keys:?}");
+}
+
+async fn sc_01_a_lock_is_released_after_a_restart(mut server: Server) {
+    let client = client(&server).await;
+    let mut held = Vec::new();
+    for (kind, mutex) in one_of_each(&client) {
+        held.push((kind, mutex.lock().await.unwrap()));
+    }
+    server.restart().await;
+    for (kind, guard) in held {
+        let released = within(kind, guard.release()).await;
+        assert!(released.is_ok(), "{kind}: {released:?}");
+    }
+    assert_eq!(client.list("*").await.unwrap(), []);
+}
+
+async fn om_01_a_full_server_renews_and_releases_every_kind(server: Server) {
+    let (client, other) = (client(&server).await, client(&server).await);
+    let mut raw = server.connection().await;
+    let mut held = Vec::new();
+    for (kind, mutex) in one_of_each(&client) {
+        let mutex = mutex.ttl(TTL);
+        held.push((kind, mutex.lock().await.unwrap()));
+        if kind == "owned" {
+            held.push(("entered again", mutex.lock().await.unwrap()));
+        }
+    }
+    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "1"]).await;
+    for (kind, mutex) in kinds(&other, "more") {
+        let refused = mutex.try_lock().await;
+        let full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
+        assert!(full, "{kind}: {refused:?}");
+    }
+    sleep(TTL * 2).await;
+    for (kind, guard) in held.into_iter().rev() {
+        assert_eq!(guard.lease().state(), LeaseState::Held, "{kind}");
+        let released = guard.release().await;
+        assert!(released.is_ok(), "{kind}: {released:?}");
+    }
+    nothing_left(&client, "a release");
+    assert_eq!(other.list("*").await.unwrap(), []);
+    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
+    other
+        .mutex("more")
+        .lock()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+}
+
+async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
+    let client = client(&server).await;
+    let mut raw = server.connection().await;
+    ask::<()>(
+        &mut raw,
+        &["CONFIG", "SET", "maxmemory-policy", "allkeys-random"],
+    )
+    .await;
+    let mut held = Vec::new();
+    for number in 0..50 {
+        let name = format!("m{number}");
+        held.push((client.mutex(&name).ttl(TTL * 3).lock().await.unwrap(), name));
+    }
+    let fenced = client.mutex("fenced").fenced();
+    let token = fenced.lock().await.unwrap().token();
+
+    let info: String = ask(&mut raw, &["INFO", "memory"]).await;
+    let used = info
+        .lines()
+        .find_map(|line| line.strip_prefix("used_memory:"));
+    let full = used.unwrap().parse::<u64>().unwrap() + (1 << 20);
+    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", &full.to_string()]).await;
+    let filler = "x".repeat(64 << 10);
+    let mut number = 0;
+    let evicted = loop {
+        number += 1;
+        assert!(number < 10_000, "nothing is evicted");
+        ask::<()>(&mut raw, &["SET", &format!("filler{number}"), &filler]).await;
+        let mut exists = vec!["EXISTS"];
+        exists.extend(held.iter().map(|(_, name)| name.as_str()));
+        let left: usize = ask(&mut raw, &exists).await;
+        if held.len() - left >= 5 {
+            break held.len() - left;
+        }
+    };
+    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
+
+    let lost = |held: &[(leasehold::MutexGuard, String)]| {
+        let lost = held
+            .iter()
+            .filter(|(guard, _)| guard.lease().state() == LeaseState::Lost);
+        lost.count()
+    };
+    let begun = Instant::now();
+    eventually("each loss is told", async || lost(&held) == evicted).await;
+    assert!(begun.elapsed() < TTL + SECOND / 2, "{:?}", begun.elapsed());
+    for (guard, name) in held {
+        let there = ask::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
+        assert_eq!(guard.lease().state() == LeaseState::Held, there, "{name}");
+    }
+    ask::<u64>(&mut raw, &["DEL", "redisson_lock_token:{fenced}", "fenced"]).await;
+    assert!(fenced.lock().await.unwrap().token() > token);
+}
+
+/// Announcements know no databases.
+async fn kn_10_a_release_in_another_database_wakes_and_frees_nobody_here(server: Server) {
+    let there = async || {
+        Client::connect(&format!("{}1", server.url()))
+            .await
+            .unwrap()
+    };
+    let (a, b) = (client(&server).await, client(&server).await);
+    let (a1, b1) = (there().await, there().await);
+    let held = a.mutex("x").lock().await.unwrap();
+    let waiting = waiter(&b, &b.mutex("x")).await;
+    let calls = server.calls("evalsha").await;
+
+    let mut taken = a1.mutex("x").lock().await.unwrap();
+    for round in 0..100 {
+        let next = [&b1, &a1][round % 2].mutex("x");
+        let next = tokio::spawn(async move { next.lock().await.unwrap() });
+        taken.release().await.unwrap();
+        taken = timeout(SECOND * 5, next).await.unwrap().unwrap();
+        assert!(!waiting.is_finished(), "B was let in by another's release");
+        assert_eq!(testing::stats(&b).listening, 1);
+    }
+    taken.release().await.unwrap();
+    let seen = testing::stats(&b);
+    assert!((1..=101).contains(&seen.woken_by_message), "{seen:?}");
+    // A try and a release each time; where a try was too early, two more; and at most one of B's.
+    let calls = server.calls("evalsha").await - calls;
+    assert!(calls <= 101 * 5, "{calls}");
+
+    held.release().await.unwrap();
+    let next = timeout(SECOND * 5, waiting).await.expect("B is woken");
+    next.unwrap().release().await.unwrap();
+    assert_eq!(testing::stats(&b).woken_by_timer, 0);
+}

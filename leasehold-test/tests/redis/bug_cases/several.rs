@@ -1,0 +1,151 @@
+//! MR, AC: several locks that are taken together.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use leasehold::{Client, MultiLock, testing};
+use leasehold_test::{Backend, Random, eventually};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::bug_cases::on_stores;
+
+on_stores! {
+    memory: Memory [
+        ac_07_a_cancelled_wait_keeps_no_member, mr_01_opposite_orders_are_no_deadlock,
+        mr_02_contenders_let_each_other_through, mr_05_a_lease_without_a_limit_is_exclusive,
+        mr_09_all_are_held_when_it_returns,
+    ]
+    local: Local [
+        ac_07_a_cancelled_wait_keeps_no_member, mr_01_opposite_orders_are_no_deadlock,
+        mr_02_contenders_let_each_other_through, mr_05_a_lease_without_a_limit_is_exclusive,
+        mr_09_all_are_held_when_it_returns,
+    ]
+    redis: Redis [
+        ac_07_a_cancelled_wait_keeps_no_member, mr_01_opposite_orders_are_no_deadlock,
+        mr_02_contenders_let_each_other_through, mr_05_a_lease_without_a_limit_is_exclusive,
+        mr_09_all_are_held_when_it_returns,
+    ]
+}
+
+const NAMES: [&str; 3] = ["{t}:1", "{t}:2", "{t}:3"];
+
+/// In one step, or, when they are fenced, one by one.
+fn ways(client: &Client, names: [&str; 3]) -> [MultiLock; 2] {
+    let single = names.map(|name| client.mutex(name).fenced());
+    [client.multi_lock(names), MultiLock::of(single)]
+}
+
+async fn all(mut tasks: JoinSet<()>) {
+    while let Some(ended) = tasks.join_next().await {
+        ended.unwrap();
+    }
+}
+
+async fn ac_07_a_cancelled_wait_keeps_no_member(backend: Backend) {
+    let (a, b) = backend.clients().await;
+    let c = backend.client().await;
+    let _busy = a.mutex(NAMES[2]).lock().await.unwrap();
+    let mut random = Random::seeded("ac_07");
+    for locks in ways(&b, NAMES) {
+        for round in 0..50 {
+            let cancel = random.up_to(Duration::from_millis(10));
+            assert!(timeout(cancel, locks.lock()).await.is_err());
+            for name in &NAMES[..2] {
+                let wait = Duration::from_millis(500);
+                let guard = c.mutex(name).try_lock_for(wait).await.unwrap();
+                guard.expect("nobody has it").release().await.unwrap();
+            }
+            assert_eq!(testing::stats(&b).watched, 0, "{round}: it is renewed");
+        }
+    }
+}
+
+async fn mr_01_opposite_orders_are_no_deadlock(backend: Backend) {
+    let inside = Arc::new(AtomicU32::new(0));
+    let mut tasks = JoinSet::new();
+    let [one, two, three] = NAMES;
+    for names in [NAMES, [three, two, one]] {
+        let client = backend.client().await;
+        for number in 0..10 {
+            let locks = ways(&client, names)[number % 2].clone();
+            let inside = Arc::clone(&inside);
+            tasks.spawn(async move {
+                for _ in 0..8 {
+                    let guard = locks.lock().await.unwrap();
+                    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
+                    sleep(Duration::from_millis(1)).await;
+                    inside.fetch_sub(1, Ordering::SeqCst);
+                    guard.release().await.unwrap();
+                }
+            });
+        }
+    }
+    all(tasks).await;
+    let left = backend.client().await.list("{t}:*").await;
+    assert_eq!(left.unwrap(), []);
+}
+
+async fn mr_02_contenders_let_each_other_through(backend: Backend) {
+    const HOLD: Duration = Duration::from_millis(50);
+    let mut random = Random::seeded("mr_02");
+    let begun = Instant::now();
+    let mut tasks = JoinSet::new();
+    for number in 0..6 {
+        let client = backend.client().await;
+        let mut names = NAMES;
+        names.rotate_left(usize::try_from(random.between(0, 3)).unwrap());
+        let locks = ways(&client, names)[number % 2].clone();
+        tasks.spawn(async move {
+            for _ in 0..8 {
+                let guard = locks.lock().await.unwrap();
+                sleep(HOLD).await;
+                guard.release().await.unwrap();
+            }
+        });
+    }
+    all(tasks).await;
+    let took = begun.elapsed();
+    assert!(took < 2 * 48 * HOLD, "{took:?}");
+}
+
+async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {
+    let inside = Arc::new(AtomicU32::new(0));
+    let (one, two) = backend.clients().await;
+    let mut tasks = JoinSet::new();
+    for (number, client) in [&one, &two].into_iter().cycle().take(8).enumerate() {
+        let locks = ways(client, NAMES)[number / 2 % 2].clone();
+        let locks = locks.fixed_lease(Duration::from_secs(5));
+        let inside = Arc::clone(&inside);
+        tasks.spawn(async move {
+            for _ in 0..15 {
+                let guard = locks.lock().await.unwrap();
+                assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
+                sleep(Duration::from_millis(2)).await;
+                inside.fetch_sub(1, Ordering::SeqCst);
+                guard.release().await.unwrap();
+            }
+        });
+    }
+    all(tasks).await;
+}
+
+async fn mr_09_all_are_held_when_it_returns(backend: Backend) {
+    let (a, b) = backend.clients().await;
+    let lease = Duration::from_millis(300);
+    for locks in ways(&a, NAMES) {
+        let busy = b.mutex(NAMES[2]).lock().await.unwrap();
+        let locks = locks.fixed_lease(lease);
+        let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
+        sleep(2 * lease).await;
+        busy.release().await.unwrap();
+        let guard = waiting.await.unwrap();
+        for hold in guard.holds() {
+            let left = b.mutex(&hold.name).remaining().await.unwrap().unwrap();
+            assert!(b.mutex(&hold.name).is_held_by(&hold.hold).await.unwrap());
+            assert!(left > lease / 2, "{left:?}");
+        }
+        eventually("they end", async || !guard.is_held()).await;
+    }
+}

@@ -1,0 +1,179 @@
+//! TT: locks without an end, and what is told of the time that is left. CK: clocks that jump.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, Memory, Wire, testing};
+use leasehold_test::{Backend, Server, eventually};
+use tokio::time::{Instant, timeout};
+
+use crate::bug_cases::{on_server, on_stores, waiter};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+on_stores! {
+    memory: Memory [
+        tt_04_a_lock_without_an_end_is_waited_for_and_found_free,
+        tt_05_free_and_endless_are_told_apart,
+    ]
+    redis: Redis [
+        tt_04_a_lock_without_an_end_is_waited_for_and_found_free,
+        tt_05_free_and_endless_are_told_apart,
+    ]
+}
+
+on_server! {
+    tt_03_a_release_writes_no_key_whatever_the_timeouts,
+    ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease,
+}
+
+async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backend) {
+    let (a, b) = backend.clients().await;
+    let c = backend.client().await;
+    // Its holder lets go of it, or never does and somebody breaks it.
+    for broken in [false, true] {
+        // A renewed lease would get an end again.
+        let mutex = a.mutex("x").fixed_lease(60 * SECOND);
+        let guard = mutex.lock().await.unwrap();
+        backend.persist("x").await;
+
+        let (begun, asked) = (Instant::now(), backend.scripts_run().await);
+        assert!(b.mutex("x").try_lock_for(SECOND).await.unwrap().is_none());
+        let took = begun.elapsed();
+        assert!(
+            took >= SECOND && took < SECOND + backend.slack(),
+            "{took:?}"
+        );
+        if let Some(asked) = asked {
+            let asked = backend.scripts_run().await.unwrap() - asked;
+            assert!(asked <= 3, "{asked} calls");
+        }
+
+        let waiting = waiter(&c, &c.mutex("x")).await;
+        if broken {
+            let _ = guard.forget();
+            assert!(b.mutex("x").force_unlock().await.unwrap());
+        } else {
+            guard.release().await.unwrap();
+        }
+        let held = timeout(backend.slack(), waiting).await;
+        held.expect("C is woken").unwrap().release().await.unwrap();
+    }
+    assert_eq!(testing::stats(&c).woken_by_timer, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tt_04_a_lock_without_an_end_is_looked_at_now_and_then() {
+    let memory = Memory::new();
+    let client = || Client::builder().memory(&memory);
+    let (a, b) = (client(), client());
+    let _ = a.mutex("x").lock().await.unwrap().forget();
+    assert!(testing::persist(&a, "x").unwrap());
+    let mutex = b.mutex("x");
+    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    tokio::time::sleep(300 * SECOND).await;
+    assert!(!waiting.is_finished());
+    // Nobody announces that.
+    assert!(testing::delete(&a, "x").unwrap());
+    let begun = Instant::now();
+    waiting.await.unwrap().release().await.unwrap();
+    assert!(begun.elapsed() <= 31 * SECOND, "{:?}", begun.elapsed());
+}
+
+async fn tt_05_free_and_endless_are_told_apart(backend: Backend) {
+    let client = backend.client().await;
+    for wire in [Wire::Redisson, Wire::Plain] {
+        let mutex = client.mutex("x").wire(wire);
+        assert_eq!(mutex.status().await.unwrap(), None);
+        assert_eq!(mutex.remaining().await.unwrap(), None);
+
+        let short = mutex.clone().fixed_lease(SECOND * 2 / 5);
+        let guard = short.lock().await.unwrap();
+        match mutex.remaining().await.unwrap() {
+            Some(left) => assert!(left > Duration::ZERO && left <= SECOND * 2 / 5, "{left:?}"),
+            // It ran out while this machine was busy.
+            None => assert_eq!(mutex.status().await.unwrap(), None),
+        }
+        let _ = guard.release().await;
+
+        let long = mutex.clone().fixed_lease(90 * SECOND);
+        let guard = long.lock().await.unwrap();
+        let left = mutex.remaining().await.unwrap().unwrap();
+        assert!(left > 60 * SECOND && left <= 90 * SECOND, "{left:?}");
+
+        backend.persist("x").await;
+        let endless = mutex.status().await.unwrap().expect("it is held");
+        assert_eq!(
+            (&endless.holders[0].hold, endless.remaining),
+            (guard.hold_id(), None)
+        );
+        assert!(mutex.is_locked().await.unwrap());
+        guard.release().await.unwrap();
+    }
+}
+
+/// Others remember a release in a key of its own, for a time that they compute from settings.
+async fn tt_03_a_release_writes_no_key_whatever_the_timeouts(server: Server) {
+    let build = |response, call| {
+        Client::builder()
+            .response_timeout(response)
+            .call_timeout(call)
+    };
+    for (response, call) in [(Duration::ZERO, SECOND), (SECOND, Duration::MAX)] {
+        let refused = build(response, call).connect(&server.url()).await;
+        assert!(matches!(refused, Err(Error::Config(_))), "{refused:?}");
+    }
+    let most = 3600 * SECOND;
+    for (response, call) in [
+        (SECOND, SECOND),
+        (SECOND, most),
+        (most, SECOND),
+        (most, most),
+    ] {
+        let client = build(response, call).connect(&server.url()).await.unwrap();
+        let other = Client::connect(&server.url()).await.unwrap();
+        let guard = client.mutex("x").lock().await.unwrap();
+        let waiting = waiter(&other, &other.mutex("x")).await;
+        server.query::<()>(&["CONFIG", "RESETSTAT"]).await;
+        guard.release().await.unwrap();
+        let woken = timeout(5 * SECOND, waiting).await.expect("it is woken");
+        let expiries = server.calls("pexpire").await + server.calls("set").await;
+        assert_eq!(
+            expiries, 1,
+            "the end of the next hold's lease, and nothing else"
+        );
+        woken.unwrap().release().await.unwrap();
+        assert_eq!(server.keys().await, Vec::<String>::new());
+    }
+}
+
+/// What a server's clock does to a lock by going `ahead` seconds on, or back: the end of a key is a
+/// time on that clock.
+async fn jump(server: &Server, name: &str, ahead: i64) {
+    let left: i64 = server.query(&["PTTL", name]).await;
+    let left = (left - ahead * 1000).to_string();
+    assert!(server.query::<bool>(&["PEXPIRE", name, &left]).await);
+}
+
+async fn ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease(server: Server) {
+    let a = Client::connect(&server.url()).await.unwrap();
+    let b = Client::connect(&server.url()).await.unwrap();
+    let ttl = 3 * SECOND;
+    let held = a.mutex("x").ttl(ttl).lock().await.unwrap();
+    jump(&server, "x", 3600).await;
+    let told = timeout(ttl / 3 + SECOND / 2, held.lost()).await;
+    told.expect("the loss is told within a third of the TTL");
+    assert_eq!(server.keys().await, Vec::<String>::new());
+
+    let lease = 2 * SECOND;
+    let asked = Instant::now();
+    let held = b.mutex("x").fixed_lease(lease).lock().await.unwrap();
+    jump(&server, "x", -3600).await;
+    held.lost().await;
+    let (after, slack) = (asked.elapsed(), SECOND / 2);
+    assert!(after < lease + slack, "{after:?}");
+    assert!(a.mutex("x").try_lock().await.unwrap().is_none());
+    // It comes too late, and frees the lock all the same.
+    let released = held.release().await;
+    assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+    eventually("the lock is free", async || server.keys().await.is_empty()).await;
+}

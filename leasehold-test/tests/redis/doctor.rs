@@ -1,0 +1,339 @@
+//! What makes a server unsafe for locks is found, with what cures it, and nothing is found that is
+//! not there.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use leasehold::{Client, Error, Examined, Finding, Refusal, Severity, Topic};
+use leasehold_test::server::ask;
+use leasehold_test::{Cluster, Group, Server, eventually};
+
+/// Keeps all that it is told.
+const SOUND: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+
+async fn examine(url: &str) -> Vec<Examined> {
+    Client::builder().examine(url).await.unwrap()
+}
+
+/// What was found of that topic at a server.
+fn found<'a>(all: &'a [Examined], server: &Server, topic: Topic) -> Option<&'a Finding> {
+    let end = format!(":{}", server.port());
+    let server = all.iter().find(|one| one.name.ends_with(&end));
+    let server = server.unwrap_or_else(|| panic!("{end} was not looked at: {all:#?}"));
+    let mut findings = server.findings.iter();
+    findings.find(|finding| finding.topic == topic)
+}
+
+fn severity(all: &[Examined], server: &Server, topic: Topic) -> Option<Severity> {
+    found(all, server, topic).map(|finding| finding.severity)
+}
+
+/// Runs the commands by which a finding is cured: `CONFIG SET name value, and …`.
+async fn cure(server: &Server, finding: &Finding) {
+    let cure = finding.cure.as_ref().unwrap();
+    let command: Vec<_> = cure.split(',').next().unwrap().split(' ').collect();
+    assert_eq!(command[..2], ["CONFIG", "SET"], "{cure}");
+    server.query::<()>(&command).await;
+}
+
+#[tokio::test]
+async fn nothing_is_found_at_a_sound_server_and_nothing_is_changed() {
+    let server = Server::start_with(&SOUND).await;
+    let before: u64 = server.query(&["LASTSAVE"]).await;
+    let all = examine(&server.url()).await;
+    assert_eq!(all.len(), 1, "{all:#?}");
+    assert_eq!(all[0].findings, vec![]);
+    assert!(all[0].what.starts_with("master, "), "{}", all[0].what);
+    let client = Client::connect(&server.url()).await.unwrap();
+    assert_eq!(client.examine().await.unwrap(), all);
+    client.close().await;
+    let again = tokio::task::spawn_blocking(move || {
+        let url = server.url();
+        let found = leasehold::blocking::Client::builder().examine(&url);
+        (found, server)
+    });
+    let (again, server) = again.await.unwrap();
+    assert_eq!(again.unwrap(), all);
+    assert_eq!(server.query::<Vec<String>>(&["KEYS", "*"]).await, [""; 0]);
+    assert_eq!(server.query::<u64>(&["LASTSAVE"]).await, before);
+}
+
+#[tokio::test]
+async fn a_server_that_deletes_locks_is_found_and_cured() {
+    let policy = ["--maxmemory-policy", "volatile-lru"];
+    let server = Server::start_with(&[&SOUND[..], &policy].concat()).await;
+    let all = examine(&server.url()).await;
+    assert_eq!(
+        severity(&all, &server, Topic::Eviction),
+        Some(Severity::Note)
+    );
+    for policy in ["volatile-ttl", "allkeys-random", "volatile-lru"] {
+        for (setting, value) in [("maxmemory", "1gb"), ("maxmemory-policy", policy)] {
+            let set = ["CONFIG", "SET", setting, value];
+            server.query::<()>(&set).await;
+        }
+        let all = examine(&server.url()).await;
+        let finding = found(&all, &server, Topic::Eviction).unwrap();
+        assert_eq!(finding.severity, Severity::Error);
+        assert!(finding.seen.contains(policy), "{finding:?}");
+        cure(&server, finding).await;
+        let all = examine(&server.url()).await;
+        assert_eq!(all[0].findings, vec![]);
+    }
+}
+
+#[tokio::test]
+async fn what_a_restart_forgets_is_told() {
+    let server = Server::start().await;
+    let persistence = async || {
+        let all = examine(&server.url()).await;
+        let finding = found(&all, &server, Topic::Persistence);
+        finding.map(|finding| (finding.severity, finding.seen.clone()))
+    };
+    let (severity, seen) = persistence().await.unwrap();
+    assert_eq!(severity, Severity::Warning);
+    assert!(seen.contains("nothing"), "{seen}");
+    server
+        .query::<()>(&["CONFIG", "SET", "save", "3600 1"])
+        .await;
+    let (severity, seen) = persistence().await.unwrap();
+    assert_eq!(severity, Severity::Warning);
+    assert!(seen.contains("snapshots"), "{seen}");
+    let all = examine(&server.url()).await;
+    cure(&server, found(&all, &server, Topic::Persistence).unwrap()).await;
+    assert_eq!(persistence().await.unwrap().0, Severity::Note);
+    let all = examine(&server.url()).await;
+    cure(&server, found(&all, &server, Topic::Persistence).unwrap()).await;
+    assert_eq!(persistence().await, None);
+}
+
+#[tokio::test]
+async fn a_server_that_takes_no_writes_or_soon_no_more_is_found() {
+    let server = Server::start_with(&SOUND).await;
+    let used: String = server.query(&["INFO", "memory"]).await;
+    let used = used
+        .lines()
+        .find_map(|line| line.strip_prefix("used_memory:"));
+    let used: u64 = used.unwrap().parse().unwrap();
+    for (limit, topic, severity) in [
+        (used / 2, Topic::Writes, Severity::Error),
+        (used * 21 / 20, Topic::Memory, Severity::Warning),
+    ] {
+        let limit = limit.to_string();
+        let set = ["CONFIG", "SET", "maxmemory", &limit];
+        server.query::<()>(&set).await;
+        let all = examine(&server.url()).await;
+        let found = found(&all, &server, topic);
+        assert_eq!(found.map(|it| it.severity), Some(severity), "{all:#?}");
+    }
+}
+
+#[tokio::test]
+async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
+    let master = Server::start_with(&SOUND).await;
+    let port = master.port().to_string();
+    let of = ["--replicaof", "127.0.0.1", &port];
+    let replica = Server::start_with(&[&SOUND[..], &of].concat()).await;
+    eventually("the replica follows", async || {
+        let info: String = master.query(&["INFO", "replication"]).await;
+        info.contains("state=online")
+    })
+    .await;
+
+    let all = examine(&master.url()).await;
+    let finding = found(&all, &master, Topic::Failover).unwrap();
+    assert_eq!(finding.severity, Severity::Warning);
+    cure(&master, finding).await;
+    assert!(all[1].what.starts_with("replica, "), "{all:#?}");
+    let all = examine(&master.url()).await;
+    assert_eq!(
+        severity(&all, &master, Topic::Failover),
+        Some(Severity::Note)
+    );
+    assert_eq!(all[1].findings, vec![], "it follows, and keeps all");
+
+    let alone = replica.url();
+    assert!(Client::connect(&alone).await.is_err());
+    let all = examine(&alone).await;
+    let finding = found(&all, &replica, Topic::Role).unwrap();
+    assert_eq!(finding.severity, Severity::Error);
+    assert!(finding.cure.as_ref().unwrap().contains(&port));
+    // With its master beside it in the URL there is nothing wrong with it.
+    let both = format!("redis://127.0.0.1:{},127.0.0.1:{port}", replica.port());
+    assert_eq!(severity(&examine(&both).await, &replica, Topic::Role), None);
+
+    replica.pause();
+    let both = Client::builder().connect_timeout(std::time::Duration::from_millis(500));
+    let all = both.examine(&master.url()).await.unwrap();
+    assert_eq!(severity(&all, &replica, Topic::Reach), Some(Severity::Note));
+    replica.resume();
+    replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
+    let both = format!("redis://127.0.0.1:{},127.0.0.1:{port}", replica.port());
+    let all = examine(&both).await;
+    for server in [&master, &replica] {
+        assert_eq!(severity(&all, server, Topic::Role), Some(Severity::Error));
+    }
+}
+
+#[tokio::test]
+async fn what_a_server_does_not_know_is_found() {
+    for (command, severity) in [("GETEX", Severity::Warning), ("EVALSHA", Severity::Error)] {
+        let rename = ["--rename-command", command, ""];
+        let server = Server::start_with(&[&SOUND[..], &rename].concat()).await;
+        let all = examine(&server.url()).await;
+        let finding = found(&all, &server, Topic::Commands).unwrap();
+        assert_eq!(finding.severity, severity);
+        assert!(finding.seen.contains(command), "{finding:?}");
+        assert_eq!(all[0].findings.len(), 1, "{all:#?}");
+    }
+}
+
+#[tokio::test]
+async fn each_right_that_is_missing_is_named() {
+    let server = Server::start_with(&SOUND).await;
+    let mut raw = server.connection().await;
+    let page = include_str!("../../../leasehold/src/manual/connecting.md");
+    let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
+    // Old servers do not know it, and nothing is missing without.
+    let line = line.unwrap().replace(" +client|setinfo", "");
+    let user: Vec<_> = line.split(' ').collect();
+    let examine = async || {
+        let url = format!("redis://locks:change-me@127.0.0.1:{}/", server.port());
+        let client = Client::builder().prefix("app:");
+        client.examine(&url).await.unwrap()
+    };
+    ask::<()>(&mut raw, &user).await;
+    let all = examine().await;
+    let topics: Vec<_> = all[0].findings.iter().map(|it| it.topic).collect();
+    assert_eq!(topics, [Topic::Unseen], "{all:#?}");
+    assert!(!format!("{all:?}").contains("change-me"));
+
+    let is_right = |word: &&&str| word.starts_with(['+', '~', '&']);
+    let rights: Vec<_> = user.iter().filter(is_right).collect();
+    assert!(rights.len() > 50, "{rights:?}");
+    for missing in rights {
+        // Only the number of the database needs it, and what is within another one is granted.
+        let covered = ["+select", "&redisson_lock__channel:{app:*}:*"];
+        if covered.contains(missing) {
+            continue;
+        }
+        let less = user.iter().filter(|word| *word != missing);
+        let less: Vec<_> = [&user[..3], &["reset"]]
+            .concat()
+            .into_iter()
+            .chain(less.skip(3).copied())
+            .collect();
+        ask::<()>(&mut raw, &less).await;
+        let all = examine().await;
+        let begin = missing.trim_end_matches(['*', '}']);
+        let names = |finding: &&Finding| {
+            let cure = finding.cure.as_deref().unwrap_or_default();
+            finding.topic == Topic::Rights && cure.contains(begin)
+        };
+        let finding = all[0].findings.iter().find(names);
+        let finding = finding.unwrap_or_else(|| panic!("without {missing}: {all:#?}"));
+        // The cure does what it says.
+        let cure: Vec<_> = finding.cure.as_ref().unwrap().split(' ').collect();
+        let cure: Vec<_> = cure
+            .into_iter()
+            .map(|it| it.replace("USER", "locks"))
+            .collect();
+        let cure: Vec<_> = cure.iter().map(String::as_str).collect();
+        let cure = [&["ACL", "SETUSER", "locks"], &cure[3..]].concat();
+        ask::<()>(&mut raw, &cure).await;
+    }
+    assert_eq!(server.keys().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn sentinels_that_are_too_few_are_found() {
+    let settings = [("down-after-milliseconds", "500")];
+    let mut group = Group::start_with(&SOUND, &settings).await;
+    let all = examine(&group.url()).await;
+    assert_eq!(all.len(), 4, "the sentinels, and three servers: {all:#?}");
+    assert_eq!(all[0].findings, vec![]);
+    assert_eq!(
+        severity(&all, &group.servers[0], Topic::Failover),
+        Some(Severity::Warning)
+    );
+    let one = group
+        .url()
+        .replace(&format!(":{},", group.sentinels[0].port()), ":1,");
+    assert_eq!(examine(&one).await[0].worst(), Some(Severity::Warning));
+
+    group.sentinels[1].kill();
+    group.sentinels[2].kill();
+    eventually("nobody could choose another master", async || {
+        let all = examine(&group.url()).await;
+        let findings = all[0].findings.iter();
+        let mut seen = findings.filter(|finding| finding.topic == Topic::Sentinels);
+        seen.any(|finding| finding.seen.contains("NOQUORUM"))
+    })
+    .await;
+
+    let unknown = group.url().replace("/locks", "/other");
+    let error = Client::builder().examine(&unknown).await;
+    assert!(matches!(error, Err(Error::Config(_))));
+}
+
+#[tokio::test]
+async fn slots_without_a_server_and_masters_without_a_replica_are_found() {
+    let mut cluster = Cluster::start_with(3, &SOUND).await;
+    let all = examine(&cluster.url()).await;
+    assert_eq!(all.len(), 7, "the cluster, and six servers: {all:#?}");
+    let expected = |finding: &Finding| {
+        // Only servers from 7.0 on have channels with slots.
+        [Topic::Failover, Topic::Announcements].contains(&finding.topic)
+    };
+    let mut findings = all.iter().flat_map(|server| &server.findings);
+    assert!(findings.all(expected), "{all:#?}");
+
+    let plain = format!("redis://127.0.0.1:{}", cluster.servers[0].port());
+    let all = examine(&plain).await;
+    let role = severity(&all, &cluster.servers[0], Topic::Role);
+    assert_eq!(role, Some(Severity::Error));
+
+    for server in &cluster.servers {
+        server.query::<()>(&["CLUSTER", "DELSLOTS", "7"]).await;
+    }
+    cluster.servers[4].kill();
+    eventually("both are found", async || {
+        let all = examine(&cluster.url()).await;
+        let slots = all[0].findings.iter().find(|it| it.topic == Topic::Slots);
+        slots.is_some_and(|it| it.severity == Severity::Error)
+            && severity(&all, &cluster.servers[4], Topic::Reach) == Some(Severity::Warning)
+            && severity(&all, &cluster.servers[1], Topic::Replicas) == Some(Severity::Warning)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_server_that_cannot_be_looked_at_is_an_error() {
+    let server = Server::start_with(&["--requirepass", "hunter2"]).await;
+    let examine = async |url: &str| Client::builder().examine(url).await;
+    let error = examine(&server.url()).await.unwrap_err();
+    assert!(
+        matches!(error, Error::Refused(Refusal::Auth(_))),
+        "{error:?}"
+    );
+    let known = format!("redis://:hunter2@127.0.0.1:{}/", server.port());
+    let all = examine(&known).await.unwrap();
+    assert!(!format!("{all:?}").contains("hunter2"));
+    let error = examine("redis://127.0.0.1:1/").await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    assert!(matches!(examine("http://a").await, Err(Error::Config(_))));
+}
+
+#[tokio::test]
+async fn stores_without_a_server_say_whom_they_are_for() {
+    let owner_only = fs::Permissions::from_mode(0o700);
+    let dir = tempfile::Builder::new().permissions(owner_only).tempdir();
+    let dir = dir.unwrap();
+    let here = examine(&format!("local:{}", dir.path().display())).await;
+    let inside = Client::memory().examine().await.unwrap();
+    for (all, name) in [(here, "this machine"), (inside, "this process")] {
+        assert_eq!(all[0].name, name);
+        assert_eq!(all[0].worst(), Some(Severity::Note));
+        assert_eq!(all[0].findings[0].topic, Topic::Reach);
+    }
+}

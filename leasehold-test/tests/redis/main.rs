@@ -1,0 +1,25 @@
+//! Behaviour specific to Redis: key formats, scripts, connections, ACLs and RedLock.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "test helpers fail by panicking"
+)]
+
+mod bug_cases;
+mod connections;
+mod doctor;
+mod errands;
+mod fair;
+mod fencing;
+mod golden;
+mod permits;
+mod plain_wire;
+mod protocol_page;
+mod red_lock;
+mod red_lock_cases;
+mod redis_store;
+mod rights;
+mod rw_wire;
+mod scripts;
+mod tls;

@@ -1,0 +1,702 @@
+//! Semaphores whose permits have leases, on a real server: their key states beside those of
+//! Redisson, and what a server may refuse.
+//!
+//! Where we deviate, and on purpose:
+//!
+//! | Redisson | we | why |
+//! |---|---|---|
+//! | the ends of leases go by the client's clock | by the server's | clients whose clocks differ agree |
+//! | who takes k permits first strikes off k that ran out | what ran out counts as free, and up to 100 more are struck off | a call is exact and short, however many holders died |
+//! | looking strikes off all that ran out | looking changes nothing | the same |
+//! | a permit that is released after its end comes back, and the reply says no | the same | |
+//! | releasing several, one of which is gone, releases none | those that are out come back, and the reply says lost | a release must leave nothing behind |
+//! | adding permits drops the TTL of the semaphore | it stays | no operation changes the life of another's key |
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use leasehold::testing::{self, Call, PermitCall};
+use leasehold::{Client, Error, PermitSemaphore, Refusal};
+use leasehold_test::proxy::{Aim, Point, Then};
+use leasehold_test::{Proxy, Random, Server, eventually, soak, within};
+use redis::RedisResult;
+use tokio::task::{JoinSet, LocalSet};
+use tokio::time::{Instant, sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The end that Redisson gives to a permit without a lease.
+const NEVER: u64 = 922_337_203_685_477;
+const ONE: &str = "71b96ce827464f0c9d6e0d7c1f3a5b11";
+const OUT: &str = "{s}:timeout";
+const CHANNEL: &str = "redisson_sc:{s}";
+
+async fn server_and_client() -> (Server, Client, PermitSemaphore) {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let semaphore = client.permit_semaphore("s");
+    (server, client, semaphore)
+}
+
+async fn number(server: &Server) -> Option<i64> {
+    server.query(&["GET", "s"]).await
+}
+
+/// The ids of the permits that are out, as they can be read, with their ends.
+async fn out(server: &Server) -> Vec<(String, u64)> {
+    let script = "local seen, all = redis.call('zrange', KEYS[1], 0, -1, 'withscores'), {} \
+        for i = 1, #seen, 2 do \
+            all[i] = string.gsub(seen[i], '.', function(c) \
+                return string.format('%02x', string.byte(c)) end) \
+            all[i + 1] = string.format('%.0f', tonumber(seen[i + 1])) \
+        end return all";
+    server.query(&["EVAL", script, "1", OUT]).await
+}
+
+/// Does what Redisson does when it takes a permit: `id` is written as 16 bytes.
+async fn redisson_takes(server: &Server, id: &str, end: u64) {
+    let script = "redis.call('decrby', KEYS[1], 1) \
+        local id = string.gsub(ARGV[1], '%x%x', function(pair) \
+            return string.char(tonumber(pair, 16)) end) \
+        return redis.call('zadd', KEYS[2], ARGV[2], id)";
+    let end = end.to_string();
+    let call = ["EVAL", script, "2", "s", OUT, id, &end];
+    assert_eq!(server.query::<u64>(&call).await, 1);
+}
+
+/// Lets so many permits have been taken by holders that died.
+async fn leave_expired(server: &Server, count: u64) {
+    let script = "redis.call('decrby', KEYS[1], ARGV[1]) \
+        for i = 1, ARGV[1] do \
+            redis.call('zadd', KEYS[2], i, struct.pack('>I4I4I4I4', 0, 0, 0, i)) \
+        end return 1";
+    let call = ["EVAL", script, "2", "s", OUT, &count.to_string()];
+    assert_eq!(server.query::<u64>(&call).await, 1);
+}
+
+/// The server's time of day in ms.
+async fn now(server: &Server) -> u64 {
+    let (seconds, micros): (u64, u64) = server.query(&["TIME"]).await;
+    seconds * 1000 + micros / 1000
+}
+
+#[tokio::test]
+async fn the_states_are_those_that_redisson_sees() {
+    let (server, _client, semaphore) = server_and_client().await;
+    let mut told = server.listen(CHANNEL).await;
+    assert!(semaphore.try_set_permits(2).await.unwrap());
+    assert_eq!(told.next().await, "2");
+    assert_eq!(server.keys().await, ["s"]);
+    let begun = now(&server).await;
+    let permit = semaphore.acquire().await.unwrap();
+    assert_eq!(server.keys().await, ["s", OUT]);
+    assert_eq!(number(&server).await, Some(1));
+    let [(id, end)] = &out(&server).await[..] else {
+        unreachable!("one permit is out");
+    };
+    assert_eq!(id, permit.hold_id().as_str());
+    assert!((begun + 30_000..begun + 35_000).contains(end), "{end}");
+    semaphore.set_permits(5).await.unwrap();
+    assert_eq!(
+        (number(&server).await, told.next().await),
+        (Some(4), "5".into())
+    );
+    semaphore.set_permits(5).await.unwrap();
+    semaphore.set_permits(0).await.unwrap();
+    assert_eq!(
+        (number(&server).await, told.next().await),
+        (Some(-1), "0".into())
+    );
+    semaphore.add_permits(-1).await.unwrap();
+    semaphore.add_permits(3).await.unwrap();
+    assert_eq!(
+        (number(&server).await, told.next().await),
+        (Some(1), "3".into())
+    );
+    permit.release().await.unwrap();
+    assert_eq!(
+        (number(&server).await, told.next().await),
+        (Some(2), "2".into())
+    );
+    assert_eq!(server.keys().await, ["s"]);
+    assert!(semaphore.delete().await.unwrap());
+    assert_eq!(server.keys().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn several_permits_are_as_many_entries() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(5).await.unwrap();
+    let permits = semaphore.acquire_many(3).await.unwrap();
+    let ids: Vec<_> = out(&server).await.into_iter().map(|(id, _)| id).collect();
+    let first = permits.hold_id().as_str().strip_suffix("x3").unwrap();
+    assert_eq!(ids[0], first);
+    assert!(
+        ids.iter()
+            .all(|id| id.len() == 32 && id[..24] == first[..24])
+    );
+    assert_eq!((ids.len(), number(&server).await), (3, Some(2)));
+    permits.release().await.unwrap();
+    assert_eq!(
+        (server.keys().await, number(&server).await),
+        (vec!["s".to_owned()], Some(5))
+    );
+}
+
+#[tokio::test]
+async fn permits_of_redisson_count_and_come_back_with_their_leases() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(1).await.unwrap();
+    redisson_takes(&server, ONE, now(&server).await + 1_000).await;
+    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    let begun = Instant::now();
+    let permit = within("the permit", semaphore.acquire()).await.unwrap();
+    assert!(begun.elapsed() < 2 * SECOND);
+    assert_eq!(
+        (out(&server).await.len(), number(&server).await),
+        (1, Some(0))
+    );
+    permit.release().await.unwrap();
+}
+
+/// Redisson before 3.17 wrote texts of 32 digits.
+#[tokio::test]
+async fn permits_with_ids_of_another_form_are_shown_and_left_alone() {
+    let (server, client, semaphore) = server_and_client().await;
+    assert!(semaphore.try_set_permits(1).await.unwrap());
+    let never = NEVER.to_string();
+    let texts = ["ZADD", OUT, &never, ONE, &never, "a\n"];
+    assert_eq!(server.query::<u64>(&texts).await, 2);
+    let status = client.status("s").await.unwrap().unwrap();
+    let shown: Vec<_> = status.holders.iter().map(|it| it.hold.as_str()).collect();
+    assert_eq!(shown, [&format!("[{ONE}]"), r"[a\n]"]);
+    assert_eq!(semaphore.holders().await.unwrap(), status.holders);
+    let broken = client.force_unlock("s").await;
+    assert!(matches!(broken, Err(Error::Protocol(_))), "{broken:?}");
+    assert_eq!(server.query::<u64>(&["ZCARD", OUT]).await, 2);
+}
+
+#[tokio::test]
+async fn ten_thousand_expired_permits_are_free_and_no_call_does_much() {
+    const ALL: i64 = 20_000;
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore
+        .set_permits(ALL.try_into().unwrap())
+        .await
+        .unwrap();
+    leave_expired(&server, 20_000).await;
+    assert_eq!(number(&server).await, Some(0));
+    assert_eq!(semaphore.available_permits().await.unwrap(), ALL);
+    let left = async || out(&server).await.len();
+    assert_eq!(left().await, 20_000);
+    let mut before = 20_000;
+    for permits in [1, 1000, 7] {
+        let held = semaphore.try_acquire_many(permits).await.unwrap().unwrap();
+        let held_now = usize::from(permits);
+        let struck = before + held_now - left().await;
+        assert_eq!(struck, 100 + held_now, "for {permits}");
+        let free = ALL - i64::from(permits);
+        assert_eq!(semaphore.available_permits().await.unwrap(), free);
+        held.release().await.unwrap();
+        before = left().await;
+    }
+    semaphore.add_permits(5).await.unwrap();
+    assert_eq!(semaphore.permits().await.unwrap(), ALL + 5);
+}
+
+#[tokio::test]
+async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
+    let (server, client, semaphore) = server_and_client().await;
+    semaphore.set_permits(1).await.unwrap();
+    redisson_takes(&server, ONE, NEVER).await;
+    let before = server.calls("evalsha").await;
+    let (begun, wait) = (Instant::now(), 2 * SECOND);
+    assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
+    assert!(begun.elapsed() >= wait);
+    let asked = server.calls("evalsha").await - before;
+    assert!(asked <= 3, "it asked {asked} times");
+    let waiter = tokio::spawn({
+        let semaphore = semaphore.clone();
+        async move { semaphore.acquire().await.unwrap() }
+    });
+    let listens = async || testing::stats(&client).listening == 1;
+    eventually("it listens", listens).await;
+    let adopted = semaphore.adopt(ONE.parse().unwrap()).await.unwrap();
+    // A lease that has no end is not given one.
+    assert_eq!(out(&server).await, [(ONE.to_owned(), NEVER)]);
+    adopted.release().await.unwrap();
+    let next = within("the waiter", waiter).await.unwrap();
+    next.release().await.unwrap();
+    assert_eq!(number(&server).await, Some(1));
+}
+
+#[tokio::test]
+async fn permits_that_ran_out_are_free_also_where_fewer_were_set() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(1_000).await.unwrap();
+    leave_expired(&server, 1_000).await;
+    semaphore.set_permits(2).await.unwrap();
+    assert_eq!(number(&server).await, Some(-998));
+    let two = semaphore.try_acquire_many(2).await.unwrap().unwrap();
+    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    two.release().await.unwrap();
+    assert_eq!(semaphore.available_permits().await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn a_semaphore_with_an_end_leaves_no_key() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(2).await.unwrap();
+    assert_eq!(server.query::<u64>(&["PEXPIRE", "s", "1500"]).await, 1);
+    semaphore.add_permits(1).await.unwrap();
+    let permit = semaphore.acquire().await.unwrap();
+    for key in ["s", OUT] {
+        let left: i64 = server.query(&["PTTL", key]).await;
+        assert!((1..=1500).contains(&left), "{key} {left}");
+    }
+    eventually("no key is left", async || server.keys().await.is_empty()).await;
+    assert!(matches!(permit.release().await, Err(Error::Lost(_))));
+    assert_eq!(server.keys().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_key_that_counts_no_permits_is_refused_and_left_alone() {
+    let (server, _client, semaphore) = server_and_client().await;
+    for text in [
+        "abc",
+        "1.5",
+        " 7",
+        "9223372036854775807",
+        "9007199254740993",
+        "",
+    ] {
+        server.query::<()>(&["SET", "s", text]).await;
+        let refused = [
+            semaphore.try_acquire().await.map(drop),
+            semaphore.acquire().await.map(drop),
+            semaphore.available_permits().await.map(drop),
+            semaphore.set_permits(3).await,
+            semaphore.add_permits(3).await,
+            semaphore.delete().await.map(drop),
+            semaphore.try_set_permits(3).await.map(drop),
+        ];
+        for result in refused {
+            assert!(
+                matches!(result, Err(Error::Protocol(_))),
+                "{text:?}: {result:?}"
+            );
+        }
+        assert_eq!(server.query::<String>(&["GET", "s"]).await, text);
+    }
+    server.query::<()>(&["SET", "s", "9007199254740000"]).await;
+    let refused = semaphore.add_permits(1_000).await;
+    assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
+    semaphore.acquire().await.unwrap().release().await.unwrap();
+    assert_eq!(number(&server).await, Some(9_007_199_254_740_000));
+}
+
+#[tokio::test]
+async fn a_full_server_gives_no_permit_and_takes_them_back() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(3).await.unwrap();
+    let held = semaphore.acquire_many(2).await.unwrap();
+    server
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
+        .await;
+    let refused = semaphore.try_acquire().await;
+    let full = Error::Refused(Refusal::OutOfMemory(String::new()));
+    let same = |error: &Error| std::mem::discriminant(error) == std::mem::discriminant(&full);
+    assert!(refused.as_ref().is_err_and(same), "{refused:?}");
+    held.release().await.unwrap();
+    server
+        .query::<()>(&["CONFIG", "SET", "maxmemory", "0"])
+        .await;
+    assert_eq!(semaphore.available_permits().await.unwrap(), 3);
+}
+
+/// A script on the semaphore `s`, for a permit that is out or not.
+async fn eval(
+    connection: &mut redis::aio::MultiplexedConnection,
+    name: &str,
+) -> RedisResult<redis::Value> {
+    let (_, text) = testing::scripts()
+        .find(|(known, _)| *known == name)
+        .unwrap();
+    let id = uuid::Uuid::parse_str(ONE).unwrap();
+    let mut eval = redis::cmd("EVAL");
+    eval.arg(text);
+    match name {
+        "permit_renew" => eval.arg(1).arg(OUT).arg(30_000).arg(1).arg(id.as_bytes()),
+        _ => eval.arg(2).arg("s").arg(OUT),
+    };
+    match name {
+        "permit_acquire" => eval
+            .arg(30_000)
+            .arg(CHANNEL)
+            .arg("PUBLISH")
+            .arg(id.as_bytes()),
+        "permit_release" => eval.arg(CHANNEL).arg("PUBLISH").arg(id.as_bytes()),
+        "permit_inspect" => eval.arg(id.as_bytes()),
+        "permit_set" => eval.arg("new").arg(3).arg(CHANNEL).arg("PUBLISH"),
+        _ => &mut eval,
+    };
+    eval.query_async(connection).await
+}
+
+fn scripts() -> impl Iterator<Item = &'static str> {
+    let names = testing::scripts().map(|(name, _)| name);
+    names.filter(|name| name.starts_with("permit_"))
+}
+
+#[tokio::test]
+async fn a_replica_answers_no_script_whatever_stands_there() {
+    let (master, replica) = (Server::start().await, Server::start().await);
+    let port = master.port().to_string();
+    replica
+        .query::<()>(&["REPLICAOF", "127.0.0.1", &port])
+        .await;
+    let mut connection = replica.connection().await;
+    for value in [None, Some("0"), Some("2"), Some("text")] {
+        for taken in [false, true] {
+            master.query::<()>(&["FLUSHALL"]).await;
+            if let Some(value) = value {
+                master.query::<()>(&["SET", "s", value]).await;
+            }
+            if taken && value != Some("text") {
+                redisson_takes(&master, ONE, NEVER).await;
+            }
+            let keys = master.keys().await;
+            let follows = async || replica.keys().await == keys;
+            eventually("the replica has it all", follows).await;
+            for name in scripts() {
+                let error = eval(&mut connection, name)
+                    .await
+                    .expect_err(name)
+                    .to_string();
+                let refused = error.contains("against a read only replica");
+                assert!(refused, "{name} {value:?} {taken}: {error}");
+            }
+        }
+    }
+}
+
+/// Rights are looked at call by call, so that a script may fail in the midst of its work.
+#[tokio::test]
+async fn a_missing_right_leaves_no_permit_half_taken_or_half_returned() {
+    let (server, _client, _) = server_and_client().await;
+    let commands = "get pttl time zcard zscore zcount zadd zrem decrby incrby zremrangebyrank \
+        pexpire publish set";
+    for right in commands.split_whitespace() {
+        let but = format!("-{right}");
+        let user = [
+            "ACL", "SETUSER", right, "reset", "on", "nopass", "~*", "&*", "+@all", &but,
+        ];
+        server.query::<()>(&user).await;
+        let url = format!("redis://{right}:any@127.0.0.1:{}/", server.port());
+        let user = redis::Client::open(url).unwrap();
+        let mut connection = user.get_multiplexed_async_connection().await.unwrap();
+        for name in ["permit_acquire", "permit_release"] {
+            server.query::<()>(&["DEL", OUT]).await;
+            server.query::<()>(&["SET", "s", "3"]).await;
+            leave_expired(&server, 1).await;
+            if name == "permit_release" {
+                redisson_takes(&server, ONE, NEVER).await;
+            }
+            let reply = eval(&mut connection, name).await;
+            // Whatever came of it: as many as before, out or available.
+            let out = out(&server).await;
+            let all = number(&server).await.unwrap() + i64::try_from(out.len()).unwrap();
+            assert_eq!(all, 3, "{name} without {right}: {reply:?}");
+            let taken = out.iter().any(|(id, _)| id == ONE);
+            let done = taken == (name == "permit_acquire");
+            assert_eq!(reply.is_ok(), done, "{name} without {right}: {reply:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_late_copy_of_a_request_changes_no_count() {
+    let (server, client, semaphore) = server_and_client().await;
+    semaphore.set_permits(5).await.unwrap();
+    let permits = semaphore.acquire_many(2).await.unwrap();
+    let (name, hold) = ("s".to_owned(), permits.hold_id().clone());
+    let ttl = 30 * SECOND;
+    let again = PermitCall::Acquire { name, hold, ttl };
+    let reply = testing::call(&client, &Call::Permits(again)).await.unwrap();
+    assert_eq!(
+        (reply.text.as_str(), number(&server).await),
+        ("Held", Some(3))
+    );
+    let (name, hold) = ("s".to_owned(), permits.hold_id().clone());
+    permits.release().await.unwrap();
+    let again = PermitCall::Release { name, hold };
+    let reply = testing::call(&client, &Call::Permits(again)).await.unwrap();
+    assert_eq!(
+        (reply.text.as_str(), number(&server).await),
+        ("Gone", Some(5))
+    );
+}
+
+/// Its own entry is struck off no more, since it lives again; nor is one that lives in its place.
+#[tokio::test]
+async fn a_request_that_comes_after_its_lease_takes_no_permit_of_others() {
+    let (server, client, semaphore) = server_and_client().await;
+    semaphore.set_permits(2).await.unwrap();
+    let other = semaphore.acquire().await.unwrap();
+    redisson_takes(&server, ONE, 1).await;
+    let (name, hold) = ("s".to_owned(), ONE.parse().unwrap());
+    let ttl = 60 * SECOND;
+    let late = PermitCall::Acquire { name, hold, ttl };
+    let reply = testing::call(&client, &Call::Permits(late)).await.unwrap();
+    assert_eq!(reply.text, "Held");
+    let ids: Vec<_> = out(&server).await.into_iter().map(|(id, _)| id).collect();
+    assert_eq!(ids, [other.hold_id().as_str(), ONE]);
+    assert_eq!(number(&server).await, Some(0));
+    other.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_shorter_renewal_shortens_nothing() {
+    let (server, client, semaphore) = server_and_client().await;
+    semaphore.set_permits(1).await.unwrap();
+    let long = semaphore.fixed_lease(3600 * SECOND);
+    let permit = long.acquire().await.unwrap();
+    let before = out(&server).await;
+    sleep(Duration::from_millis(5)).await;
+    let renewal = ("s".to_owned(), permit.hold_id().clone(), Some(SECOND));
+    let renew = Call::Permits(PermitCall::Renew(vec![renewal]));
+    let reply = testing::call(&client, &renew).await.unwrap();
+    assert_eq!(reply.text, "[true]");
+    assert_eq!(out(&server).await, before);
+    permit.release().await.unwrap();
+}
+
+/// A request for two of three permits that is struck on its way. Whether its caller stays for the
+/// answer or goes: in the end nothing is missing, and nothing is there twice.
+async fn struck(server: &Server, script: &str, point: Point, then: Then, stays: bool) {
+    let what = format!("{script} {point:?} {then:?} {stays}");
+    let proxy = Proxy::start(server.port()).await;
+    let hasty = Client::builder().response_timeout(SECOND / 2);
+    let subject = hasty.call_timeout(20 * SECOND).connect(&proxy.url()).await;
+    let subject = subject.unwrap();
+    let others = Client::connect(&server.url()).await.unwrap();
+    let others = others.permit_semaphore(&what);
+    others.set_permits(3).await.unwrap();
+    let semaphore = subject.permit_semaphore(&what).fixed_lease(60 * SECOND);
+    let held = match script {
+        "permit_acquire" => None,
+        _ => Some(semaphore.acquire_many(2).await.unwrap()),
+    };
+    let fault = proxy.plan(Aim::script(script), point, then);
+    let release = script == "permit_release";
+    let step = tokio::spawn(async move {
+        match held {
+            None => semaphore.acquire_many(2).await.map(Some),
+            Some(held) if release => held.release().await.map(|()| None),
+            Some(held) => held.extend(60 * SECOND).await.map(|()| Some(held)),
+        }
+    });
+    fault.fired().await;
+    if stays {
+        let held = step.await.unwrap();
+        let held = held.unwrap_or_else(|error| panic!("{what}: {error}"));
+        let free = others.available_permits().await.unwrap();
+        assert_eq!(free, if held.is_some() { 1 } else { 3 }, "{what}");
+    } else {
+        step.abort();
+        assert!(step.await.is_err(), "{what}");
+    }
+    let all = async || others.available_permits().await.unwrap() == 3;
+    eventually(&format!("all are back: {what}"), all).await;
+    let done = async || testing::stats(&subject).left() == 0;
+    eventually(&format!("nothing is left: {what}"), done).await;
+    assert_eq!(others.permits().await.unwrap(), 3, "{what}");
+}
+
+#[tokio::test]
+async fn a_request_for_permits_may_fail_anywhere() {
+    let server = Arc::new(Server::start().await);
+    let (local, mut cells) = (LocalSet::new(), JoinSet::new());
+    for script in ["permit_acquire", "permit_release", "permit_renew"] {
+        for point in [
+            Point::BeforeExecution,
+            Point::HalfSent,
+            Point::AfterExecution,
+        ] {
+            for (then, stays) in [
+                (Then::Cut, true),
+                (Then::Cut, false),
+                (Then::Mute, true),
+                (Then::Mute, false),
+            ] {
+                let server = Arc::clone(&server);
+                let cell = async move { struck(&server, script, point, then, stays).await };
+                cells.spawn_local_on(cell, &local);
+            }
+        }
+    }
+    let all = async {
+        while let Some(cell) = cells.join_next().await {
+            cell.unwrap();
+        }
+    };
+    within("one of them", local.run_until(all)).await;
+}
+
+#[tokio::test]
+async fn a_hold_that_lost_one_of_its_permits_is_lost() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(5).await.unwrap();
+    let three = semaphore.ttl(SECOND).acquire_many(3).await.unwrap();
+    // Somebody gives one of them back, as a Java program can.
+    let ids: Vec<Vec<u8>> = server.query(&["ZRANGE", OUT, "1", "1"]).await;
+    let mut connection = server.connection().await;
+    let mut zrem = redis::cmd("ZREM");
+    zrem.arg(OUT).arg(&ids[0]);
+    assert_eq!(zrem.query_async::<u64>(&mut connection).await, Ok(1));
+    server.query::<i64>(&["INCR", "s"]).await;
+    within("the loss", three.lost()).await;
+    let released = three.release().await;
+    assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+    let back = async || number(&server).await == Some(5);
+    eventually("the others are back", back).await;
+    assert_eq!(server.keys().await, ["s"]);
+}
+
+/// Takes permits, waits for them, counts and changes them. Whether an announcement woke who waited.
+async fn everything(url: &str) -> leasehold::Result<bool> {
+    let connect = async || Client::builder().prefix("app:").connect(url).await;
+    let (one, two) = (connect().await?, connect().await?);
+    let (ours, theirs) = (one.permit_semaphore("s"), two.permit_semaphore("s"));
+    ours.set_permits(1).await?;
+    let held = ours.fixed_lease(SECOND).acquire().await?;
+    let waiter = tokio::spawn(async move {
+        let permit = theirs.acquire().await?;
+        theirs.available_permits().await?;
+        permit.release().await?;
+        theirs.delete().await
+    });
+    let waits = async || testing::stats(&two).listening == 1 || waiter.is_finished();
+    eventually("it waits", waits).await;
+    sleep(SECOND / 10).await;
+    held.extend(2 * SECOND).await?;
+    held.release().await?;
+    waiter.await.unwrap()?;
+    Ok(testing::stats(&two).woken_by_message > 0)
+}
+
+#[tokio::test]
+async fn the_user_of_the_manual_takes_permits_and_misses_each_right() {
+    let page = include_str!("../../../leasehold/src/manual/connecting.md");
+    let mut lines = page.lines();
+    let user = lines.find_map(|line| line.strip_prefix("ACL SETUSER locks "));
+    let user: Vec<_> = user.unwrap().split(' ').collect();
+    let rights = [
+        "~{app:*}:*",
+        "&redisson_sc:{app:*}",
+        "+incrby",
+        "+decrby",
+        "+zadd",
+        "+zcard",
+        "+zcount",
+        "+zscore",
+        "+zrem",
+        "+zrangebyscore",
+        "+zremrangebyrank",
+    ];
+    assert!(rights.iter().all(|right| user.contains(right)));
+    for missing in rights.into_iter().chain(["nothing"]) {
+        let server = Server::start().await;
+        let mut connection = server.connection().await;
+        for right in user.iter().copied().filter(|right| *right != missing) {
+            let set = ["ACL", "SETUSER", "locks", right];
+            // Not every server knows every command.
+            let known = redis::cmd("ACL")
+                .arg(&set[1..])
+                .query_async::<()>(&mut connection)
+                .await;
+            assert!(known.is_ok() || right.starts_with("+client|"), "{right}");
+        }
+        let url = format!("redis://locks:change-me@127.0.0.1:{}/", server.port());
+        let done = within(missing, everything(&url)).await;
+        match missing {
+            "nothing" | "+zremrangebyrank" => assert!(done.unwrap(), "{missing}"),
+            "&redisson_sc:{app:*}" => assert!(!done.unwrap()),
+            _ => {
+                let refused = matches!(done, Err(Error::Refused(Refusal::Permission(_))));
+                assert!(refused, "without {missing}: {done:?}");
+            }
+        }
+    }
+}
+
+/// So many rounds prove something.
+const ROUNDS: usize = 50;
+
+/// One worker behind connections that are cut at random, which also gives up at random. It goes on
+/// for a while if chance has left all of them with few rounds.
+async fn works(
+    client: Client,
+    inside: Arc<AtomicU16>,
+    rounds: Arc<AtomicUsize>,
+    mut random: Random,
+) -> Client {
+    let semaphore = client.permit_semaphore("s");
+    let end = Instant::now() + soak(5 * SECOND);
+    let last = end + 20 * SECOND;
+    let is_enough = || rounds.load(Ordering::SeqCst) > ROUNDS || Instant::now() >= last;
+    while Instant::now() < end || !is_enough() {
+        let want = if random.between(0, 3) == 0 { 2 } else { 1 };
+        let patience = SECOND / 100 + random.up_to(SECOND);
+        let Ok(Ok(held)) = timeout(patience, semaphore.acquire_many(want)).await else {
+            continue;
+        };
+        let now = inside.fetch_add(want, Ordering::SeqCst) + want;
+        assert!(now <= 3, "{now} of 3 are at work");
+        sleep(random.up_to(SECOND / 100)).await;
+        assert!(held.is_held(), "no lease is that short");
+        inside.fetch_sub(want, Ordering::SeqCst);
+        if random.between(0, 2) == 0 {
+            // An answer that is lost is no harm: the client goes on by itself.
+            let _ = held.release().await;
+        }
+        rounds.fetch_add(1, Ordering::SeqCst);
+    }
+    client
+}
+
+#[tokio::test]
+async fn connections_that_fail_at_random_neither_add_nor_lose_a_permit() {
+    let (server, _client, semaphore) = server_and_client().await;
+    semaphore.set_permits(3).await.unwrap();
+    let mut random = Random::seeded("connections_that_fail_at_random");
+    let (inside, rounds) = (Arc::new(AtomicU16::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (mut proxies, mut workers) = (vec![], JoinSet::new());
+    for number in 0..5 {
+        let proxy = Proxy::start(server.port()).await;
+        let own = Random::seeded(&format!("worker {number}"));
+        let hasty = Client::builder().response_timeout(SECOND / 2);
+        let client = hasty.connect(&proxy.url()).await.unwrap();
+        let (inside, rounds) = (Arc::clone(&inside), Arc::clone(&rounds));
+        workers.spawn(works(client, inside, rounds, own));
+        proxy.disturb(random.between(0, u64::MAX), 30);
+        proxies.push(proxy);
+    }
+    let clients = workers.join_all().await;
+    // Who closes while nothing gets through leaves permits to their leases.
+    proxies.iter().for_each(Proxy::calm);
+    for client in clients {
+        let owes_nothing = async || testing::stats(&client).left() == 0;
+        eventually("a client owes nothing", owes_nothing).await;
+        assert_eq!(client.close().await.unreleased, 0);
+    }
+    let rounds = rounds.load(Ordering::SeqCst);
+    assert!(rounds > ROUNDS, "only {rounds} rounds");
+    let permits = (
+        semaphore.permits().await.unwrap(),
+        inside.load(Ordering::SeqCst),
+    );
+    assert_eq!(permits, (3, 0));
+    let all = async || semaphore.available_permits().await.unwrap() == 3;
+    eventually("all permits are back", all).await;
+}

@@ -1,0 +1,297 @@
+//! RedLock on independent servers, some of which fail.
+
+use std::time::Duration;
+
+use leasehold::{Answer, Client, Error, LeaseState, RedLock, Wire};
+use leasehold_test::{Server, eventually, within};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// A server that writes everything to its disk before it answers, and so counts at once.
+const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+
+async fn servers(count: usize, args: &[&str]) -> Vec<Server> {
+    let mut servers = vec![];
+    for _ in 0..count {
+        servers.push(Server::start_with(args).await);
+    }
+    servers
+}
+
+async fn clients(servers: &[Server]) -> Vec<Client> {
+    let mut clients = vec![];
+    for server in servers {
+        clients.push(Client::connect(&server.url()).await.unwrap());
+    }
+    clients
+}
+
+/// How many of the servers have a key of that name.
+async fn having(servers: impl IntoIterator<Item = &Server>, name: &str) -> usize {
+    let mut count = 0;
+    for server in servers {
+        count += server.query::<usize>(&["EXISTS", name]).await;
+    }
+    count
+}
+
+#[tokio::test]
+async fn two_of_five_may_be_dead_and_not_three() {
+    let mut servers = servers(5, &DURABLE).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x").outage(SECOND);
+    let guard = lock.lock().await.unwrap();
+    servers[0].kill();
+    servers[3].kill();
+    assert!(guard.is_held());
+    guard.release().await.unwrap();
+    let guard = lock.lock().await.unwrap();
+    assert!(lock.try_lock().await.unwrap().is_none());
+    guard.release().await.unwrap();
+    servers[1].kill();
+    let begun = Instant::now();
+    let refused = lock.lock().await.unwrap_err();
+    let took = begun.elapsed();
+    assert!(took >= SECOND && took < SECOND * 4, "{took:?}");
+    let Error::NoQuorum(answers) = &refused else {
+        panic!("{refused}");
+    };
+    let failed = |answer: &&Answer| matches!(answer, Answer::Failed(_) | Answer::Silent);
+    assert_eq!(answers.iter().filter(failed).count(), 3, "{refused}");
+    assert!(refused.is_retryable());
+    assert_eq!(refused.to_string().lines().count(), 6, "{refused}");
+    let left = async || having([&servers[2], &servers[4]], "x").await == 0;
+    eventually("what two have given is given back", left).await;
+}
+
+#[tokio::test]
+async fn a_mute_server_slows_nobody_and_keeps_nothing() {
+    let servers = servers(5, &DURABLE).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x");
+    lock.lock().await.unwrap().release().await.unwrap();
+    servers[2].pause();
+    let begun = Instant::now();
+    for _ in 0..20 {
+        lock.lock().await.unwrap().release().await.unwrap();
+    }
+    let took = begun.elapsed();
+    assert!(took < SECOND, "{took:?}");
+    servers[2].resume();
+    let gone = async || having(&servers, "x").await == 0;
+    eventually("nothing is left on any server", gone).await;
+    sleep(Duration::from_millis(500)).await;
+    assert_eq!(having(&servers, "x").await, 0);
+}
+
+#[tokio::test]
+async fn a_server_that_may_have_forgotten_does_not_count_yet() {
+    let mut servers = servers(3, &DURABLE).await;
+    servers[2] = Server::start().await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x");
+    let lock = lock.ttl(SECOND).longest_lease(SECOND * 3);
+    servers[0].kill();
+    let refused = lock.try_lock().await.unwrap_err();
+    let Error::NoQuorum(answers) = &refused else {
+        panic!("{refused}");
+    };
+    assert!(matches!(answers[2], Answer::Forgetful(_)), "{refused}");
+    let begun = Instant::now();
+    let guard = within("it counts", lock.lock()).await.unwrap();
+    assert!(begun.elapsed() > SECOND, "{:?}", begun.elapsed());
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_server_that_lost_the_lock_gets_it_again_while_most_have_it() {
+    let mut servers = servers(3, &[]).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x").longest_lease(SECOND);
+    let guard = within("they count", lock.ttl(SECOND).lock()).await.unwrap();
+    for at in [0, 1, 2, 0] {
+        // It may have forgotten somebody else, and counts only when it cannot have.
+        sleep(SECOND * 5 / 2).await;
+        servers[at].restart().await;
+        let all = async || {
+            assert!(guard.is_held(), "too few have it while {at} begins again");
+            having(&servers, "x").await == 3
+        };
+        eventually("it has the lock again", all).await;
+    }
+    servers[1].restart().await;
+    servers[2].restart().await;
+    within("it is lost", guard.lost()).await;
+    assert_eq!(guard.lease().state(), LeaseState::Lost);
+    let none = async || having(&servers, "x").await == 0;
+    eventually("the rest is given back", none).await;
+    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
+}
+
+#[tokio::test]
+async fn who_was_busy_gives_the_lock_as_soon_as_it_can() {
+    let servers = servers(3, &DURABLE).await;
+    let clients = clients(&servers).await;
+    for lock in [
+        RedLock::new(&clients, "x"),
+        RedLock::new(&clients, "x").fixed_lease(SECOND * 5),
+    ] {
+        let other = clients[1].mutex("x").lock().await.unwrap();
+        let guard = lock.lock().await.unwrap();
+        assert_eq!(guard.hold_ids().len(), 2);
+        let begun = Instant::now();
+        other.release().await.unwrap();
+        eventually("all have it", async || guard.hold_ids().len() == 3).await;
+        assert!(begun.elapsed() < SECOND, "{:?}", begun.elapsed());
+        guard.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_lock_that_stays_busy_is_no_outage() {
+    let servers = servers(3, &DURABLE).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x");
+    let guard = lock.lock().await.unwrap();
+    for wait in (100..120).map(Duration::from_millis) {
+        assert!(lock.try_lock_for(wait).await.unwrap().is_none());
+    }
+    assert!(lock.is_locked().await.unwrap());
+    assert!(lock.force_unlock().await.unwrap());
+    assert!(!lock.force_unlock().await.unwrap());
+    assert!(!lock.is_locked().await.unwrap());
+    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
+}
+
+#[tokio::test]
+async fn two_clients_of_one_server_are_refused() {
+    let servers = servers(2, &DURABLE).await;
+    let mut clients = clients(&servers).await;
+    clients.push(Client::connect(&servers[0].url()).await.unwrap());
+    let refused = RedLock::new(&clients, "x").lock().await.unwrap_err();
+    assert!(matches!(refused, Error::Config(_)), "{refused}");
+    let none = async || having(&servers, "x").await == 0;
+    eventually("nothing is left", none).await;
+}
+
+#[tokio::test]
+async fn tokens_rise_although_other_servers_are_the_most_each_time() {
+    for wire in [Wire::Redisson, Wire::Plain] {
+        let servers = servers(3, &DURABLE).await;
+        // One is far ahead of the others, as after many locks that only it took part in.
+        let ahead = "8000000000000000";
+        let key = "redisson_lock_token:{x}";
+        servers[0].query::<String>(&["SET", key, ahead]).await;
+        let clients = clients(&servers).await;
+        let lock = RedLock::new(&clients, "x").wire(wire).fenced();
+        servers[2].pause();
+        let guard = lock.lock().await.unwrap();
+        let first = guard.token().unwrap();
+        assert_eq!(first.get(), 8_000_000_000_000_001);
+        guard.release().await.unwrap();
+        servers[2].resume();
+        servers[0].pause();
+        let guard = lock.lock().await.unwrap();
+        assert!(guard.token().unwrap() > first, "{:?}", guard.token());
+        guard.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn one_at_a_time_has_it_and_everybody_gets_on() {
+    let servers = servers(5, &DURABLE).await;
+    let mut tasks = JoinSet::new();
+    let inside = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    for _ in 0..4 {
+        let clients = clients(&servers).await;
+        for _ in 0..3 {
+            let (lock, inside) = (RedLock::new(&clients, "x"), inside.clone());
+            tasks.spawn(async move {
+                for _ in 0..25 {
+                    let guard = lock.lock().await.unwrap();
+                    assert_eq!(inside.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
+                    tokio::task::yield_now().await;
+                    inside.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
+                    guard.release().await.unwrap();
+                }
+            });
+        }
+    }
+    within("everybody has had it", tasks.join_all()).await;
+    let none = async || having(&servers, "x").await == 0;
+    eventually("nothing is left", none).await;
+}
+
+#[tokio::test]
+async fn who_waits_is_woken_by_the_release() {
+    let servers = servers(3, &DURABLE).await;
+    let (one, two) = (clients(&servers).await, clients(&servers).await);
+    let (one, two) = (RedLock::new(&one, "x"), RedLock::new(&two, "x"));
+    let mut waits = vec![];
+    for _ in 0..5 {
+        let guard = one.lock().await.unwrap();
+        let two = two.clone();
+        let waiter = tokio::spawn(async move {
+            let guard = two.lock().await.unwrap();
+            (Instant::now(), guard)
+        });
+        sleep(Duration::from_millis(300)).await;
+        let begun = Instant::now();
+        guard.release().await.unwrap();
+        let (woken, guard) = within("the waiter", waiter).await.unwrap();
+        waits.push(woken - begun);
+        guard.release().await.unwrap();
+    }
+    waits.sort();
+    assert!(waits[2] < Duration::from_millis(100), "{waits:?}");
+}
+
+#[tokio::test]
+async fn a_fixed_lease_ends_unless_it_is_extended() {
+    let mut servers = servers(5, &DURABLE).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x").fixed_lease(SECOND);
+    let guard = lock.lock().await.unwrap();
+    servers[0].kill();
+    guard.extend(SECOND * 4).await.unwrap();
+    servers[1].kill();
+    guard.extend(SECOND * 5).await.unwrap();
+    let left = guard.lease().remaining();
+    assert!(left > SECOND * 4 && left < SECOND * 5, "{left:?}");
+    let longer = guard.extend(SECOND * 31).await;
+    assert!(matches!(longer, Err(Error::Config(_))), "{longer:?}");
+    servers[2].kill();
+    assert!(guard.extend(SECOND * 9).await.is_err());
+    within("the lease ends", guard.lost()).await;
+    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
+}
+
+#[tokio::test]
+async fn what_is_dropped_on_the_way_leaves_nothing() {
+    let servers = servers(3, &DURABLE).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x");
+    for micros in (0..4_000).step_by(100) {
+        let time = Duration::from_micros(micros);
+        drop(tokio::time::timeout(time, lock.lock()).await);
+    }
+    let none = async || having(&servers, "x").await == 0;
+    eventually("nothing is left", none).await;
+    assert!(!lock.is_locked().await.unwrap());
+}
+
+#[tokio::test]
+async fn settings_that_cannot_work_are_refused_before_anything_is_sent() {
+    let none = RedLock::new(<[Client; 0]>::default(), "x");
+    let three = [Client::memory(), Client::memory(), Client::memory()];
+    let lock = RedLock::new(&three, "x");
+    let long = lock.clone().fixed_lease(SECOND * 60);
+    let ten = RedLock::new((0..10).map(|_| Client::memory()), "x");
+    let no_time = lock.clone().answer_timeout(Duration::ZERO);
+    for bad in [none, long, ten, no_time, RedLock::new(&three, "")] {
+        let refused = bad.try_lock().await.unwrap_err();
+        assert!(matches!(refused, Error::Config(_)), "{refused}");
+    }
+    assert!(lock.try_lock().await.unwrap().is_some());
+}

@@ -1,0 +1,177 @@
+//! What users of other libraries reported of locks over several servers, told anew.
+
+use std::time::Duration;
+
+use leasehold::{Answer, Client, Error, RedLock};
+use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::{Proxy, Random, Server, eventually, within};
+use tokio::time::{Instant, sleep};
+
+const MILLI: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+
+async fn servers(count: usize, args: &[&str]) -> Vec<Server> {
+    let mut servers = vec![];
+    for _ in 0..count {
+        servers.push(Server::start_with(args).await);
+    }
+    servers
+}
+
+async fn clients(urls: impl IntoIterator<Item = String>) -> Vec<Client> {
+    let mut clients = vec![];
+    for url in urls {
+        clients.push(Client::connect(&url).await.unwrap());
+    }
+    clients
+}
+
+async fn left(servers: &[Server]) -> usize {
+    let mut count = 0;
+    for server in servers {
+        count += server.query::<usize>(&["EXISTS", "x"]).await;
+    }
+    count
+}
+
+#[tokio::test]
+async fn mr_08_a_lease_counts_from_before_the_first_question() {
+    let servers = servers(3, &DURABLE).await;
+    let mut proxies = vec![];
+    for server in &servers {
+        proxies.push(Proxy::start(server.port()).await);
+    }
+    let clients = clients(proxies.iter().map(Proxy::url)).await;
+    let lock = RedLock::new(&clients, "x").answer_timeout(SECOND);
+    lock.lock().await.unwrap().release().await.unwrap();
+    for proxy in &proxies {
+        proxy.pace(Lane::Replies, Pace::Delayed(400 * MILLI));
+    }
+    let guard = lock.clone().fixed_lease(SECOND * 3).lock().await.unwrap();
+    let mut ends = vec![];
+    for server in &servers {
+        ends.push(server.query::<u64>(&["PTTL", "x"]).await);
+    }
+    let least = Duration::from_millis(ends.into_iter().min().unwrap());
+    assert!(guard.lease().remaining() < least, "{guard:?}, {least:?}");
+    guard.release().await.unwrap();
+    // No answer comes before the lease is over.
+    let short = lock.fixed_lease(300 * MILLI);
+    let refused = short.try_lock_for(SECOND).await;
+    assert!(refused.is_err(), "{refused:?}");
+    eventually("nothing is left", async || left(&servers).await == 0).await;
+}
+
+#[tokio::test]
+async fn mr_10_servers_that_forget_one_by_one_end_in_a_loss_that_is_told() {
+    let mut servers = servers(5, &[]).await;
+    let urls = || servers.iter().map(Server::url);
+    let (one, two) = (clients(urls()).await, clients(urls()).await);
+    let lock = |clients: &[Client]| RedLock::new(clients, "x").longest_lease(SECOND * 4);
+    let fixed = lock(&one).fixed_lease(SECOND * 4);
+    let guard = within("they count", fixed.lock()).await.unwrap();
+    eventually("all have it", async || left(&servers).await == 5).await;
+    for server in &mut servers[..2] {
+        server.restart().await;
+        guard.extend(SECOND * 4).await.unwrap();
+        let other = lock(&two).ttl(SECOND).try_lock().await;
+        assert!(!matches!(other, Ok(Some(_))), "{other:?}");
+    }
+    servers[2].restart().await;
+    let extended = guard.extend(SECOND * 4).await;
+    assert!(matches!(extended, Err(Error::Lost(_))), "{extended:?}");
+    let other = lock(&two).ttl(SECOND).try_lock().await;
+    assert!(!matches!(other, Ok(Some(_))), "{other:?}");
+}
+
+#[tokio::test]
+async fn mr_11_no_renewal_comes_after_a_release() {
+    let servers = servers(3, &DURABLE).await;
+    let urls = || servers.iter().map(Server::url);
+    let (one, two) = (clients(urls()).await, clients(urls()).await);
+    let mut random = Random::seeded("mr_11_no_renewal_comes_after_a_release");
+    let lock = RedLock::new(&one, "x").ttl(150 * MILLI);
+    let other = RedLock::new(&two, "x");
+    for _ in 0..40 {
+        let guard = lock.lock().await.unwrap();
+        sleep(40 * MILLI + random.up_to(20 * MILLI)).await;
+        guard.release().await.unwrap();
+        let next = other.try_lock().await.unwrap();
+        next.expect("most servers are free")
+            .release()
+            .await
+            .unwrap();
+    }
+    eventually("nothing is left", async || left(&servers).await == 0).await;
+}
+
+#[tokio::test]
+async fn mr_14_a_server_that_fails_is_outvoted_and_two_are_named() {
+    let servers = servers(3, &DURABLE).await;
+    let clients = clients(servers.iter().map(Server::url)).await;
+    let lock = RedLock::new(&clients, "x");
+    let fixed = lock.clone().fixed_lease(SECOND * 5);
+    servers[2].query::<()>(&["SET", "x", "no lock"]).await;
+    let guard = fixed.lock().await.unwrap();
+    guard.extend(SECOND * 9).await.unwrap();
+    guard.release().await.unwrap();
+    servers[1].query::<()>(&["SET", "x", "no lock"]).await;
+    let refused = lock.lock().await.unwrap_err();
+    let Error::NoQuorum(answers) = &refused else {
+        panic!("{refused}");
+    };
+    let wrong = |answer: &&Answer| matches!(answer, Answer::Failed(Error::Protocol(_)));
+    assert_eq!(answers.iter().filter(wrong).count(), 2, "{refused}");
+    assert!(!refused.is_retryable());
+    let gone = async || left(&servers[..1]).await == 0;
+    eventually("what the first gave is given back", gone).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn mr_15_no_time_is_too_short_or_too_long_to_count_with() {
+    let memories = [(); 3].map(|()| leasehold::Memory::new());
+    let clients = || {
+        memories
+            .each_ref()
+            .map(|memory| Client::builder().memory(memory))
+    };
+    let (holder, waiter) = (clients(), clients());
+    let _held = RedLock::new(&holder, "x").lock().await.unwrap();
+    let times = [
+        Duration::ZERO,
+        MILLI,
+        2 * MILLI,
+        10 * MILLI,
+        90 * SECOND,
+        Duration::MAX,
+    ];
+    for lease in times {
+        for answer in times {
+            let lock = RedLock::new(&waiter, "x").longest_lease(Duration::MAX);
+            let lock = lock.fixed_lease(lease).answer_timeout(answer);
+            for wait in [Duration::ZERO, MILLI, 100 * MILLI, 40 * SECOND] {
+                let begun = Instant::now();
+                let answer = lock.try_lock_for(wait).await;
+                assert!(!matches!(answer, Ok(Some(_))), "{lease:?} {answer:?}");
+                assert!(begun.elapsed() <= wait + MILLI, "{:?}", begun.elapsed());
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn mr_17_a_release_after_the_end_comes_to_an_end() {
+    let mut servers = servers(3, &DURABLE).await;
+    let clients = clients(servers.iter().map(Server::url)).await;
+    let lock = RedLock::new(&clients, "x").fixed_lease(200 * MILLI);
+    for _ in 0..2 {
+        let guard = lock.lock().await.unwrap();
+        sleep(500 * MILLI).await;
+        let begun = Instant::now();
+        let released = guard.release().await;
+        assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+        assert!(begun.elapsed() < SECOND, "{:?}", begun.elapsed());
+        servers[0].kill();
+    }
+}

@@ -1,0 +1,9 @@
+//! Checks of the repository: source conventions and compatibility with the released version.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "test helpers fail by panicking"
+)]
+
+mod tidy;
