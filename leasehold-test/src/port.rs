@@ -1,27 +1,84 @@
-//! Ports for servers.
+//! Loopback port reservation, shared between concurrent test processes.
 
-use std::net::TcpStream;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::hash::{BuildHasher, RandomState};
+use std::net::{Ipv4Addr, TcpStream, UdpSocket};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A free loopback port that nobody else in this process gets: two servers that begin on one could
-/// be taken for each other.
+/// The first port. The range, and its cluster bus ports, lie below the ephemeral ports: otherwise a
+/// reconnecting client could be assigned the port of a server that is restarting.
+const FIRST: u16 = 10_000;
+const COUNT: u16 = 10_000;
+/// Redis Cluster opens its bus on the client port plus this offset.
+const CLUSTER_BUS_OFFSET: u16 = 10_000;
+
+/// A free TCP port that no other test, in any process, receives until this value is dropped.
 ///
-/// It is below those that connections get by themselves: while a server is down, a client that
-/// connects again and again would sooner or later take one of these from it. So is the port for
-/// the bus of a cluster, 10,000 above, and that is none of these either.
-///
-/// # Panics
-///
-/// When there is none.
-#[must_use]
-pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id().wrapping_mul(101);
-    let ports = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
-    let mut ports = ports.map(|next| 10_000 + first.wrapping_add(next) % 10_000);
-    // Not by a listener of ours: processes that are being started have it for a moment, too, and it
-    // would be taken for the server.
-    let free = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_err();
-    let found = ports.find_map(|port| u16::try_from(port).ok().filter(free));
-    found.expect("a loopback port can be had")
+/// The reservation is a UDP socket with the same port number. It leaves the TCP port available to
+/// the server, lasts across server restarts, and ends when the test process exits.
+#[derive(Debug)]
+pub struct Port {
+    number: u16,
+    _reservation: UdpSocket,
+}
+
+impl Port {
+    /// Reserves a port.
+    ///
+    /// # Panics
+    ///
+    /// If every port in the range is in use.
+    #[must_use]
+    pub fn reserve() -> Self {
+        // Rotate through the range, so that a client that outlives its server does not reach the
+        // server of the next test.
+        static NEXT: LazyLock<AtomicUsize> = LazyLock::new(|| {
+            let start = RandomState::new().hash_one(()) % u64::from(COUNT);
+            AtomicUsize::new(start.try_into().expect("the offset is below COUNT"))
+        });
+        (0..COUNT)
+            .map(|_| NEXT.fetch_add(1, Ordering::Relaxed) % usize::from(COUNT))
+            .find_map(|offset| Self::try_reserve(FIRST + u16::try_from(offset).ok()?))
+            .expect("no free loopback port")
+    }
+
+    fn try_reserve(number: u16) -> Option<Self> {
+        let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
+        // Probe by connecting. A probing listener would be inherited by any child that another
+        // thread is spawning, and would keep the port busy until that child calls exec.
+        let unused = |port| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err();
+        (unused(number) && unused(number + CLUSTER_BUS_OFFSET)).then_some(Self {
+            number,
+            _reservation: reservation,
+        })
+    }
+
+    /// Returns the port number.
+    #[must_use]
+    pub fn number(&self) -> u16 {
+        self.number
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_reserved_port_is_exclusive_and_available_for_tcp() {
+        let port = Port::reserve();
+        assert!(Port::try_reserve(port.number()).is_none());
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port.number())).unwrap();
+    }
+
+    #[test]
+    fn a_port_with_a_listener_is_not_reserved() {
+        let port = Port::reserve();
+        let number = port.number();
+        let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, number)).unwrap();
+        drop(port);
+        assert!(Port::try_reserve(number).is_none());
+    }
 }

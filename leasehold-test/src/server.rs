@@ -13,18 +13,14 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::time::soon;
-use crate::{clock, free_port, process};
+use crate::{HANG, Port, clock, process};
 
-/// How long a command of a test's own may take.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// The argument that makes a server a sentinel.
 pub(crate) const SENTINEL: &str = "--sentinel";
 /// The argument that makes a server a replica, with a host and a port behind it.
 pub(crate) const REPLICA_OF: &str = "--replicaof";
 /// The argument that gives a server a certificate, and with it a second port.
 pub(crate) const CERTIFICATE: &str = "--tls-cert-file";
-/// How often a lost race for a port is run again.
-const TRIES: u32 = 10;
 /// Where files are in memory, on most machines.
 const MEMORY: &str = "/dev/shm";
 
@@ -35,8 +31,8 @@ const MEMORY: &str = "/dev/shm";
 #[derive(Debug)]
 pub struct Server {
     child: Child,
-    port: u16,
-    tls_port: Option<u16>,
+    port: Port,
+    tls_port: Option<Port>,
     args: Vec<String>,
     dir: TempDir,
 }
@@ -76,50 +72,47 @@ impl Server {
     }
 
     async fn launch(args: &[&str], with_clock: bool) -> Self {
-        let given: Vec<_> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        for _ in 0..TRIES {
-            let mut args = given.clone();
-            let tls_port = args.iter().any(|arg| arg == CERTIFICATE).then(free_port);
-            if let Some(port) = tls_port {
-                args.extend(["--tls-port".to_owned(), port.to_string()]);
-            }
-            let dir = directory();
-            if with_clock {
-                clock::shift(dir.path(), 0);
-            }
-            let port = free_port();
-            let child = spawn(port, &args, dir.path());
-            let mut server = Self {
-                child,
-                port,
-                tls_port,
-                args,
-                dir,
-            };
-            if server.ready().await {
-                return server;
-            }
+        let mut args: Vec<_> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let tls_port = args
+            .iter()
+            .any(|arg| arg == CERTIFICATE)
+            .then(Port::reserve);
+        if let Some(port) = &tls_port {
+            args.extend(["--tls-port".to_owned(), port.number().to_string()]);
         }
-        panic!("no free port found for a server in {TRIES} tries");
+        let dir = directory();
+        if with_clock {
+            clock::shift(dir.path(), 0);
+        }
+        let port = Port::reserve();
+        let mut server = Self {
+            child: spawn(port.number(), &args, dir.path()),
+            port,
+            tls_port,
+            args,
+            dir,
+        };
+        server.wait_until_ready().await;
+        server
     }
 
     /// The URL for a client.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}/", self.port)
+        format!("redis://127.0.0.1:{}/", self.port())
     }
 
     /// The port on 127.0.0.1.
     #[must_use]
     pub fn port(&self) -> u16 {
-        self.port
+        self.port.number()
     }
 
     /// The port on 127.0.0.1 for those who use the certificate that the server was given, else
     /// that for everybody.
     #[must_use]
     pub fn secure_port(&self) -> u16 {
-        self.tls_port.unwrap_or(self.port)
+        self.tls_port.as_ref().unwrap_or(&self.port).number()
     }
 
     /// Whether it was given a certificate.
@@ -154,15 +147,11 @@ impl Server {
     ///
     /// # Panics
     ///
-    /// When it does not answer, or another process took the port meanwhile.
+    /// If the server does not start.
     pub async fn restart(&mut self) {
         self.kill();
-        self.child = spawn(self.port, &self.args, self.dir.path());
-        assert!(
-            self.ready().await,
-            "the server's port was taken during a restart:\n{}",
-            self.log()
-        );
+        self.child = spawn(self.port(), &self.args, self.dir.path());
+        self.wait_until_ready().await;
     }
 
     /// Starts it again as a replica of the server on that port, whatever it was before.
@@ -218,12 +207,12 @@ impl Server {
         let password = self.args.iter().skip_while(|arg| *arg != "--requirepass");
         let login = password.take(2).nth(1);
         let login = login.map_or_else(String::new, |password| format!(":{password}@"));
-        let url = format!("redis://{login}127.0.0.1:{}/", self.port);
+        let url = format!("redis://{login}127.0.0.1:{}/", self.port());
         let client = redis::Client::open(url).expect("the URL is well formed");
         // A machine that is busy with other tests must not fail this one.
         let patient = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(PATIENCE))
-            .set_response_timeout(Some(PATIENCE));
+            .set_connection_timeout(Some(HANG))
+            .set_response_timeout(Some(HANG));
         client
             .get_multiplexed_async_connection_with_config(&patient)
             .await
@@ -258,8 +247,8 @@ impl Server {
     ///
     /// When they do not get it.
     pub async fn is_replicated_to(&self, replicas: usize) {
-        // One that has changed its master tries again after some seconds, if it fails once.
-        soon(PATIENCE * 4, "the replicas are in step", async || {
+        // A replica whose first sync with a new master fails retries only after several seconds.
+        soon(HANG * 2, "the replicas are in step", async || {
             let mut connection = self.connection().await;
             // `WAIT` speaks of what there was at its connection's last command.
             ask::<String>(&mut connection, &["PING"]).await;
@@ -319,7 +308,7 @@ impl Server {
     ///
     /// When the server does not take it.
     pub async fn listen(&self, channel: &str) -> Listener {
-        let stream = TcpStream::connect(("127.0.0.1", self.port))
+        let stream = TcpStream::connect(("127.0.0.1", self.port()))
             .await
             .expect("the server takes a connection");
         let mut listener = Listener(BufReader::new(stream));
@@ -341,23 +330,19 @@ impl Server {
         process::signal(self.child.id(), signal);
     }
 
-    /// Whether it answers; not so when the port was taken.
-    async fn ready(&mut self) -> bool {
-        for _ in 0..2_000 {
+    async fn wait_until_ready(&mut self) {
+        let started = tokio::time::Instant::now();
+        while !self.answers().await {
             if let Ok(Some(status)) = self.child.try_wait() {
-                let log = self.log();
-                assert!(
-                    log.contains("Address already in use"),
-                    "the server ended at once, {status}:\n{log}"
-                );
-                return false;
+                panic!("the server exited at startup, {status}:\n{}", self.log());
             }
-            if self.answers().await {
-                return true;
-            }
+            assert!(
+                started.elapsed() < HANG,
+                "the server does not reply:\n{}",
+                self.log()
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        panic!("the server does not answer:\n{}", self.log());
     }
 
     /// Whether this very process answers, not another one on the same port.
@@ -410,7 +395,7 @@ impl Listener {
     ///
     /// When none comes.
     pub async fn next(&mut self) -> String {
-        let wait = tokio::time::timeout(Duration::from_secs(10), self.array());
+        let wait = tokio::time::timeout(HANG, self.array());
         let kind = wait.await.expect("a message comes");
         assert_eq!(kind.split(' ').next(), Some("message"));
         kind.split_once(' ')

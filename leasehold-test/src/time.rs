@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-/// Nothing in a test takes this long unless it hangs.
-pub const HANG: Duration = Duration::from_secs(60);
+/// The hang guard for one step, such as a reply or a wake-up. It is below the default TTL of 30 s, so
+/// that an expiring lease cannot pass for the release or notification that a test waits for.
+pub const HANG: Duration = Duration::from_secs(20);
+
+/// The hang guard for a whole test.
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long to go on with what finds the more the longer it runs: as many seconds as `SOAK` says,
 /// else this long.
@@ -23,9 +27,9 @@ pub fn soak(usual: Duration) -> Duration {
 ///
 /// # Panics
 ///
-/// When `work` takes longer than [`HANG`].
+/// When `work` takes longer than [`TEST_TIMEOUT`].
 pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(HANG, work).await {
+    match tokio::time::timeout(TEST_TIMEOUT, work).await {
         Ok(done) => done,
         Err(_) => panic!("{what} hangs"),
     }
@@ -35,13 +39,13 @@ pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
 ///
 /// # Panics
 ///
-/// When `work` panics or takes longer than [`HANG`].
+/// When `work` panics or takes longer than [`TEST_TIMEOUT`].
 pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, wait) = std::sync::mpsc::channel();
     let thread = std::thread::spawn(move || {
         let _ = done.send(work());
     });
-    match wait.recv_timeout(HANG) {
+    match wait.recv_timeout(TEST_TIMEOUT) {
         Ok(value) => value,
         Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("{what} hangs"),
         Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => match thread.join() {
@@ -51,13 +55,13 @@ pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 
     }
 }
 
-/// Returns once `fact` is true; for what has no event to wait for.
+/// Polls `condition` until it is true. Use this only where there is no event to await.
 ///
 /// # Panics
 ///
-/// When it is still false after ten seconds.
-pub async fn eventually(what: &str, fact: impl AsyncFnMut() -> bool) {
-    soon(Duration::from_secs(10), what, fact).await;
+/// If it is still false after [`HANG`].
+pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
+    soon(HANG, what, condition).await;
 }
 
 /// The same for what may take so long.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use leasehold_test::free_port;
+use leasehold_test::Port;
 use tempfile::TempDir;
 
 /// Makes each fact a test on this machine's locks and on those of a server.
@@ -266,7 +266,7 @@ pub(crate) fn catches(pid: &str, number: u32) -> bool {
 /// A redis-server on a free port.
 pub(crate) struct Server {
     child: Child,
-    port: u16,
+    port: Port,
 }
 
 impl Server {
@@ -277,35 +277,29 @@ impl Server {
 
     /// Starts one that `prepare` has given its further arguments.
     pub(crate) fn launch(prepare: &dyn Fn(&mut Command) -> &mut Command) -> Self {
-        // Another process may take the port before the server does, so it is tried again.
-        let mut attempts = (0..5).filter_map(|_| Self::attempt(prepare));
-        attempts.next().expect("a server on a free port")
-    }
-
-    fn attempt(prepare: &dyn Fn(&mut Command) -> &mut Command) -> Option<Self> {
-        let port = free_port();
+        let port = Port::reserve();
         let binary = std::env::var("LEASEHOLD_REDIS_SERVER");
         let mut command = Command::new(binary.as_deref().unwrap_or("redis-server"));
         let child = prepare(&mut command)
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
+            .args(["--port", &port.number().to_string(), "--bind", "127.0.0.1"])
             .stdout(Stdio::null())
             .spawn()
             .expect("redis-server is installed");
         let mut server = Self { child, port };
-        let mut ended = false;
         eventually("a server that listens", || {
-            ended = server.child.try_wait().expect("a child").is_some();
-            ended || TcpStream::connect(("127.0.0.1", port)).is_ok()
+            let exit = server.child.try_wait().expect("a child");
+            assert_eq!(exit, None, "the server exited at startup");
+            TcpStream::connect(("127.0.0.1", server.port.number())).is_ok()
         });
-        Some(server).filter(|_| !ended)
+        server
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}", self.port)
+        format!("redis://127.0.0.1:{}", self.port.number())
     }
 
     pub(crate) fn port(&self) -> String {
-        self.port.to_string()
+        self.port.number().to_string()
     }
 
     pub(crate) fn signal(&self, signal: &str) {
@@ -315,7 +309,7 @@ impl Server {
     /// Sends one command, and gives the first bytes of the reply.
     pub(crate) fn command(&self, line: &str) -> String {
         use std::io::Read;
-        let mut socket = TcpStream::connect(("127.0.0.1", self.port)).expect("a server");
+        let mut socket = TcpStream::connect(("127.0.0.1", self.port.number())).expect("a server");
         socket
             .write_all(format!("{line}\r\n").as_bytes())
             .expect("it listens");
