@@ -8,7 +8,8 @@ use std::time::Duration;
 pub struct Random(u64);
 
 impl Random {
-    /// From the seed in the environment variable `SEED`, else from a fresh one; prints it.
+    /// Uses the seed in the environment variable `SEED`, and prints it. The default is a constant,
+    /// or a fresh seed if `SOAK` is set.
     ///
     /// # Panics
     ///
@@ -17,7 +18,10 @@ impl Random {
     pub fn seeded(what: &str) -> Self {
         let seed = match std::env::var("SEED") {
             Ok(text) => text.parse().expect("SEED must be a decimal number"),
-            Err(_) => std::hash::RandomState::new().build_hasher().finish(),
+            Err(_) if std::env::var_os("SOAK").is_some() => {
+                std::hash::RandomState::new().build_hasher().finish()
+            }
+            Err(_) => 1,
         };
         eprintln!("{what}: SEED={seed}");
         Self(seed)
