@@ -15,8 +15,11 @@ use crate::planted::{Fault, planted};
 pub(crate) type Fields = BTreeMap<String, String>;
 
 /// The keys of a store, and the announcements that its operations made.
+///
+/// The serde names in this file are part of local store format 1 and must not change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct State {
+    #[serde(rename = "keys")]
     keys: BTreeMap<String, Entry>,
     /// Announcements in the order in which they were made, for the store to deliver.
     #[serde(skip)]
@@ -42,20 +45,24 @@ pub(crate) struct Announcement {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Entry {
+    #[serde(rename = "value")]
     value: Value,
     /// Milliseconds on the store's clock; none for a key that stays.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "expires", default, skip_serializing_if = "Option::is_none")]
     expires: Option<u64>,
 }
 
 /// A value as a server would hold it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
 pub(crate) enum Value {
+    #[serde(rename = "text")]
     Text(String),
+    #[serde(rename = "hash")]
     Hash(BTreeMap<String, String>),
+    #[serde(rename = "list")]
     List(VecDeque<String>),
     /// A sorted set: the score of each member. Ours are all moments in ms.
+    #[serde(rename = "sorted")]
     Sorted(BTreeMap<String, i64>),
 }
 

@@ -25,15 +25,23 @@ const PAUSE: Duration = Duration::from_millis(1);
 const READABLE: usize = 40;
 
 /// What a lock file holds.
+///
+/// The serde names are part of local store format 1 and must not change.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Record {
     /// The boot in which it was written. Its times mean nothing in another, nor do its holders
     /// live; its numbers stand.
+    #[serde(rename = "boot")]
     boot: String,
+    #[serde(rename = "state")]
     pub(super) state: State,
     /// The sockets of those who listen, by channel.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(
+        rename = "waiters",
+        default,
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     pub(super) waiters: BTreeMap<String, BTreeSet<String>>,
 }
 
