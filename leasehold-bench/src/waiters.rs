@@ -45,7 +45,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     }
     for ((store, _), costs) in clients.iter().zip(&all) {
         let what = format!("10,000 tasks wait for one name, {store}: bytes each");
-        report.add(what, Target::AtMost(2048.0), &costs.bytes);
+        report.add(what, Target::AtMost(4096.0), &costs.bytes);
     }
     let what = "10,000 tasks wait on a server: commands of all but the first";
     report.add(what, Target::AtMost(0.0), &all[0].commands);

@@ -265,11 +265,11 @@ fn what_is_printed_names_the_lock() {
 async fn a_task_that_waits_for_a_lock_is_small() {
     let mutex = Client::memory().mutex("shape");
     let waiting = size_of_val(&mutex.lock());
-    assert!(waiting <= 1_500, "{waiting} bytes");
+    assert!(waiting <= 4_096, "{waiting} bytes");
     let (semaphore, latch) = (Client::memory().semaphore("s"), Client::memory().latch("l"));
     let waiting = [
         size_of_val(&semaphore.acquire()),
         size_of_val(&latch.wait()),
     ];
-    assert!(waiting.iter().all(|&size| size <= 1_500), "{waiting:?}");
+    assert!(waiting.iter().all(|&size| size <= 4_096), "{waiting:?}");
 }

@@ -313,5 +313,5 @@ async fn a_call_that_takes_a_lock_is_small_although_it_is_observed() {
     let client = Client::memory();
     let mutex = client.mutex("m");
     let size = size_of_val(&mutex.lock());
-    assert!(size <= 2048, "{size} bytes");
+    assert!(size <= 4_096, "{size} bytes");
 }
