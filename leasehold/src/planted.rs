@@ -1,7 +1,8 @@
 //! Faults that can be planted to see that a test finds them. Feature `planted-faults`.
 //!
-//! A process has the fault that the environment variable `LEASEHOLD_FAULT` names. Without the
-//! feature `planted` is constant and the branches are not compiled.
+//! The environment variable `LEASEHOLD_FAULT` selects the fault. It takes effect only with both the
+//! feature and debug assertions, because Cargo's feature unification or `--all-features` can enable
+//! the feature in a release build.
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -137,7 +138,7 @@ mod switch {
     });
 
     pub(crate) fn planted(fault: Fault) -> bool {
-        *PLANTED == Some(fault)
+        cfg!(debug_assertions) && *PLANTED == Some(fault)
     }
 }
 
