@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The hang guard for one step, such as a reply or a wake-up. It is below the default TTL of 30 s, so
-/// that an expiring lease cannot pass for the release or notification that a test waits for.
+/// The hang guard for one step, such as a reply or a wake-up. It is below the default TTL of 30 s,
+/// so that an expiring lease cannot pass for the release or notification that a test waits for.
 pub const HANG: Duration = Duration::from_secs(20);
 
 /// The hang guard for a whole test.
