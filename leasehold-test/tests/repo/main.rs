@@ -6,4 +6,6 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod compat;
+mod release_build;
 mod tidy;

@@ -1,0 +1,23 @@
+//! A snapshot of the released Rust API, in the form of a program that uses all of it.
+//!
+//! It forwards to every function with the released signature, and names every field, variant and
+//! implemented trait. The compiler is the check: additions and internal moves compile, and a
+//! breaking change does not. It was generated from the rustdoc JSON of commit f087ba1.
+#![allow(
+    dead_code,
+    deprecated,
+    dropping_copy_types,
+    dropping_references,
+    clippy::semicolon_if_nothing_returned,
+    reason = "this code is only type-checked"
+)]
+
+mod blocking;
+mod locks;
+mod testing;
+mod values;
+
+/// Requires that a future can still be spawned on a multi-threaded runtime.
+fn send<F: Future + Send>(future: F) -> F {
+    future
+}
