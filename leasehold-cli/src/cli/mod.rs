@@ -1,5 +1,7 @@
 //! What can be typed. Nothing is decided here.
 
+#[cfg(test)]
+mod compat;
 mod counts;
 mod taking;
 

@@ -10,6 +10,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod compat;
 mod connections;
 mod doctor;
 mod forms;
