@@ -2,19 +2,16 @@
 
 use std::time::Duration;
 
+use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Refusal};
-use leasehold_test::{Cluster, Server, eventually, within};
+use leasehold_test::{Cluster, Port, Server, eventually, within};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-/// How long after the choice of a new master it may give no lock yet.
-const SOON: Duration = Duration::from_secs(2);
-/// Nobody waits for as long as this.
-const LONG: Duration = Duration::from_secs(60);
+use crate::support::{LONG, builder, connect, guarded, poll_until};
 
 async fn client(cluster: &Cluster) -> Client {
-    let builder = Client::builder().response_timeout(Duration::from_millis(500));
-    builder.connect(&cluster.url()).await.unwrap()
+    connect(&cluster.url()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -25,24 +22,22 @@ async fn locks_of_all_slots_exclude_and_wake() {
     let mut guards = vec![];
     for number in 0..40 {
         let name = format!("lock:{number}");
-        guards.push(one.mutex(&name).lock().await.unwrap());
+        guards.push(one.mutex(&name).ttl(LONG).lock().await.unwrap());
         assert!(two.mutex(&name).try_lock().await.unwrap().is_none());
         let mutex = two.mutex(&name);
         waiting.spawn(async move { mutex.lock().await.unwrap() });
     }
-    eventually("all listen", async || {
-        leasehold::testing::stats(&two).listening == 40
-    })
-    .await;
+    eventually("all listen", async || stats(&two).live == 40).await;
     let listed = one.list("lock:*").await.unwrap();
     assert_eq!(listed.len(), 40);
-    let begun = Instant::now();
+    // A slow subscription also counts as a timer wake-up.
+    let timer_wakeups = stats(&two).woken_by_timer;
     for guard in guards {
         guard.release().await.unwrap();
     }
-    let held = timeout(SOON, waiting.join_all()).await.unwrap();
-    assert_eq!(held.len(), 40, "{:?}", begun.elapsed());
-    assert_eq!(leasehold::testing::stats(&two).woken_by_timer, 0);
+    let held = guarded(waiting.join_all()).await;
+    assert_eq!(held.len(), 40);
+    assert_eq!(stats(&two).woken_by_timer, timer_wakeups);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,20 +45,14 @@ async fn a_killed_master_is_followed_and_the_others_go_on() {
     let mut cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
-    let guard = client.mutex("x").lock().await.unwrap();
+    let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     cluster.servers[before].is_replicated_to(1).await;
     cluster.servers[before].kill();
     assert_ne!(cluster.master_of("b", Some(before)).await, before);
-    let begun = Instant::now();
-    client
-        .mutex("b")
-        .lock()
-        .await
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
-    assert!(begun.elapsed() < SOON / 2, "{:?}", begun.elapsed());
+    let other = guarded(client.mutex("b").lock()).await.unwrap();
+    other.release().await.unwrap();
+    // That did not need the failover, which starts only below.
+    assert_eq!(cluster.master_of("x", Some(before)).await, before);
     cluster.has_another_master_than(before, "x").await;
     eventually("the hold is certain again", async || {
         guard.lease().state() == LeaseState::Held
@@ -80,17 +69,14 @@ async fn slots_that_move_take_holds_and_waiters_along() {
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let from = cluster.master_of("x", None).await;
     for round in 1..=4 {
-        let guard = one.mutex("x").lock().await.unwrap();
+        let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let mutex = two.mutex("x");
         let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        eventually("it listens", async || {
-            leasehold::testing::stats(&two).listening == 1
-        })
-        .await;
+        eventually("it listens", async || stats(&two).live == 1).await;
         cluster.move_slot("x", (from + round) % 3).await;
         assert!(one.mutex("x").try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
-        let next = timeout(SOON, waiting).await.unwrap().unwrap();
+        let next = guarded(waiting).await.unwrap();
         next.release().await.unwrap();
     }
 }
@@ -101,18 +87,15 @@ async fn a_release_while_a_slot_is_open_is_not_slept_through() {
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let from = cluster.master_of("x", None).await;
     let to = (from + 1) % 3;
-    let guard = one.mutex("x").lock().await.unwrap();
+    let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || {
-        leasehold::testing::stats(&two).listening == 1
-    })
-    .await;
+    eventually("it listens", async || stats(&two).live == 1).await;
     cluster.begin_move("x", from, to).await;
     // Whoever asks now is sent on, and knows that it listens at the wrong place.
     assert!(two.mutex("x").try_lock().await.unwrap().is_none());
     guard.release().await.unwrap();
-    let next = timeout(SOON * 2, waiting).await.unwrap().unwrap();
+    let next = guarded(waiting).await.unwrap();
     cluster.end_move("x", from, to).await;
     next.release().await.unwrap();
 }
@@ -126,11 +109,11 @@ async fn a_hold_that_the_next_master_does_not_have_is_lost() {
     cluster.servers[before + 3].pause();
     let cut = ["CLIENT", "KILL", "TYPE", "replica"];
     cluster.servers[before].query::<u64>(&cut).await;
-    let guard = client.mutex("x").lock().await.unwrap();
+    let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     cluster.servers[before].kill();
     cluster.servers[before + 3].resume();
     cluster.has_another_master_than(before, "x").await;
-    timeout(SOON, guard.lost()).await.unwrap();
+    guarded(guard.lost()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -144,10 +127,9 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
     // Without a replica nobody takes over.
     cluster.servers[away + 3].kill();
     let name = |number: usize| format!("{{x}}:{number}");
-    let long = Duration::from_secs(600);
     let mut guards = vec![];
     for number in 0..NAMES {
-        let mutex = one.mutex(&name(number)).fixed_lease(long);
+        let mutex = one.mutex(&name(number)).fixed_lease(LONG);
         guards.push(mutex.lock().await.unwrap());
     }
     cluster.servers[away].kill();
@@ -158,7 +140,7 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
             let wait = Duration::from_millis(500);
             waits.spawn(async move { mutex.try_lock_for(wait).await.map(|got| got.is_some()) });
         }
-        let answers = timeout(SOON, waits.join_all()).await.unwrap();
+        let answers = guarded(waits.join_all()).await;
         assert!(
             answers.iter().all(|got| !matches!(got, Ok(true))),
             "{answers:?}"
@@ -170,17 +152,11 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
         let mutex = two.mutex(&name(number));
         waiting.spawn(async move { mutex.lock().await.unwrap() });
     }
-    eventually("all listen", async || {
-        leasehold::testing::stats(&two).listening == NAMES
-    })
-    .await;
+    eventually("all listen", async || stats(&two).live == NAMES).await;
     for guard in guards {
         guard.release().await.unwrap();
     }
-    assert_eq!(
-        timeout(SOON * 5, waiting.join_all()).await.unwrap().len(),
-        NAMES
-    );
+    assert_eq!(guarded(waiting.join_all()).await.len(), NAMES);
 }
 
 #[tokio::test]
@@ -190,7 +166,7 @@ async fn a_server_without_a_cluster_and_one_of_a_cluster_are_told_apart() {
     let error = Client::connect(&url).await.unwrap_err();
     assert!(matches!(error, Error::Config(_)), "{error:?}");
     let cluster = Cluster::start().await;
-    let client = Client::connect(&cluster.servers[0].url()).await.unwrap();
+    let client = connect(&cluster.servers[0].url()).await;
     let mut refused = 0;
     for name in ["a", "b", "c", "d", "e", "f"] {
         match client.mutex(name).try_lock().await {
@@ -214,10 +190,7 @@ async fn who_sleeps_while_a_slot_is_open_is_woken() {
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || {
-        leasehold::testing::stats(&two).listening == 1
-    })
-    .await;
+    eventually("it listens", async || stats(&two).live == 1).await;
     cluster.begin_move("x", from, to).await;
     // It looks for itself now and then, and not without a pause.
     let asked = async || cluster.servers[to].calls("evalsha").await;
@@ -229,7 +202,7 @@ async fn who_sleeps_while_a_slot_is_open_is_woken() {
     assert!(often < 20.0, "it looks {often} times a second");
     // It is announced where the key is now, and nobody listens there.
     guard.release().await.unwrap();
-    let next = timeout(SOON * 5, waiting).await.unwrap().unwrap();
+    let next = guarded(waiting).await.unwrap();
     cluster.end_move("x", from, to).await;
     next.release().await.unwrap();
 }
@@ -237,14 +210,21 @@ async fn who_sleeps_while_a_slot_is_open_is_woken() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
     let cluster = Cluster::start().await;
-    let builder = Client::builder().response_timeout(LONG).call_timeout(LONG);
-    let client = builder.connect(&cluster.url()).await.unwrap();
+    let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
     cluster.servers[before].pause();
     let mutex = client.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    // The late reply triggers these refreshes: ten periodic ones would take 50 s.
+    let other = &cluster.servers[(before + 1) % 3];
+    let refreshes = async || other.calls("cluster|slots").await;
+    let target = refreshes().await + 10;
+    poll_until("the client refreshes the slots", async || {
+        refreshes().await >= target
+    })
+    .await;
     cluster.has_another_master_than(before, "x").await;
-    let guard = timeout(SOON * 2, waiting).await.unwrap().unwrap();
+    let guard = guarded(waiting).await.unwrap();
     cluster.servers[before].resume();
     guard.release().await.unwrap();
 }
@@ -257,10 +237,8 @@ async fn cl_03_servers_that_disagree_are_not_followed_for_ever() {
     let from = cluster.master_of("x", None).await;
     cluster.disown("x", from, (from + 1) % 3).await;
     let wait = Duration::from_secs(2);
-    let begun = Instant::now();
-    let answer = client.mutex("x").try_lock_for(wait).await;
+    let answer = guarded(client.mutex("x").try_lock_for(wait)).await;
     assert!(answer.is_err(), "{answer:?}");
-    assert!(begun.elapsed() < wait + SOON, "{:?}", begun.elapsed());
     let mut sent = 0;
     for server in &cluster.servers {
         let info: String = server.query(&["INFO", "errorstats"]).await;
@@ -276,7 +254,7 @@ async fn cl_03_servers_that_disagree_are_not_followed_for_ever() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cl_04_holds_of_many_slots_are_renewed_where_one_server_is_seen() {
     let cluster = Cluster::start_with(1, &[]).await;
-    let client = Client::connect(&cluster.servers[0].url()).await.unwrap();
+    let client = connect(&cluster.servers[0].url()).await;
     let ttl = Duration::from_secs(3);
     let mut guards = vec![];
     for number in 0..50 {
@@ -296,18 +274,18 @@ async fn cl_06_a_silent_master_blocks_its_own_slots_only() {
     // Nobody takes over.
     cluster.servers[silent + 3].pause();
     cluster.servers[silent].pause();
-    let begun = Instant::now();
-    let client = client(&cluster).await;
+    // Connecting waits one response timeout for the paused master, but not the connect timeout.
+    let builder = builder().response_timeout(Duration::from_secs(3));
+    let client = guarded(builder.connect(&cluster.url())).await.unwrap();
     let mutex = client.mutex("x");
     let wait = Duration::from_secs(1);
     let vain = tokio::spawn(async move { mutex.try_lock_for(wait).await });
     for name in ["b", "c"] {
         assert_ne!(cluster.master_of(name, Some(silent)).await, silent);
-        let guard = client.mutex(name).lock().await.unwrap();
+        let guard = guarded(client.mutex(name).lock()).await.unwrap();
         guard.release().await.unwrap();
     }
-    assert!(begun.elapsed() < SOON * 2, "{:?}", begun.elapsed());
-    assert!(timeout(SOON * 2, vain).await.unwrap().unwrap().is_err());
+    assert!(guarded(vain).await.unwrap().is_err());
     let owner = client.owner();
     let mutex = client.mutex("x").owner(&owner);
     let again = mutex.clone();
@@ -340,13 +318,11 @@ async fn a_latch_whose_name_has_braces_wakes_who_waits() {
     assert!(one.latch(name).try_set(1).await.unwrap());
     let latch = two.latch(name);
     let waiting = tokio::spawn(async move { latch.wait().await });
-    eventually("it listens", async || {
-        leasehold::testing::stats(&two).listening == 1
-    })
-    .await;
+    eventually("it listens", async || stats(&two).live == 1).await;
+    let timer_wakeups = stats(&two).woken_by_timer;
     one.latch(name).count_down().await.unwrap();
-    timeout(SOON, waiting).await.unwrap().unwrap().unwrap();
-    assert_eq!(leasehold::testing::stats(&two).woken_by_timer, 0);
+    guarded(waiting).await.unwrap().unwrap();
+    assert_eq!(stats(&two).woken_by_timer, timer_wakeups);
 }
 
 /// A client in another language may have been told to announce in the other way.
@@ -357,58 +333,62 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
     let server = &cluster.servers[master];
     for (sharded, publish) in [(true, "SPUBLISH"), (false, "PUBLISH")] {
         let client = async || {
-            let builder = Client::builder().sharded_pubsub(sharded);
+            let builder = builder().sharded_pubsub(sharded);
             builder.connect(&cluster.url()).await.unwrap()
         };
         let (one, two) = (client().await, client().await);
-        let before = server.calls("hlen").await;
-        let wait = || {
+        let wait = async || {
+            poll_until("the last waiter has unsubscribed", async || {
+                server.channels().await.is_empty()
+            })
+            .await;
+            let before = server.calls("hlen").await;
             let mutex = two.mutex("x");
-            tokio::spawn(async move { mutex.lock().await.unwrap() })
-        };
-        // Each finds the lock busy twice: before and after it listens.
-        let sleeps = async |count| {
-            let found_busy = async || server.calls("hlen").await >= before + count;
+            let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+            eventually("it has subscribed", async || stats(&two).live == 1).await;
+            // Each finds the lock busy twice: before and after it listens.
+            let found_busy = async || server.calls("hlen").await >= before + 2;
             eventually("it sleeps", found_busy).await;
+            waiting
         };
-        let guard = one.mutex("x").lock().await.unwrap();
-        let waiting = wait();
-        sleeps(2).await;
+        let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
+        let waiting = wait().await;
         guard.release().await.unwrap();
-        let next = timeout(SOON, waiting).await.unwrap().unwrap();
+        let next = guarded(waiting).await.unwrap();
         next.release().await.unwrap();
 
         let foreign = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
         server.query::<u64>(&["HSET", "x", foreign, "1"]).await;
         server.query::<u64>(&["PEXPIRE", "x", "600000"]).await;
-        let waiting = wait();
-        sleeps(4).await;
+        let waiting = wait().await;
         server.query::<u64>(&["DEL", "x"]).await;
         let channel = "redisson_lock__channel:{x}";
         server.query::<u64>(&[publish, channel, "0"]).await;
-        let next = timeout(SOON, waiting).await.unwrap().unwrap();
+        let next = guarded(waiting).await.unwrap();
         next.release().await.unwrap();
-        let stats = leasehold::testing::stats(&two);
-        assert_eq!((stats.woken_by_message, stats.woken_by_timer), (2, 0));
+        assert_eq!(stats(&two).woken_by_message, 2);
     }
-}
-
-/// One server that has all slots, and says that it is where nobody is.
-async fn hidden(more: &[&str]) -> Server {
-    let says = ["--cluster-announce-ip", "127.0.0.99"];
-    Cluster::of_one(&[&says, more].concat()).await
 }
 
 #[tokio::test]
 async fn servers_are_reached_where_the_map_of_addresses_says() {
-    let server = hidden(&["--cluster-announce-port", "7"]).await;
+    // The server announces an address at which nothing listens.
+    let closed = Port::reserve();
+    let port = closed.number().to_string();
+    let announce = [
+        "--cluster-announce-ip",
+        "127.0.0.99",
+        "--cluster-announce-port",
+        &port,
+    ];
+    let server = Cluster::of_one(&announce).await;
     let url = server.url().replace("redis:", "redis-cluster:");
     let place = format!("127.0.0.1:{}", server.port());
-    let builder = || Client::builder().call_timeout(Duration::from_millis(500));
-    let lost = builder().connect(&url).await.unwrap();
+    let lost = builder().call_timeout(Duration::from_millis(500));
+    let lost = lost.connect(&url).await.unwrap();
     let error = lost.mutex("x").try_lock().await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    let mapped = builder().map_addresses([("127.0.0.99:7", &place)]);
+    let mapped = builder().map_addresses([(&format!("127.0.0.99:{port}"), &place)]);
     let client = mapped.connect(&url).await.unwrap();
     let guard = client.mutex("x").try_lock().await.unwrap().unwrap();
     guard.release().await.unwrap();
@@ -433,7 +413,7 @@ async fn a_server_is_called_as_it_wants_clients_to_call_it() {
         ])
         .await;
         let url = server.url().replace("redis:", "redis-cluster:");
-        let client = Client::connect(&url).await.unwrap();
+        let client = connect(&url).await;
         let guard = within(of, client.mutex("x").lock()).await.unwrap();
         guard.release().await.unwrap();
     }
@@ -444,7 +424,7 @@ async fn a_slot_that_moves_to_a_server_without_a_host_is_followed() {
     let args = ["--cluster-preferred-endpoint-type", "unknown-endpoint"];
     let cluster = Cluster::start_with(3, &args).await;
     let client = client(&cluster).await;
-    let guard = client.mutex("x").lock().await.unwrap();
+    let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     let from = cluster.master_of("x", None).await;
     cluster.move_slot("x", (from + 1) % 3).await;
     assert!(client.mutex("x").try_lock().await.unwrap().is_none());

@@ -7,9 +7,11 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, Count, stats};
 use leasehold::{Client, Error, Refusal, Result};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Random, Server, eventually, within};
+use leasehold_test::{HANG, Random, Server, eventually, within};
 use tokio::task::{JoinSet, LocalSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
+
+use crate::support::{builder, connect, poll_until};
 
 const MOMENT: Duration = Duration::from_millis(50);
 /// How long the clients bear a missing answer.
@@ -96,7 +98,7 @@ impl Cell {
         let proxy = Proxy::start(server.port()).await;
         // Who may not end its old connections at the server.
         let url = proxy.url().replace("redis://", "redis://barred@");
-        let builder = Client::builder().response_timeout(SILENCE);
+        let builder = builder().response_timeout(SILENCE);
         let client = builder.connect(&url).await.unwrap();
         if step != Step::Set {
             server
@@ -118,10 +120,10 @@ impl Cell {
             drop(acting.await);
         }
         let is_right = async || {
-            let left: Option<i64> = server.query(&["GET", &name]).await;
-            left == step.left(self.kept) && stats(&client).left() == 0
+            stats(&client).left() == 0
+                && server.query::<Option<i64>>(&["GET", &name]).await == step.left(self.kept)
         };
-        eventually(&format!("{name} counts once"), is_right).await;
+        poll_until(&format!("{name} counts once"), is_right).await;
         client.close().await;
         if self.ending == Ending::Late {
             fault.resume();
@@ -197,7 +199,7 @@ async fn a_count_down_may_fail_anywhere() {
 async fn permits_stay_as_many_while_connections_fail_at_random() {
     const PERMITS: i64 = 3;
     let server = Server::start().await;
-    let direct = Client::connect(&server.url()).await.unwrap();
+    let direct = connect(&server.url()).await;
     let semaphore = direct.semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
     let mut random = Random::seeded("permits_stay_as_many_while_connections_fail_at_random");
@@ -212,8 +214,7 @@ async fn permits_stay_as_many_while_connections_fail_at_random() {
             let mut random = Random::fixed(random.number());
             workers.spawn(async move {
                 let semaphore = client.semaphore("s");
-                let end = Instant::now() + Duration::from_secs(8);
-                while Instant::now() < end {
+                for _ in 0..25 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
                     let patience = random.up_to(Duration::from_millis(700));
                     match timeout(patience, semaphore.acquire_many(permits)).await {
@@ -236,7 +237,7 @@ async fn permits_stay_as_many_while_connections_fail_at_random() {
     for (client, proxy) in subjects {
         proxy.calm();
         let owes_nothing = async || stats(&client).left() == 0;
-        eventually("a client owes nothing", owes_nothing).await;
+        poll_until("a client owes nothing", owes_nothing).await;
         assert_eq!(client.close().await.unreleased, 0);
     }
     assert_eq!(semaphore.available_permits().await.unwrap(), PERMITS);
@@ -245,16 +246,16 @@ async fn permits_stay_as_many_while_connections_fail_at_random() {
 #[tokio::test]
 async fn a_missed_message_is_a_delay_only() {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let client = connect(&server.url()).await;
     client.latch("l").try_set(1).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
-    eventually("they listen", async || stats(&client).listening == 2).await;
+    eventually("they listen", async || stats(&client).live == 2).await;
     sleep(MOMENT * 2).await;
     // Nobody is told.
     server.query::<()>(&["SET", "s", "1"]).await;
     server.query::<()>(&["DEL", "l"]).await;
-    let done = timeout(Duration::from_secs(8), waiting).await;
+    let done = timeout(HANG, waiting).await;
     let (acquired, open) = done.expect("they look by themselves").unwrap();
     acquired.unwrap();
     open.unwrap();
@@ -269,7 +270,7 @@ async fn a_change_that_was_refused_is_refused_again() {
     server.query::<()>(&user).await;
     server.query::<()>(&["SET", "s", "1"]).await;
     let url = format!("redis://u:any@127.0.0.1:{}/", server.port());
-    let client = Client::connect(&url).await.unwrap();
+    let client = connect(&url).await;
     let requests = ["1", "2"].map(|one| format!("71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:{one}"));
     for (request, count) in requests.iter().zip([Count::Delete, Count::CountDown]) {
         let (name, request) = ("s".to_owned(), request.parse().unwrap());

@@ -1,12 +1,16 @@
 //! A server that is far away: its answers are slow, and that is no fault.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
-use leasehold::{Client, Error, MutexGuard, Result};
+use leasehold::{Client, Memory, testing};
 use leasehold_test::proxy::{Lane, Pace, Proxy};
 use leasehold_test::{Server, within};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, advance, sleep, sleep_until, timeout};
+
+use crate::support::{LONG, connect, guarded, poll_until};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -16,8 +20,8 @@ const fn ms(millis: u64) -> Duration {
 async fn far_away(trip: Duration) -> (Server, Proxy, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
     proxy.pace(Lane::Replies, Pace::Delayed(trip));
-    let client = Client::connect(&proxy.url()).await.unwrap();
     (server, proxy, client)
 }
 
@@ -56,42 +60,68 @@ async fn a_lease_shorter_than_the_way_is_an_error_after_the_outage() {
     assert!(calls < 60, "{calls} calls in a second");
 }
 
-/// Many try for a while, one after the other. What they got; who gets the lock works for so long.
-async fn tries(client: &Client, pause: Duration, wait: Duration, work: Duration) -> [usize; 2] {
-    let mut tries = JoinSet::new();
+#[tokio::test(start_paused = true)]
+async fn who_has_no_time_left_to_ask_leaves_the_lock_to_the_next() {
+    let memory = Memory::new();
+    let [holder, client] = [(); 2].map(|()| Client::builder().memory(&memory));
+    let _held = holder.mutex("m").lock().await.unwrap();
     let begun = Instant::now();
-    for number in 0..100 {
+    let [first, second, third] = [LONG, ms(1_150), LONG].map(|wait| {
         let mutex = client.mutex("m");
-        tries.spawn(async move {
-            sleep_until(begun + pause * number).await;
-            let got: Result<Option<MutexGuard>> = mutex.try_lock_for(wait).await;
-            if let Some(guard) = got? {
-                sleep(work).await;
-                guard.release().await?;
-                return Ok::<_, Error>(true);
-            }
-            Ok(false)
-        });
-    }
-    let answers = tries.join_all().await.into_iter();
-    let answers: Vec<_> = answers.map(|answer| answer.unwrap()).collect();
-    let got = answers.iter().filter(|got| **got).count();
-    [got, answers.len() - got]
+        tokio::spawn(async move { mutex.try_lock_for(wait).await.unwrap() })
+    });
+    sleep(ms(1_000)).await;
+    assert!(testing::free(&holder, "m").unwrap());
+    // The reply to the first waiter takes 100 ms, which leaves the second one 50 ms.
+    testing::meanwhile(&client, || {
+        let jump = pin!(advance(ms(100)));
+        let _ = jump.poll(&mut Context::from_waker(Waker::noop()));
+    })
+    .unwrap();
+    first.await.unwrap().unwrap().release().await.unwrap();
+    assert!(second.await.unwrap().is_none());
+    assert!(third.await.unwrap().is_some());
+    assert_eq!(begun.elapsed(), ms(1_100));
 }
 
 #[tokio::test]
-async fn who_has_no_time_left_to_ask_leaves_the_lock_to_the_next() {
-    let (_server, _proxy, client) = far_away(ms(20)).await;
-    let [got, busy] = tries(&client, ms(9), ms(200), ms(10)).await;
-    assert!(got > 8, "{got} got it, {busy} found it busy");
+async fn a_retry_just_before_the_deadline_reports_busy() {
+    let (server, proxy, client) = far_away(ms(20)).await;
+    let other = connect(&server.url()).await;
+    let held = other.mutex("m").lock().await.unwrap();
+    let mutex = client.mutex("m");
+    let (result, released) = tokio::join!(mutex.try_lock_for(ms(3_000)), async {
+        sleep(ms(2_900)).await;
+        proxy.pace_of(0, Lane::Replies, Pace::Stopped);
+        let released = Instant::now();
+        held.release().await.unwrap();
+        released
+    });
+    match result {
+        Ok(guard) => assert!(guard.is_none()),
+        // The client may report a timeout only after 250 ms without a reply.
+        Err(error) => assert!(released.elapsed() >= ms(250), "{error:?}"),
+    }
 }
 
 #[tokio::test]
 async fn a_busy_lock_is_busy_for_each_who_gives_up() {
     let (server, _proxy, client) = far_away(ms(20)).await;
-    let other = Client::connect(&server.url()).await.unwrap();
+    let other = connect(&server.url()).await;
     let _held = other.mutex("m").lock().await.unwrap();
-    assert_eq!(tries(&client, ms(8), ms(300), ms(0)).await, [0, 100]);
+    let before = server.calls("evalsha").await;
+    let mut waiters = JoinSet::new();
+    // The deadlines are less than a round trip apart.
+    for number in 0..100 {
+        let mutex = client.mutex("m");
+        waiters.spawn(async move { mutex.try_lock_for(ms(3_000 + 8 * number)).await });
+    }
+    for result in guarded(waiters.join_all()).await {
+        assert!(result.unwrap().is_none());
+    }
+    // The later waiters reuse the reply that the first one received.
+    let calls = server.calls("evalsha").await - before;
+    assert!(calls < 10, "{calls} calls");
 }
 
 #[tokio::test]
@@ -99,15 +129,16 @@ async fn leases_near_their_end_do_not_cost_others_their_renewal() {
     let (_server, proxy, client) = far_away(ms(0)).await;
     let (mut guards, begun) = (vec![], Instant::now());
     for number in 0..36 {
-        sleep_until(begun + ms(25) * number).await;
-        let mutex = client.mutex(&format!("m{number}")).ttl(ms(3_000));
+        sleep_until(begun + ms(100) * number).await;
+        let mutex = client.mutex(&format!("m{number}")).ttl(ms(12_000));
         guards.push(mutex.lock().await.unwrap());
     }
+    let last_expiry = Instant::now() + ms(12_000);
     // Their ends are as far apart as their beginnings, and closer than an answer is away.
     proxy.pace(Lane::Replies, Pace::Stopped);
-    sleep_until(begun + ms(2_800)).await;
-    proxy.pace(Lane::Replies, Pace::Delayed(ms(100)));
-    sleep(ms(3_000)).await;
+    sleep_until(begun + ms(11_200)).await;
+    proxy.pace(Lane::Replies, Pace::Delayed(ms(400)));
+    sleep_until(last_expiry).await;
     let held = guards
         .iter()
         .filter(|guard| !guard.lease().remaining().is_zero());
@@ -123,5 +154,7 @@ async fn a_silent_connection_is_replaced_however_short_a_call_may_be() {
     let client = builder.connect(&proxy.url()).await.unwrap();
     proxy.pace_of(0, Lane::Replies, Pace::Stopped);
     let guard = within("the lock", client.mutex("m").lock()).await.unwrap();
-    guard.release().await.unwrap();
+    // A release in the background is not limited by the call timeout.
+    drop(guard);
+    poll_until("the lock is free", async || server.keys().await.is_empty()).await;
 }

@@ -1,18 +1,18 @@
 //! An address that leads to another server from one moment to the next.
 
-use std::time::Duration;
+use leasehold::LeaseState;
+use leasehold_test::{HANG, Proxy, Server, eventually};
+use tokio::time::timeout;
 
-use leasehold::{Client, LeaseState};
-use leasehold_test::{Proxy, Server, eventually, within};
-use tokio::time::{Instant, timeout};
+use crate::support::{LONG, connect, guarded};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_follow_the_commands_to_another_server() {
     let (old, new) = (Server::start().await, Server::start().await);
     let proxy = Proxy::start(old.port()).await;
-    let holder = Client::connect(&old.url()).await.unwrap();
-    let _held = holder.mutex("x").lock().await.unwrap();
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let holder = connect(&old.url()).await;
+    let _held = holder.mutex("x").ttl(LONG).lock().await.unwrap();
+    let client = connect(&proxy.url()).await;
     let mutex = client.mutex("x");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     let channel = ["PUBSUB", "NUMSUB", "redisson_lock__channel:{x}"];
@@ -20,16 +20,10 @@ async fn subscriptions_follow_the_commands_to_another_server() {
         old.query::<(String, u64)>(&channel).await.1 == 1
     })
     .await;
-    let moved = Instant::now();
     proxy.point_at(new.port());
     // The connection for commands is the first; that for the subscriptions stays as it is.
     proxy.cut(0);
-    let guard = within("the wait", waiter).await.unwrap();
-    assert!(
-        moved.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        moved.elapsed()
-    );
+    let guard = guarded(waiter).await.unwrap();
     assert_eq!(new.keys().await, ["x"]);
     guard.release().await.unwrap();
 }
@@ -38,22 +32,22 @@ async fn subscriptions_follow_the_commands_to_another_server() {
 async fn a_hold_is_lost_when_its_address_leads_to_a_server_without_it() {
     let (old, new) = (Server::start().await, Server::start().await);
     let proxy = Proxy::start(old.port()).await;
-    let client = Client::connect(&proxy.url()).await.unwrap();
-    let guard = client.mutex("x").lock().await.unwrap();
+    let client = connect(&proxy.url()).await;
+    let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(guard.lease().state(), LeaseState::Held);
     proxy.point_at(new.port());
     proxy.cut(0);
-    let told = timeout(Duration::from_secs(5), guard.lost()).await;
+    let told = timeout(HANG, guard.lost()).await;
     told.expect("the hold is looked at as soon as the client is connected again");
     assert!(new.keys().await.is_empty(), "a lost hold was made again");
 }
 
 #[tokio::test]
 async fn a_replica_that_takes_over_breaks_exclusion() {
-    let mut master = Server::start().await;
+    let mut master = Server::start_with(&["--repl-diskless-sync-delay", "0"]).await;
     let port = master.port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
-    let before = Client::connect(&master.url()).await.unwrap();
+    let before = connect(&master.url()).await;
     let known = before.mutex("known").lock().await.unwrap();
     eventually("the replica has what the master had", async || {
         replica.keys().await == ["known"]
@@ -63,7 +57,7 @@ async fn a_replica_that_takes_over_breaks_exclusion() {
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     let lost = before.mutex("lost").lock().await.unwrap();
     master.kill();
-    let after = Client::connect(&replica.url()).await.unwrap();
+    let after = connect(&replica.url()).await;
     assert!(after.mutex("known").try_lock().await.unwrap().is_none());
     let second = after.mutex("lost").try_lock().await.unwrap();
     let second = second.expect("the replica never heard of this hold");

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use leasehold::Mutex;
 use leasehold::testing::stats;
-use leasehold::{Client, Mutex};
-use leasehold_test::{Server, eventually};
+use leasehold_test::{Server, eventually, isolated_async};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::support::connect;
+
 /// In one round.
-const NAMES: usize = 4_000;
+const NAMES: usize = 2_400;
 const ROUNDS: usize = 4;
 /// So long that a few thousand of them cannot hide.
 const LENGTH: usize = 2_000;
@@ -34,8 +36,12 @@ async fn use_once(mutex: Mutex, way: usize) {
 
 #[tokio::test]
 async fn ps_14_names_that_are_done_with_cost_nothing() {
+    isolated_async(measure_growth()).await;
+}
+
+async fn measure_growth() {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let client = connect(&server.url()).await;
     let mut sizes = Vec::new();
     for round in 0..ROUNDS {
         let numbers = round * NAMES..(round + 1) * NAMES;

@@ -20,3 +20,4 @@ mod proxy;
 mod replicas;
 mod sentinel;
 mod several;
+mod support;

@@ -10,6 +10,8 @@ use redis::{AsyncConnectionConfig, RedisResult};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::support::LONG;
+
 const SOON: Duration = Duration::from_millis(200);
 
 async fn set_up() -> (Server, Proxy) {
@@ -96,7 +98,7 @@ async fn a_mute_keeps_back_all_that_follows_until_it_is_resumed() {
         let calls: Vec<_> = (0..3).map(|_| count(&connection, &key)).collect();
         fault.fired().await;
         eventually("what passes has passed", async || {
-            counted(&server, &key).await == meanwhile
+            counted(&server, &key).await == meanwhile && calls[0].is_finished()
         })
         .await;
         tokio::time::sleep(SOON).await;
@@ -140,7 +142,8 @@ async fn a_connection_can_end_for_one_side_alone() {
         // One of them asks.
         list.lines().count() - 1
     };
-    assert_eq!(connections().await, 2);
+    // The server may still list the connection of an earlier query.
+    eventually("two are connected", async || connections().await == 2).await;
     let fault = proxy.plan(Aim::command("INCR"), Point::AfterExecution, Then::CutServer);
     let call = count(&kept, "x");
     fault.fired().await;
@@ -155,7 +158,9 @@ async fn a_connection_can_end_for_one_side_alone() {
         .await
         .unwrap()
         .unwrap_err();
-    assert_eq!((connections().await, counted(&server, "x").await), (1, 2));
+    tokio::time::sleep(SOON).await;
+    eventually("one stays connected", async || connections().await == 1).await;
+    assert_eq!(counted(&server, "x").await, 2);
 }
 
 #[tokio::test]
@@ -184,11 +189,12 @@ async fn each_direction_has_its_pace() {
     for lane in [Lane::Requests, Lane::Replies] {
         // The shortest reply has four bytes.
         for pace in [Pace::Delayed(SOON), Pace::Slow(20)] {
-            proxy.pace_of(0, lane, pace);
-            let begun = Instant::now();
+            proxy.pace_of(0, lane, Pace::Delayed(LONG));
             let call = count(&slow, "x");
             count(&free, "x").await.unwrap().unwrap();
             assert!(!call.is_finished(), "{lane:?} {pace:?}");
+            let begun = Instant::now();
+            proxy.pace_of(0, lane, pace);
             call.await.unwrap().unwrap();
             assert!(begun.elapsed() >= SOON, "{lane:?} {pace:?}");
         }

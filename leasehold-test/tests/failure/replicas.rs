@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use leasehold::testing::deadline;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, MutexGuard, Result, Wire};
-use leasehold_test::{Cluster, Group, Server, eventually, within};
+use leasehold_test::{Cluster, Group, HANG, Server, eventually, within};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-const MILLI: Duration = Duration::from_millis(1);
+use crate::support::{LONG, builder, connect, guarded};
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A master and so many replicas that are in step with it.
@@ -24,8 +26,14 @@ async fn servers(replicas: usize) -> (Server, Vec<Server>) {
 
 /// For calls that are to fail soon.
 fn hasty(replicas: u32) -> ClientBuilder {
-    let builder = Client::builder().call_timeout(800 * MILLI);
-    builder.replicas(replicas)
+    let builder = builder().call_timeout(3 * SECOND);
+    builder.response_timeout(2 * SECOND).replicas(replicas)
+}
+
+/// Makes one `WAIT` last for the whole call, so that the error reports its result. A retry just
+/// before the deadline could end in a plain timeout instead.
+fn single_wait(replicas: u32) -> ClientBuilder {
+    hasty(replicas).response_timeout(LONG)
 }
 
 fn is_missing(error: &Error) -> bool {
@@ -37,8 +45,8 @@ fn is_missing(error: &Error) -> bool {
 #[tokio::test]
 async fn fo_04_what_too_few_replicas_have_is_given_back_and_told() {
     let (master, replicas) = servers(1).await;
-    let client = hasty(1).connect(&master.url()).await.unwrap();
-    let other = Client::connect(&master.url()).await.unwrap();
+    let client = single_wait(1).connect(&master.url()).await.unwrap();
+    let other = connect(&master.url()).await;
     replicas[0].pause();
     let error = client.mutex("x").try_lock().await.unwrap_err();
     assert!(is_missing(&error) && error.is_retryable(), "{error:?}");
@@ -135,7 +143,7 @@ async fn every_kind_waits_for_its_replicas_and_leaves_nothing_without_them() {
 async fn a_renewal_that_no_replica_has_moves_no_deadline() {
     let (master, replicas) = servers(1).await;
     let client = hasty(1).connect(&master.url()).await.unwrap();
-    let mutex = |name| client.mutex(name).ttl(3 * SECOND);
+    let mutex = |name| client.mutex(name).ttl(6 * SECOND);
     let guard = mutex("x").lock().await.unwrap();
     replicas[0].pause();
     let uncertain = async || guard.lease().state() == LeaseState::Uncertain;
@@ -144,9 +152,10 @@ async fn a_renewal_that_no_replica_has_moves_no_deadline() {
     let held = async || guard.lease().state() == LeaseState::Held;
     eventually("the next one has not", held).await;
     replicas[0].pause();
-    let begun = Instant::now();
-    timeout(6 * SECOND, guard.lost()).await.unwrap();
-    assert!(begun.elapsed() < 4 * SECOND, "{:?}", begun.elapsed());
+    eventually("another renewal has failed", uncertain).await;
+    let before = deadline(&guard.lease());
+    guarded(guard.lost()).await;
+    assert_eq!(deadline(&guard.lease()), before);
     assert!(guard.release().await.is_err());
 }
 
@@ -171,30 +180,28 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
     replicas[1].pause();
     let rounds = async |client: &Client| {
         for _ in 0..100 {
-            let guard = client.mutex("x").lock().await.unwrap();
+            let guard = guarded(client.mutex("x").lock()).await.unwrap();
             guard.release().await.unwrap();
         }
     };
-    let one = hasty(1).connect(&master.url()).await.unwrap();
-    let begun = Instant::now();
-    rounds(&one).await;
-    // Each would wait for longer than that, if it waited for both.
-    assert!(begun.elapsed() < 20 * SECOND, "{:?}", begun.elapsed());
-    let both = hasty(2).connect(&master.url()).await.unwrap();
+    // With this timeout, a `WAIT` for both replicas would outlast the hang guard.
+    let one = builder().response_timeout(LONG).replicas(1);
+    rounds(&one.connect(&master.url()).await.unwrap()).await;
+    let both = single_wait(2).connect(&master.url()).await.unwrap();
     let error = both.mutex("x").try_lock().await.unwrap_err();
     assert!(
         is_missing(&error) && error.to_string().contains('1'),
         "{error}"
     );
     let before = master.calls("wait").await;
-    rounds(&Client::connect(&master.url()).await.unwrap()).await;
+    rounds(&connect(&master.url()).await).await;
     assert_eq!(master.calls("wait").await, before);
 }
 
 #[tokio::test]
 async fn many_wait_for_replicas_by_a_few_commands() {
     let (master, _replicas) = servers(1).await;
-    let builder = Client::builder().replicas(1);
+    let builder = builder().replicas(1);
     let client = builder.connect(&master.url()).await.unwrap();
     let before = master.calls("wait").await;
     let mut taking = JoinSet::new();
@@ -218,17 +225,17 @@ async fn fo_07_the_replica_that_was_not_waited_for_may_know_of_nothing() {
     let cut = ["CLIENT", "KILL", "TYPE", "replica"];
     master.query::<u64>(&cut).await;
     master.is_replicated_to(1).await;
-    let both = hasty(2).connect(&url).await.unwrap();
+    let both = single_wait(2).connect(&url).await.unwrap();
     let error = both.mutex("y").try_lock().await.unwrap_err();
     assert!(is_missing(&error), "{error:?}");
     let one = hasty(1).connect(&url).await.unwrap();
-    let guard = one.mutex("x").lock().await.unwrap();
+    let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     master.kill();
     replicas[1].resume();
     replicas[1].query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
-    let told = timeout(5 * SECOND, guard.lost()).await;
+    let told = timeout(HANG, guard.lost()).await;
     assert!(told.is_ok(), "the next master has not got it");
-    let next = Client::connect(&url).await.unwrap();
+    let next = connect(&url).await;
     assert!(next.mutex("x").try_lock().await.unwrap().is_some());
 }
 
@@ -238,17 +245,17 @@ fn name(number: usize) -> String {
 
 /// Takes many locks that so many replicas must have, and keeps them.
 async fn take_many(url: &str, replicas: u32) -> Vec<MutexGuard> {
-    let client = hasty(replicas).connect(url).await.unwrap();
+    let client = builder().replicas(replicas).connect(url).await.unwrap();
     let mut guards = vec![];
     for number in 0..50 {
-        guards.push(client.mutex(&name(number)).lock().await.unwrap());
+        guards.push(client.mutex(&name(number)).ttl(LONG).lock().await.unwrap());
     }
     guards
 }
 
 /// Whether the next master knows of all of them.
 async fn are_known(url: &str, guards: Vec<MutexGuard>) {
-    let client = Client::connect(url).await.unwrap();
+    let client = connect(url).await;
     for number in 0..guards.len() {
         let locked = client.mutex(&name(number)).is_locked().await;
         assert!(locked.unwrap(), "{number}");

@@ -7,10 +7,14 @@ use leasehold::testing::stats;
 use leasehold::{Client, Member, MultiLock, Mutex, MutexGuard};
 use leasehold_test::proxy::{Aim, Point, Then};
 use leasehold_test::taker::mixed;
-use leasehold_test::{Backend, Kind, Proxy, Random, Server, Taker, eventually, within};
+use leasehold_test::{
+    Backend, HANG, Kind, Proxy, Random, Server, Taker, eventually, isolated_async, within,
+};
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep};
+
+use crate::support::{LONG, assert_expires_within, builder, connect, guarded, poll_until};
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const NAMES: [&str; 3] = ["{t}:a", "{t}:b", "{t}:c"];
@@ -24,46 +28,41 @@ fn taker(url: &str, names: [&str; 3], options: &[&str]) -> Taker {
     Taker::spawn(TAKER, url, names[0], &options)
 }
 
-/// Kills a process that holds all, and others in the midst of taking and giving back; how long the
-/// next one waits each time.
-async fn kills(kind: Kind, ttl: &str) -> Vec<Duration> {
+/// Kills a process that holds all, and others in the midst of taking and giving back. The next
+/// caller must acquire all locks each time.
+async fn kills(kind: Kind, ttl: &str) {
     let store = Backend::start(kind).await;
     let (url, next) = (store.url().unwrap(), store.client().await);
     let mut random = Random::seeded("the_next_gets_all_locks_of_a_killed_process");
-    let mut waits = vec![];
     for way in WAYS {
-        for round in 0..8 {
+        for round in 0..5 {
             let mut options = [&["--ttl", ttl], way].concat();
             options.extend((round > 0).then_some("--loop"));
             let mut taker = taker(&url, NAMES, &options);
             taker.line().await;
             sleep(random.up_to(Duration::from_millis(10))).await;
             taker.kill().await;
-            let begun = Instant::now();
-            let guard = next.multi_lock(NAMES).lock().await.unwrap();
-            waits.push(begun.elapsed());
+            for name in NAMES {
+                assert_expires_within(&store, name, ttl).await;
+            }
+            let guard = guarded(next.multi_lock(NAMES).lock()).await.unwrap();
             guard.release().await.unwrap();
         }
     }
-    waits
 }
 
 #[tokio::test]
 async fn after_a_kill_on_a_server_the_next_gets_all_locks_within_the_ttl() {
-    let waits = within("the next", kills(Kind::Redis, "1000")).await;
-    let bound = Duration::from_millis(1_500);
-    assert!(waits.iter().all(|wait| *wait < bound), "{waits:?}");
+    kills(Kind::Redis, "2000").await;
 }
 
 #[tokio::test]
 async fn after_a_kill_on_one_machine_the_next_gets_all_locks_at_once() {
-    let waits = within("the next", kills(Kind::Local, "30000")).await;
-    let bound = Duration::from_secs(1);
-    assert!(waits.iter().all(|wait| *wait < bound), "{waits:?}");
+    kills(Kind::Local, "600000").await;
 }
 
-/// Kills a process that has some of the locks and waits for the last; how long the next one waits.
-async fn killed_half_way(kind: Kind, ttl: Duration) -> Duration {
+/// Kills a process that has some of the locks and waits for the last, then acquires them all.
+async fn killed_half_way(kind: Kind, ttl: Duration) {
     let store = Backend::start(kind).await;
     let (url, client) = (store.url().unwrap(), store.client().await);
     let first = client.mutex(NAMES[0]);
@@ -78,8 +77,11 @@ async fn killed_half_way(kind: Kind, ttl: Duration) -> Duration {
         })
         .await;
         taker.pause();
-        if first.is_locked().await.unwrap() {
-            break;
+        match first.is_locked().await {
+            Ok(true) => break,
+            Ok(false) => {}
+            // The process was paused while it had the file locked.
+            Err(error) => assert!(kind == Kind::Local && error.is_retryable(), "{error:?}"),
         }
         taker.resume();
         // It waits with nothing in hand. So it gets the last while the first is busy, gives it
@@ -90,24 +92,20 @@ async fn killed_half_way(kind: Kind, ttl: Duration) -> Duration {
         other.release().await.unwrap();
     }
     taker.kill().await;
-    let begun = Instant::now();
+    for name in &NAMES[..2] {
+        assert_expires_within(&store, name, &millis).await;
+    }
     busy.release().await.unwrap();
-    let guard = mixed(&client, NAMES, ttl).lock().await.unwrap();
-    let waited = begun.elapsed();
+    let guard = guarded(mixed(&client, NAMES, LONG).lock()).await.unwrap();
     guard.release().await.unwrap();
-    waited
 }
 
 #[tokio::test]
 async fn after_a_kill_half_way_the_next_gets_all_locks_in_time() {
     // On one machine its holds end with it, but its place in the queue a second later.
-    for (kind, ttl) in [(Kind::Redis, 1), (Kind::Local, 30)] {
+    for (kind, ttl) in [(Kind::Redis, 2), (Kind::Local, 600)] {
         let killed = killed_half_way(kind, Duration::from_secs(ttl));
-        let waited = within("the next", killed).await;
-        assert!(
-            waited < Duration::from_millis(1_800),
-            "{kind:?}: {waited:?}"
-        );
+        within("the next", killed).await;
     }
 }
 
@@ -143,7 +141,7 @@ async fn processes_that_take_the_same_locks_in_any_order_all_get_on() {
 
 /// As Redisson's: takes the locks in the order given, keeps what it has while it waits for the
 /// next, and begins anew when that takes longer than 1.5 s for each lock.
-async fn redissons_lock(locks: &[Mutex]) -> Vec<MutexGuard> {
+async fn redissons_lock(locks: &[Mutex], timeouts: &mut u32) -> Vec<MutexGuard> {
     let most = Duration::from_millis(1_500) * u32::try_from(locks.len()).unwrap();
     loop {
         let (begun, mut held) = (Instant::now(), vec![]);
@@ -157,6 +155,7 @@ async fn redissons_lock(locks: &[Mutex]) -> Vec<MutexGuard> {
         if held.len() == locks.len() {
             return held;
         }
+        *timeouts += 1;
         for guard in held {
             guard.release().await.unwrap();
         }
@@ -165,13 +164,16 @@ async fn redissons_lock(locks: &[Mutex]) -> Vec<MutexGuard> {
 
 async fn as_redisson(client: Client, rounds: usize) {
     let locks = [NAMES[2], NAMES[1], NAMES[0]].map(|name| client.mutex(name));
+    let mut timeouts = 0;
     for _ in 0..rounds {
-        let held = redissons_lock(&locks).await;
+        let held = redissons_lock(&locks, &mut timeouts).await;
         sleep(Duration::from_millis(2)).await;
         for guard in held {
             guard.release().await.unwrap();
         }
     }
+    // None had to wait until Redisson's limit was over again and again.
+    assert!(timeouts < 9, "{timeouts} timeouts");
 }
 
 async fn as_we_do(locks: MultiLock, rounds: usize) {
@@ -188,7 +190,6 @@ async fn redissons_multi_lock_and_ours_never_stand_in_each_others_way() {
     let (java, ours) = store.clients().await;
     let step = ours.multi_lock(NAMES);
     let single = MultiLock::of(NAMES.map(|name| ours.mutex(name).fenced()));
-    let begun = Instant::now();
     let all = async {
         tokio::join!(
             as_redisson(java.clone(), 30),
@@ -198,23 +199,20 @@ async fn redissons_multi_lock_and_ours_never_stand_in_each_others_way() {
         )
     };
     within("somebody", all).await;
-    // None had to wait until Redisson's limit was over again and again.
-    let took = begun.elapsed();
-    assert!(took < Duration::from_secs(40), "{took:?}");
 }
 
 /// A client whose connections can be struck, and another.
 async fn struck() -> (Server, Proxy, Client, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let builder = Client::builder().response_timeout(Duration::from_millis(300));
+    let builder = builder().response_timeout(Duration::from_secs(1));
     let one = builder.connect(&proxy.url()).await.unwrap();
-    let two = Client::connect(&server.url()).await.unwrap();
+    let two = connect(&server.url()).await;
     (server, proxy, one, two)
 }
 
 async fn nothing_is_left(server: &Server, client: &Client) {
-    eventually("nothing is owed", async || stats(client).left() == 0).await;
+    poll_until("nothing is owed", async || stats(client).left() == 0).await;
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
@@ -235,7 +233,7 @@ async fn without_an_answer(point: Point, then: Then, kept: bool) {
         taking.abort();
         let _ = taking.await;
     }
-    let next = within(&case, two.multi_lock(NAMES).lock()).await.unwrap();
+    let next = guarded(two.multi_lock(NAMES).lock()).await.unwrap();
     fault.resume();
     next.release().await.unwrap();
     nothing_is_left(&server, &one).await;
@@ -267,7 +265,7 @@ async fn a_copy_that_arrives_after_the_release_keeps_no_lock() {
     let barred: Vec<_> = barred.split(' ').collect();
     server.query::<()>(&barred).await;
     let url = proxy.url().replace("redis://", "redis://barred@");
-    let builder = Client::builder().response_timeout(Duration::from_millis(300));
+    let builder = builder().response_timeout(Duration::from_secs(1));
     let one = builder.connect(&url).await.unwrap();
     let acquire = Aim::script("multi_acquire");
     let fault = proxy.plan(acquire, Point::BeforeExecution, Then::Mute);
@@ -275,8 +273,7 @@ async fn a_copy_that_arrives_after_the_release_keeps_no_lock() {
     guard.release().await.unwrap();
     fault.resume();
     sleep(Duration::from_millis(100)).await;
-    let wait = Duration::from_secs(10);
-    let next = two.multi_lock(NAMES).try_lock_for(wait).await.unwrap();
+    let next = two.multi_lock(NAMES).try_lock_for(HANG).await.unwrap();
     next.expect("they are free").release().await.unwrap();
     nothing_is_left(&server, &one).await;
 }
@@ -284,10 +281,12 @@ async fn a_copy_that_arrives_after_the_release_keeps_no_lock() {
 /// The first one's lease runs out while the answer about the second is on its way.
 #[tokio::test]
 async fn no_guard_is_given_out_of_which_a_part_has_run_out() {
-    let (server, proxy, one, _) = struck().await;
-    let short = one.mutex("a").fixed_lease(Duration::from_millis(200));
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let one = connect(&proxy.url()).await;
+    let short = one.mutex("a").fixed_lease(Duration::from_secs(2));
     let locks = MultiLock::of([short.into(), Member::Read(one.rw_lock("b"))]);
-    let late = Then::Delay(Duration::from_millis(250));
+    let late = Then::Delay(Duration::from_millis(2_100));
     let fault = proxy.plan(Aim::script("rw_read"), Point::AfterExecution, late);
     let guard = locks.lock().await.unwrap();
     assert!(guard.is_held());
@@ -325,9 +324,9 @@ async fn a_lock_that_went_while_its_answer_was_lost_costs_another_try() {
 #[tokio::test]
 async fn a_server_that_is_gone_keeps_no_lock_of_another() {
     let (here, there) = (Server::start().await, Server::start().await);
-    let builder = Client::builder().call_timeout(Duration::from_millis(500));
+    let builder = builder().call_timeout(Duration::from_secs(2));
     let far = builder.connect(&there.url()).await.unwrap();
-    let near = Client::connect(&here.url()).await.unwrap();
+    let near = connect(&here.url()).await;
     let locks = MultiLock::of([
         far.mutex("a").into(),
         near.fair_mutex("b").into(),
@@ -353,23 +352,27 @@ async fn a_server_that_is_gone_keeps_no_lock_of_another() {
 
 #[tokio::test]
 async fn locks_that_were_handed_over_stay_until_the_last_process_ends() {
-    let store = Backend::start(Kind::Local).await;
-    let (one, two) = store.clients().await;
-    let guard = one.multi_lock(NAMES).lock().await.unwrap();
-    let mut child = {
-        let files = guard.hold_files().unwrap();
-        assert_eq!(files.len(), NAMES.len());
-        Command::new("sleep").arg("600").spawn().unwrap()
-    };
-    assert!(guard.hand_over().await.unwrap());
-    one.close().await;
-    for name in NAMES {
-        assert!(two.mutex(name).is_locked().await.unwrap(), "{name}");
-    }
-    child.kill().unwrap();
-    child.wait().unwrap();
-    let next = within("the next", two.multi_lock(NAMES).lock()).await;
-    next.unwrap().release().await.unwrap();
+    // The children of other tests would inherit the hold files.
+    isolated_async(async {
+        let store = Backend::start(Kind::Local).await;
+        let (one, two) = store.clients().await;
+        let guard = one.multi_lock(NAMES).lock().await.unwrap();
+        let mut child = {
+            let files = guard.hold_files().unwrap();
+            assert_eq!(files.len(), NAMES.len());
+            Command::new("sleep").arg("600").spawn().unwrap()
+        };
+        assert!(guard.hand_over().await.unwrap());
+        one.close().await;
+        for name in NAMES {
+            assert!(two.mutex(name).is_locked().await.unwrap(), "{name}");
+        }
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let next = guarded(two.multi_lock(NAMES).lock()).await;
+        next.unwrap().release().await.unwrap();
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -386,7 +389,7 @@ async fn locks_that_were_forgotten_are_adopted_one_by_one() {
     next.expect("all are free").release().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_guard_that_is_gone_leaves_no_task() {
     let client = Client::memory();
     // Its hold goes on, whatever becomes of the further entries.

@@ -4,7 +4,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold_test::{Backend, Kind, Taker};
-use tokio::time::timeout;
+
+use crate::support::waiter_subscribed;
 
 /// Starts a process as if the machine had slept for an hour: the kernel gives it a time of its own.
 const SLEPT: [&[&str]; 2] = [
@@ -38,6 +39,8 @@ async fn a_lease_runs_out_while_the_machine_sleeps() {
     let _left = mutex.lock().await.unwrap().forget();
     let (taker, url) = (env!("CARGO_BIN_EXE_taker"), store.url().unwrap());
     let mut later = Taker::spawn_by(slept, taker, &url, "x", &[]);
-    let held = timeout(Duration::from_secs(8), later.held()).await;
-    assert!(held.is_ok(), "the lease of half an hour is not over");
+    tokio::select! {
+        _ = later.held() => {}
+        () = waiter_subscribed(&store) => panic!("the lease of half an hour is not over"),
+    }
 }

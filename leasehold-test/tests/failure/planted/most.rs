@@ -1,7 +1,9 @@
 //! Facts on a lock that most of several stores have to give.
 
 use leasehold::{Client, Error, Memory, RedLock, testing};
-use leasehold_test::Server;
+use leasehold_test::{HANG, Server};
+
+use crate::support::connect;
 
 /// Clients of the stores, and others of the same.
 fn clients(stores: usize) -> (Vec<Client>, Vec<Client>) {
@@ -32,8 +34,10 @@ async fn a_store_that_fails_has_not_agreed() {
 #[tokio::test]
 async fn a_server_that_has_just_begun_does_not_count() {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
-    let refused = RedLock::new([client], "x").try_lock().await;
+    let client = connect(&server.url()).await;
+    // A timeout would also give `NoQuorum`, and hide the planted fault.
+    let lock = RedLock::new([client], "x").answer_timeout(HANG);
+    let refused = lock.try_lock().await;
     assert!(matches!(refused, Err(Error::NoQuorum(_))), "{refused:?}");
 }
 

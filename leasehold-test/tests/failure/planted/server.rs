@@ -5,14 +5,16 @@ use std::time::Duration;
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
 use leasehold_test::proxy::{self, Aim, Point, Then};
 use leasehold_test::{Proxy, Server, eventually, within};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
+
+use crate::support::{LONG, builder, connect, guarded, poll_until};
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 async fn server_and_client() -> (Server, Client) {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let client = connect(&server.url()).await;
     (server, client)
 }
 
@@ -34,7 +36,7 @@ async fn lock_through_a_stop(lease: Duration, stop: Duration) -> (MutexGuard, In
 
 #[tokio::test]
 async fn the_deadline_counts_from_before_the_request() {
-    let (lease, stop) = (5 * SECOND, 600 * MILLI);
+    let (lease, stop) = (60 * SECOND, SECOND);
     let (guard, resumed) = lock_through_a_stop(lease, stop).await;
     // However long a busy machine took since.
     let then = resumed.elapsed() + guard.lease().remaining();
@@ -43,7 +45,7 @@ async fn the_deadline_counts_from_before_the_request() {
 
 #[tokio::test]
 async fn a_hold_whose_lease_ran_out_on_the_way_is_not_returned() {
-    let (guard, _) = lock_through_a_stop(SECOND, 1_500 * MILLI).await;
+    let (guard, _) = lock_through_a_stop(3 * SECOND, 3 * SECOND).await;
     assert_ne!(guard.lease().state(), LeaseState::Lost);
 }
 
@@ -62,46 +64,59 @@ async fn a_silent_server_renews_nothing() {
     let (server, client) = server_and_client().await;
     let guard = client.mutex("x").ttl(3 * SECOND).lock().await.unwrap();
     server.pause();
-    let told = timeout(8 * SECOND, guard.lost()).await;
-    assert!(told.is_ok(), "the lease went on without the server");
+    sleep(3 * SECOND).await;
+    let left = guard.lease().remaining();
+    assert!(left.is_zero(), "the lease went on without the server");
+    guarded(guard.lost()).await;
 }
 
 #[tokio::test]
 async fn a_hold_outlives_a_renewal_without_an_answer() {
-    let (server, client) = server_and_client().await;
-    let guard = client.mutex("x").ttl(9 * SECOND).lock().await.unwrap();
-    sleep(2 * SECOND).await;
-    // The renewal is due after three seconds, and has three for its answer.
+    let server = Server::start().await;
+    let builder = builder().response_timeout(500 * MILLI);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let guard = client.mutex("x").ttl(6 * SECOND).lock().await.unwrap();
+    let lease = guard.lease();
     server.pause();
-    sleep(4_200 * MILLI).await;
+    poll_until("a renewal times out", async || {
+        lease.state() == LeaseState::Uncertain
+    })
+    .await;
     server.resume();
-    let told = timeout(4 * SECOND, guard.lost()).await;
-    assert!(told.is_err(), "the lease was not renewed again");
+    sleep(lease.remaining()).await;
+    assert_ne!(lease.state(), LeaseState::Lost, "no further renewal");
 }
 
 #[tokio::test]
 async fn a_loss_behind_a_cut_connection_is_told_at_once() {
     let (server, client) = server_and_client().await;
-    // The next renewal is due after twenty seconds.
-    let guard = client.mutex("x").ttl(60 * SECOND).lock().await.unwrap();
+    let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(server.query::<u64>(&["DEL", "x"]).await, 1);
     let kill = ["CLIENT", "KILL", "TYPE", "normal"];
     server.query::<u64>(&kill).await;
-    let told = timeout(8 * SECOND, guard.lost()).await;
-    assert!(told.is_ok(), "the new connection was trusted");
+    // The watchdog runs on this thread, so it handles the reconnect during these round trips.
+    for _ in 0..3 {
+        assert!(!client.mutex("x").is_locked().await.unwrap());
+    }
+    let state = guard.lease().state();
+    assert_ne!(state, LeaseState::Held, "the new connection was trusted");
+    guarded(guard.lost()).await;
 }
 
 #[tokio::test]
 async fn a_dropped_acquire_leaves_no_lock() {
-    let (server, client) = server_and_client().await;
-    let before = server.calls("evalsha").await;
-    server.pause();
-    let dropped = timeout(200 * MILLI, client.mutex("x").lock()).await;
-    assert!(dropped.is_err());
-    server.resume();
-    let asked = async || server.calls("evalsha").await > before;
-    eventually("the server has run it", asked).await;
-    eventually("the lock is free", async || server.keys().await.is_empty()).await;
+    let (server, proxy, client) = behind_a_proxy().await;
+    let acquire = Aim::script("mutex_acquire");
+    let fault = proxy.plan(acquire, Point::AfterExecution, Then::Mute);
+    let mutex = client.mutex("x");
+    tokio::select! {
+        result = mutex.lock() => panic!("{result:?}"),
+        () = fault.fired() => {}
+    }
+    fault.resume();
+    let idle = async || testing::stats(&client).owed == 0;
+    eventually("no release is pending", idle).await;
+    assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -119,7 +134,7 @@ async fn a_server_that_forgot_its_scripts_is_not_busy() {
 #[tokio::test]
 async fn a_lock_that_no_replica_has_is_none() {
     let server = Server::start().await;
-    let hasty = Client::builder().call_timeout(500 * MILLI).replicas(1);
+    let hasty = Client::builder().call_timeout(3 * SECOND).replicas(1);
     let client = hasty.connect(&server.url()).await.unwrap();
     let answer = client.mutex("x").try_lock().await;
     assert!(answer.is_err(), "{answer:?}");
@@ -171,14 +186,15 @@ async fn the_permit_of_a_dead_holder_comes_back() {
     let semaphore = client.permit_semaphore("s").fixed_lease(SECOND);
     semaphore.set_permits(1).await.unwrap();
     let _dead = semaphore.acquire().await.unwrap().forget();
-    let next = timeout(8 * SECOND, semaphore.acquire()).await;
-    let _next = next.expect("the lease is over").unwrap();
+    sleep(SECOND + 10 * MILLI).await;
+    let next = client.permit_semaphore("s").try_acquire().await.unwrap();
+    assert!(next.is_some(), "the lease is over");
 }
 
 async fn behind_a_proxy() -> (Server, Proxy, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = connect(&proxy.url()).await;
     (server, proxy, client)
 }
 

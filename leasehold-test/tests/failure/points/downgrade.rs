@@ -2,24 +2,23 @@
 
 use std::sync::Arc;
 
-use leasehold::Client;
 use leasehold::testing::stats;
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{HANG, Server, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use crate::points::{LEASE, SILENCE, SOON};
+use crate::points::{LEASE, SILENCE};
+use crate::support::{builder, connect, poll_until};
 
 /// Strikes one of its two requests. If the caller stays, it reads in the end and others may, too;
 /// if it goes, nothing is left.
 async fn struck(server: Arc<Server>, script: &str, (point, then): (Point, Then), kept: bool) {
     let what = format!("{script} {point:?} {then:?} {kept}");
     let proxy = Proxy::start(server.port()).await;
-    let builder = Client::builder().response_timeout(SILENCE);
-    let subject = builder.call_timeout(SOON).connect(&proxy.url()).await;
-    let subject = subject.unwrap();
-    let others = Client::connect(&server.url()).await.unwrap();
+    let builder = builder().response_timeout(SILENCE);
+    let subject = builder.connect(&proxy.url()).await.unwrap();
+    let others = connect(&server.url()).await;
     let others = others.rw_lock(&what);
     let lock = subject.rw_lock(&what).fixed_lease(LEASE);
     let writer = lock.write().await.unwrap();
@@ -31,16 +30,17 @@ async fn struck(server: Arc<Server>, script: &str, (point, then): (Point, Then),
         assert!(others.try_write().await.unwrap().is_none(), "{what}");
         let other = others.try_read().await.unwrap();
         assert!(other.is_some(), "{what}: the writer is still there");
+        other.unwrap().release().await.unwrap();
         reader.release().await.unwrap();
     } else {
         step.abort();
         drop(step.await);
     }
-    let next = timeout(SOON, others.write()).await;
+    let next = timeout(HANG, others.write()).await;
     let next = next.unwrap_or_else(|_| panic!("{what}: nobody lets go"));
     next.unwrap().release().await.unwrap();
     let done = async || stats(&subject).left() == 0;
-    eventually(&format!("nothing is left: {what}"), done).await;
+    poll_until(&format!("nothing is left: {what}"), done).await;
 }
 
 #[tokio::test]

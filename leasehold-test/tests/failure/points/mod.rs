@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Lease, Mutex, MutexGuard, Result, Wire};
-use leasehold_test::Server;
 use leasehold_test::proxy::{Aim, Point};
+use leasehold_test::{HANG, Server};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
@@ -24,11 +24,9 @@ const LEASE: Duration = Duration::from_secs(60);
 /// A renewed lease, renewed for the first time after a third of it.
 const TTL: Duration = Duration::from_secs(12);
 /// How long the subject bears a missing answer.
-const SILENCE: Duration = Duration::from_millis(500);
+const SILENCE: Duration = Duration::from_secs(1);
 /// How long it bears a missing server that does not come back.
-const OUTAGE: Duration = Duration::from_secs(3);
-/// The bound for whatever a client finishes by itself, on a busy machine.
-const SOON: Duration = Duration::from_secs(20);
+const OUTAGE: Duration = Duration::from_secs(4);
 const MOMENT: Duration = Duration::from_millis(30);
 
 /// What the subject does when it is struck.
@@ -316,7 +314,15 @@ impl Cell {
     fn patience(self) -> Duration {
         match self.ending {
             Ending::Away => OUTAGE,
-            _ => SOON,
+            _ => HANG,
+        }
+    }
+
+    /// The subject's response timeout. Only a muted connection needs it to fire.
+    fn response_timeout(self) -> Duration {
+        match self.ending {
+            Ending::Mute | Ending::Late => SILENCE,
+            Ending::Cut | Ending::CutTwice | Ending::Away => HANG,
         }
     }
 
@@ -369,7 +375,7 @@ async fn act(step: Step, mutex: Mutex, guard: Option<MutexGuard>) -> Result<Opti
 async fn renewed(lease: Lease) -> Result<()> {
     let mut left = lease.remaining();
     loop {
-        sleep(MOMENT).await;
+        sleep(MOMENT * 5).await;
         let now = lease.remaining();
         if now.is_zero() {
             return Err(Error::Lost("it ran out"));

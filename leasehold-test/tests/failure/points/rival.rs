@@ -1,13 +1,18 @@
 //! Somebody else who wants the lock, and a book of who had it.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex as StdMutex};
+use std::time::Duration;
 
 use leasehold::{Lease, Mutex, MutexGuard, Token};
+use leasehold_test::HANG;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::points::{MOMENT, SOON};
+use crate::points::MOMENT;
+
+/// The pause between rounds. Hundreds of rivals run at once, and must not saturate the CPU.
+const PAUSE: Duration = Duration::from_millis(300);
 
 /// Every hold that somebody got, in order.
 #[derive(Clone, Debug, Default)]
@@ -32,41 +37,37 @@ impl Book {
 
 /// Takes the lock again and again over a connection that nobody disturbs.
 pub(crate) struct Rival {
-    rounds: Arc<AtomicU64>,
-    stop: Arc<AtomicBool>,
+    stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
 impl Rival {
     pub(crate) fn start(mutex: Mutex, book: Book, what: String) -> Self {
-        let (rounds, stop) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
-        let (counted, told) = (Arc::clone(&rounds), Arc::clone(&stop));
+        let (stop, mut stopping) = watch::channel(false);
         let task = tokio::spawn(async move {
-            while !told.load(Ordering::SeqCst) {
+            loop {
+                let is_last = *stopping.borrow();
                 let guard = mutex.lock().await.unwrap();
                 book.enter(&guard, &what);
                 sleep(MOMENT).await;
                 let released = guard.release().await;
                 released.unwrap_or_else(|error| panic!("{what}: the rival has {error}"));
-                counted.fetch_add(1, Ordering::SeqCst);
-                sleep(MOMENT).await;
+                if is_last {
+                    return;
+                }
+                let _ = timeout(PAUSE, stopping.changed()).await;
             }
         });
-        Self { rounds, stop, task }
+        Self { stop, task }
     }
 
     /// Returns when it has had the lock once more, and ends it.
     pub(crate) async fn gets_in(self, what: &str) {
-        // One round may have begun before.
-        let enough = self.rounds.load(Ordering::SeqCst) + 2;
-        let soon = timeout(SOON, async {
-            while self.rounds.load(Ordering::SeqCst) < enough && !self.task.is_finished() {
-                sleep(MOMENT).await;
-            }
-        });
-        soon.await
-            .unwrap_or_else(|_| panic!("{what}: nobody lets go"));
-        self.stop.store(true, Ordering::SeqCst);
-        self.task.await.unwrap();
+        // The last round starts after this point.
+        self.stop.send_replace(true);
+        let ended = timeout(HANG, self.task).await;
+        ended
+            .unwrap_or_else(|_| panic!("{what}: nobody lets go"))
+            .unwrap();
     }
 }

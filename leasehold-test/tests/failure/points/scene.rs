@@ -6,12 +6,13 @@ use leasehold::testing::{make_fair, make_side, stats};
 use leasehold::{Client, Error, HoldId, Mutex, MutexGuard, Result};
 use leasehold_test::proxy::{Aim, Fault, Point, Proxy, Then};
 use leasehold_test::server::ask;
-use leasehold_test::{Server, eventually};
+use leasehold_test::{HANG, Server};
 use redis::aio::MultiplexedConnection;
 use tokio::time::{sleep, timeout};
 
 use crate::points::rival::{Book, Rival};
-use crate::points::{Cell, Ending, Flavour, MOMENT, SILENCE, SOON, Step, act};
+use crate::points::{Cell, Ending, Flavour, MOMENT, Step, act};
+use crate::support::{builder, connect, poll_until};
 
 /// The subject is behind the proxy, all others are not.
 pub(crate) struct Scene {
@@ -38,10 +39,10 @@ impl Scene {
             Flavour::Barred => proxy.url().replace("redis://", "redis://barred@"),
             _ => proxy.url(),
         };
-        let builder = Client::builder().response_timeout(SILENCE);
+        let builder = builder().response_timeout(cell.response_timeout());
         let builder = builder.call_timeout(cell.patience());
         let subject = builder.connect(&url).await.unwrap();
-        let others = Client::connect(&server.url()).await.unwrap();
+        let others = connect(&server.url()).await;
         for (client, writes) in [(&subject, cell.flavour == Flavour::Writer), (&others, true)] {
             match cell.flavour {
                 Flavour::Fair => make_fair(client),
@@ -61,7 +62,7 @@ impl Scene {
             proxy,
             subject,
             mutex,
-            theirs: cell.mutex(&others),
+            theirs: cell.mutex(&others).outage(HANG),
             book: Book::default(),
             guards: vec![],
             hold: None,
@@ -83,7 +84,7 @@ impl Scene {
         }
         let mut answered = false;
         if kept {
-            let answer = timeout(SOON * 2, acting).await;
+            let answer = timeout(HANG * 2, acting).await;
             let answer = answer.unwrap_or_else(|_| panic!("{}: no answer", self.what));
             answered = self.judge(answer.unwrap());
         } else {
@@ -104,7 +105,7 @@ impl Scene {
             self.rival().gets_in(&self.what).await;
         }
         let forgotten = format!("nothing is left in the client: {}", self.what);
-        eventually(&forgotten, async || stats(&self.subject).left() == 0).await;
+        poll_until(&forgotten, async || stats(&self.subject).left() == 0).await;
     }
 
     /// Takes what has to be held before the step. Returns the guard that the step is done with.
@@ -208,7 +209,7 @@ impl Scene {
         if answered {
             assert!(agree().await, "{}: the answer is wrong", self.what);
         } else {
-            eventually(&format!("{} is finished", self.what), agree).await;
+            poll_until(&format!("{} is finished", self.what), agree).await;
         }
     }
 
