@@ -19,6 +19,13 @@ use tokio::sync::oneshot;
 use crate::process;
 use crate::time::HANG;
 
+/// The hang guard for `connect`, which may include starting a JVM on a busy machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Disables the optimising compiler, which only costs CPU time in a short-lived JVM. This is not
+/// in the driver's launcher because the benchmarks use that too.
+const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData";
+
 /// A library of locks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Library {
@@ -111,6 +118,7 @@ impl Driver {
             Some(folder) => (target.join(folder).join("driver"), log(&target, folder)),
         };
         let child = Command::new(&program)
+            .env("JDK_JAVA_OPTIONS", JVM_OPTIONS)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(stderr)
@@ -153,7 +161,8 @@ impl Driver {
         };
         let ttl = u64::try_from(ttl.as_millis()).expect("it is short");
         let connect = json!({ "do": "connect", "url": url, "ttl": ttl });
-        peer.ask(connect).await.expect("the server is there");
+        let connected = peer.ask_within(CONNECT_TIMEOUT, connect).await;
+        connected.expect("the server is there");
         peer
     }
 
@@ -195,7 +204,7 @@ impl Driver {
         let pending = || self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         pending().insert(id, sender);
         let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
-        if writeln!(stdin, "{request}").is_err() {
+        if stdin.write_all(format!("{request}\n").as_bytes()).is_err() {
             // It is gone, and so may be who hands out its answers.
             pending().remove(&id);
         }
@@ -308,7 +317,17 @@ impl Peer {
     /// # Errors
     ///
     /// What the library said.
-    pub async fn ask(&self, mut request: Value) -> Result<Answer, String> {
+    pub async fn ask(&self, request: Value) -> Result<Answer, String> {
+        self.ask_within(HANG, request).await
+    }
+
+    async fn ask_within(&self, timeout: Duration, request: Value) -> Result<Answer, String> {
+        let what = format!("{} {request}", self.library.word());
+        let answer = tokio::time::timeout(timeout, self.send(request)).await;
+        answer.map_err(|_| format!("no answer to {what}"))?
+    }
+
+    async fn send(&self, mut request: Value) -> Result<Answer, String> {
         request["client"] = self.client.into();
         request["actor"] = self.actor.into();
         request["library"] = self.library.word().into();
@@ -320,9 +339,7 @@ impl Peer {
             let name = request["name"].as_str().unwrap_or_default();
             request["name"] = name.strip_prefix(POTTERY).unwrap_or(name).into();
         }
-        let what = request.to_string();
-        let answer = tokio::time::timeout(HANG, self.driver.send(request)).await;
-        let answer = answer.map_err(|_| format!("no answer to {what}"))?;
+        let answer = self.driver.send(request).await;
         let mut answer = answer.map_err(|_| "the process is gone".to_owned())?;
         match answer.error.take() {
             Some(error) => Err(error),
@@ -342,6 +359,16 @@ impl Peer {
     /// What the library said.
     pub async fn attempt(&self, verb: &str, thing: &Thing) -> Result<Answer, String> {
         self.ask(thing.with("do", verb).request).await
+    }
+
+    /// Like [`attempt`](Self::attempt), for a request that stays pending across several steps of a
+    /// test. The caller provides the hang guard.
+    ///
+    /// # Errors
+    ///
+    /// If the library returns an error or the driver exits.
+    pub async fn attempt_unbounded(&self, verb: &str, thing: &Thing) -> Result<Answer, String> {
+        self.send(thing.with("do", verb).request).await
     }
 
     /// Does what the verb says; the value of the answer.

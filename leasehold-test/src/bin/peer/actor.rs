@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold::{Backoff, Client, Error, Owner, Result, Wait, Wire};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::counts;
 use crate::held::Held;
@@ -84,6 +84,11 @@ impl Actor {
             "locked" => Ok(self.locked(request).await?.into()),
             "holds" => Ok(self.holds(request).await?.into()),
             "left" => self.left(request).await,
+            "stats" => {
+                let stats = leasehold::testing::stats(&self.client);
+                let timer_wakeups = stats.woken_by_timer + stats.woken_to_look;
+                Ok(json!({ "subscriptions": stats.live, "timer_wakeups": timer_wakeups }))
+            }
             _ => counts::serve(&self.client, request).await,
         }
     }
