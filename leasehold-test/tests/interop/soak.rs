@@ -1,11 +1,12 @@
-//! Processes of several libraries want one lock for a minute, and some of them stop and die.
+//! Processes of several libraries want one lock, and some of them stop and die.
 //!
 //! Their holds make one history on the machine's clock, which the checkers judge.
+//! A run ends after a fixed number of faults and holds; `SOAK` adds a minimum length in seconds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,20 +14,42 @@ use leasehold_test::history::event::{nanos, now, tell_stalls};
 use leasehold_test::history::{
     Event, History, KILLED, Log, MACHINE, What, disorder, idle, overlaps,
 };
+use leasehold_test::time::TEST_TIMEOUT;
 use leasehold_test::{Driver, Library, Peer, Random, Server, Thing, soak};
 use nix::time::{ClockId, clock_gettime};
 use tempfile::TempDir;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::scene::OURS;
 
-const LENGTH: Duration = Duration::from_secs(60);
-const TTL: Duration = Duration::from_secs(3);
+/// The number of faults: a pause and a kill, first of the holder and then of a random process.
+const FAULTS: u64 = 4;
+/// The number of holds before the first fault, and after the recovery from each fault.
+const HOLDS_PER_ROUND: usize = 300;
+/// The minimum number of holds by each library.
+const HOLDS_PER_LIBRARY: usize = 21;
+/// One in this many of a library's renewed holds outlasts the TTL, starting with the first.
+const LONG_HOLD_INTERVAL: usize = 500;
+const TTL: Duration = Duration::from_secs(4);
 /// How many of each process want the lock.
 const ACTORS: u64 = 2;
 /// Less than any holder has left, whose lease is renewed three times in its TTL.
 const STOP: Duration = Duration::from_millis(1_200);
+
+/// How long the lock may stay free while a process waits. A waiter that misses a release sleeps
+/// until the lease would expire, which is at least two thirds of the TTL.
+const MAX_IDLE: Duration = Duration::from_secs(2);
+
+/// The holds of one library.
+#[derive(Default)]
+struct Holds {
+    total: usize,
+    renewed: usize,
+}
+
+type Progress = BTreeMap<Library, Holds>;
 
 /// What all processes of a run share.
 struct Run {
@@ -37,7 +60,8 @@ struct Run {
     drivers: Mutex<BTreeMap<String, Arc<Driver>>>,
     /// Who was the last to get the lock.
     holder: Mutex<String>,
-    end: Instant,
+    progress: watch::Sender<Progress>,
+    over: AtomicBool,
     seed: u64,
     calls: AtomicU64,
     /// From the drivers' clock to that of histories.
@@ -66,7 +90,38 @@ impl Run {
     }
 
     fn is_over(&self) -> bool {
-        Instant::now() >= self.end
+        self.over.load(Ordering::Relaxed)
+    }
+
+    /// Counts a hold, and returns whether it should outlast the TTL.
+    fn count_hold(&self, library: Library, renewed: bool) -> bool {
+        let mut is_long = false;
+        self.progress.send_modify(|progress| {
+            let holds = progress.entry(library).or_default();
+            is_long = renewed && holds.renewed % LONG_HOLD_INTERVAL == 0;
+            holds.total += 1;
+            holds.renewed += usize::from(renewed);
+        });
+        is_long
+    }
+
+    async fn wait_for(&self, condition: impl FnMut(&Progress) -> bool) {
+        let mut progress = self.progress.subscribe();
+        progress
+            .wait_for(condition)
+            .await
+            .expect("the run owns the sender");
+    }
+
+    async fn wait_for_each_library(&self, count: usize) {
+        self.wait_for(|progress| progress.values().all(|holds| holds.total >= count))
+            .await;
+    }
+
+    async fn wait_for_round(&self) {
+        let total = |progress: &Progress| progress.values().map(|holds| holds.total).sum::<usize>();
+        let target = total(&self.progress.borrow()) + HOLDS_PER_ROUND;
+        self.wait_for(|progress| total(progress) >= target).await;
     }
 
     /// One process after the other: a new one comes for each that is killed.
@@ -104,7 +159,8 @@ impl Run {
             };
             let how = format!("{lease:?}");
             self.tell(now(), &by, op, What::Asked { how });
-            let held = match peer.attempt("lock", &lock).await {
+            // The lock is unfair, so a single call may wait for the whole run.
+            let held = match peer.attempt_unbounded("lock", &lock).await {
                 Ok(held) => held,
                 Err(_) if !self.drivers().contains_key(&by) => return,
                 Err(error) => {
@@ -128,15 +184,23 @@ impl Run {
             self.tell(held.ended + self.offset, &by, op, what);
             by.clone_into(&mut self.holder());
             // Now and then so long that the lease has to be renewed.
-            let is_long = lease.is_none() && random.between(0, 300) == 0;
+            let is_long = self.count_hold(peer.library, lease.is_none());
             sleep(match is_long {
-                true => TTL + random.up_to(TTL / 2),
+                true => TTL + random.up_to(TTL / 4),
                 false => random.up_to(Duration::from_millis(10)),
             })
             .await;
+            let releasing = now();
+            if !self.drivers().contains_key(&by) {
+                return;
+            }
             let (left, error) = match peer.attempt("unlock", &lock).await {
                 Ok(released) => (released, None),
-                Err(_) if !self.drivers().contains_key(&by) => return,
+                Err(_) if !self.drivers().contains_key(&by) => {
+                    // The process may have released the lock and been killed before it replied.
+                    self.tell(releasing, &by, op, What::Left { until });
+                    return;
+                }
                 Err(error) => (held, Some(error)),
             };
             self.tell(left.began + self.offset, &by, op, What::Left { until });
@@ -147,15 +211,13 @@ impl Run {
 
     /// Stops or kills one process after the other, with calm in between.
     async fn strike(self: Arc<Self>, mut random: Random) {
-        while !self.is_over() {
-            sleep(TTL * 2 + random.up_to(TTL * 2)).await;
+        let end = Instant::now() + soak(Duration::ZERO);
+        self.wait_for_each_library(1).await;
+        self.wait_for_round().await;
+        for number in (0..).take_while(|number| *number < FAULTS || Instant::now() < end) {
             let names: Vec<_> = self.drivers().keys().cloned().collect();
-            if names.is_empty() {
-                continue;
-            }
-            // Every second time who has the lock.
             let holder = self.holder().clone();
-            let victim = match names.contains(&holder) && random.between(0, 2) == 0 {
+            let victim = match names.contains(&holder) && number % 4 < 2 {
                 true => holder,
                 false => random.one_of(&names).clone(),
             };
@@ -164,7 +226,7 @@ impl Run {
                 victim: victim.clone(),
                 begins,
             };
-            if random.between(0, 2) == 0 {
+            if number % 2 == 1 {
                 let driver = self.drivers().remove(&victim).expect("it runs");
                 self.tell(now(), "nemesis", 0, fault(KILLED, true));
                 driver.kill();
@@ -176,34 +238,45 @@ impl Run {
                 driver.resume();
                 self.tell(now(), "nemesis", 0, fault("stopped", false));
             }
+            // `idle` ignores one TTL after a fault, so only later holds count towards the round.
+            sleep(TTL).await;
+            self.wait_for_round().await;
         }
+        self.wait_for_each_library(HOLDS_PER_LIBRARY).await;
+        self.over.store(true, Ordering::Relaxed);
     }
 }
 
-/// How late somebody may be who is told of a release, and who only asks now and then.
-const TOLD: Duration = Duration::from_secs(1);
-const ASKS: Duration = Duration::from_millis(1_500);
+/// The history's clock minus the drivers' clock. A delay between the two readings inflates a
+/// sample, so the smallest is the most accurate.
+fn clock_offset() -> u64 {
+    let sample = |_| {
+        let monotonic = clock_gettime(ClockId::CLOCK_MONOTONIC).expect("the machine has a clock");
+        now() - nanos(monotonic.into())
+    };
+    (0..10).map(sample).min().expect("there are samples")
+}
 
 /// Lets two processes of each library contend, and judges what they say.
-async fn contend(what: &str, kind: &str, slack: Duration, seats: &[Library]) {
+async fn contend(what: &str, kind: &str, seats: &[Library]) {
     let dir = TempDir::new().expect("a directory can be made");
     let mut random = Random::seeded(what);
     let log = Arc::new(Log::new(dir.path(), MACHINE));
-    let (ttl, slack) = (nanos(TTL), nanos(slack));
+    let (ttl, slack) = (nanos(TTL), nanos(MAX_IDLE));
     let seed = random.seed();
     log.tell("", 0, What::Run { seed, ttl, slack });
     tell_stalls(&log);
-    let monotonic = clock_gettime(ClockId::CLOCK_MONOTONIC).expect("the machine has a clock");
     let run = Arc::new(Run {
         server: Server::start().await,
         lock: Thing::new(kind, "it"),
         events: Mutex::default(),
         drivers: Mutex::default(),
         holder: Mutex::default(),
-        end: Instant::now() + soak(LENGTH),
+        progress: watch::Sender::new(seats.iter().map(|seat| (*seat, Holds::default())).collect()),
+        over: AtomicBool::default(),
         seed,
         calls: AtomicU64::default(),
-        offset: now() - nanos(monotonic.into()),
+        offset: clock_offset(),
     });
     let mut tasks = JoinSet::new();
     tasks.spawn(Arc::clone(&run).strike(Random::fixed(random.number())));
@@ -211,7 +284,7 @@ async fn contend(what: &str, kind: &str, slack: Duration, seats: &[Library]) {
         tasks.spawn(Arc::clone(&run).seat(*library, number));
     }
     // Who is not woken at the end hangs here.
-    let patience = soak(LENGTH) + TTL * 10;
+    let patience = soak(Duration::ZERO) + TEST_TIMEOUT;
     let all = tokio::time::timeout(patience, tasks.join_all()).await;
     drop(log);
     let mut events =
@@ -283,13 +356,16 @@ fn judge(what: &str, seats: &[Library], history: &History) {
     std::fs::write(file.join(name), &text).expect("the counts can be written");
     let sound = found.iter().all(|(_, wrong)| wrong.is_empty());
     assert!(sound, "{text}{found:#?}");
-    assert!(holds.values().all(|holds| *holds > 20), "{text}");
+    assert!(
+        holds.values().all(|holds| *holds >= HOLDS_PER_LIBRARY),
+        "{text}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn soak_redisson_and_leasehold() {
     let seats = [Library::Redisson, Library::Leasehold].repeat(2);
-    contend("redisson", "fenced", TOLD, &seats).await;
+    contend("redisson", "fenced", &seats).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -302,5 +378,5 @@ async fn soak_the_plain_format() {
         Library::RedisPy,
         Library::Redlock,
     ];
-    contend("plain", "plain", ASKS, &seats).await;
+    contend("plain", "plain", &seats).await;
 }
