@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Peer, Thing, eventually};
+use leasehold_test::{Library, Peer, Thing, eventually};
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SLACK, Scene, TTL, Waiting, facts};
+use crate::scene::{LONG, SHORT, Scene, TICK, TTL, WAIT, Waiting, facts};
+
+/// The sorted set of the permits' expiry times.
+const DEADLINES: &str = "{it}:timeout";
 
 facts! { Redisson, semaphore: {
     permits_are_taken_by_both
@@ -67,6 +70,22 @@ async fn is_listened_to(scene: &Scene, channel: &str) {
         scene.topology.subscribers(channel).await == 1
     })
     .await;
+    if scene.other.library == Library::Leasehold {
+        eventually("the subscription is confirmed", async || {
+            scene.other.does("stats", &scene.lock).await["subscriptions"] == 1
+        })
+        .await;
+    }
+}
+
+/// How often a timer woke the waiter. Leasehold polls semaphores and latches every five seconds,
+/// which would hide a missed notification. Redisson does not poll, so it would hang.
+async fn timer_wakeups(scene: &Scene) -> u64 {
+    if scene.other.library != Library::Leasehold {
+        return 0;
+    }
+    let stats = scene.other.does("stats", &scene.lock).await;
+    stats["timer_wakeups"].as_u64().expect("a count")
 }
 
 pub(crate) async fn a_permit_that_is_given_back_wakes_who_waits(scene: &Scene) -> Option<Duration> {
@@ -80,12 +99,13 @@ pub(crate) async fn a_permit_that_is_given_back_wakes_who_waits(scene: &Scene) -
     let permit = holder.lock(&leased(scene)).await;
     let waiting = Waiting::begin(other, &leased(scene));
     is_listened_to(scene, "redisson_sc:{it}").await;
+    let before = timer_wakeups(scene).await;
     let released = holder
         .attempt("unlock", &lock.with("permit", permit.as_str()))
         .await;
     let released = released.expect("it has the permit").began;
     let waited = Duration::from_nanos(waiting.held().await.ended - released);
-    assert!(waited < SLACK, "{waited:?}");
+    assert_eq!(timer_wakeups(scene).await, before, "woken by a timer");
     Some(waited)
 }
 
@@ -97,12 +117,12 @@ async fn a_lease_that_ends_gives_the_permit_back(scene: &Scene) -> Option<Durati
         ..
     } = scene;
     holder.does("set", &lock.with("value", 1)).await;
-    let lease = 2_000;
-    let permit = holder.lock(&lock.lease(lease)).await;
     let begun = Instant::now();
+    let permit = holder.lock(&lock.lease(SHORT)).await;
+    scene.assert_deadlines_within(DEADLINES, 1, SHORT).await;
     other.lock(&lock.lease(LONG)).await;
     let waited = begun.elapsed();
-    assert!(waited < Duration::from_millis(lease) + SLACK, "{waited:?}");
+    assert!(waited + TICK >= TTL, "{waited:?}");
     let late = holder
         .attempt("unlock", &lock.with("permit", permit.as_str()))
         .await;
@@ -113,15 +133,13 @@ async fn a_lease_that_ends_gives_the_permit_back(scene: &Scene) -> Option<Durati
 
 async fn a_killed_holder_gives_its_permit_back(scene: &Scene) -> Option<Duration> {
     let (driver, victim) = scene.alone(scene.holder.library).await;
-    let ttl = u64::try_from(TTL.as_millis()).expect("it is short");
     victim.does("set", &scene.lock.with("value", 1)).await;
-    victim.lock(&scene.lock.lease(ttl)).await;
+    victim.lock(&scene.lock.lease(SHORT)).await;
+    scene.assert_deadlines_within(DEADLINES, 1, SHORT).await;
     let begun = Instant::now();
     driver.kill();
     scene.other.lock(&scene.lock.lease(LONG)).await;
-    let waited = begun.elapsed();
-    assert!(waited < TTL + SLACK, "{waited:?}");
-    Some(waited)
+    Some(begun.elapsed())
 }
 
 pub(crate) async fn the_last_to_count_down_wakes_who_waits(scene: &Scene) -> Option<Duration> {
@@ -139,11 +157,12 @@ pub(crate) async fn the_last_to_count_down_wakes_who_waits(scene: &Scene) -> Opt
     other.does("add", &lock.with("value", 1)).await;
     holder.does("add", &lock.with("value", 1)).await;
     assert_eq!(other.does("get", lock).await, 1);
+    let before = timer_wakeups(scene).await;
     let last = holder.attempt("add", &lock.with("value", 1)).await;
     let last = last.expect("it counts").began;
     let woken = waiting.await.expect("it only waits").expect("it opens");
     let waited = Duration::from_nanos(woken.ended - last);
-    assert!(waited < SLACK, "{waited:?}");
+    assert_eq!(timer_wakeups(scene).await, before, "woken by a timer");
     Some(waited)
 }
 
@@ -155,7 +174,7 @@ async fn who_comes_late_or_has_no_time_is_told(scene: &Scene) -> Option<Duration
         ..
     } = scene;
     holder.does("set", &lock.with("value", 1)).await;
-    assert_eq!(other.does("await", &lock.with("wait", 200)).await, false);
+    assert_eq!(other.does("await", &lock.with("wait", WAIT)).await, false);
     holder.does("add", &lock.with("value", 1)).await;
     assert_eq!(other.does("await", lock).await, true);
     assert_eq!(other.does("get", lock).await, 0);

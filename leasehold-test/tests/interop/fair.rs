@@ -5,10 +5,10 @@ use std::time::Duration;
 use leasehold_test::{Library, Peer, eventually};
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SLACK, Scene, TTL, Waiting, facts};
+use crate::scene::{LONG, SHORT, Scene, WAIT, Waiting, facts};
 
 /// How long a place of ours outlives a sign of life, in ms.
-const PLACE: u64 = 1_000;
+const PLACE: u64 = 2_000;
 /// How long theirs want to wait that are killed, in ms.
 const PATIENCE: u64 = 3_000;
 
@@ -77,19 +77,22 @@ async fn passes_by(scene: &Scene, killed: u64) -> Option<Duration> {
     let lock = scene.lock.with("place", PLACE);
     let (dead, bound) = match library {
         // Whoever they are: from the last sign of life on, a place stands for six times as long.
-        Library::Leasehold => (lock.clone(), Duration::from_millis(6 * PLACE)),
+        Library::Leasehold => (lock.clone(), 6 * PLACE),
         // One after the other, and the first from the end of the lease on.
-        _ => {
-            let all = Duration::from_millis(killed * PATIENCE);
-            (lock.with("wait", PATIENCE), TTL + all)
-        }
+        _ => (lock.with("wait", PATIENCE), SHORT + killed * PATIENCE),
     };
     scene.holder.lock(&lock).await;
+    // A new JVM loads its classes on this call, before the victims' timeouts start.
+    assert!(!victim.try_lock(&lock).await, "the lock is held");
     let mut waiting = vec![];
     for place in 1..=killed {
         waiting.push(Waiting::begin(&victim.other(place), &dead));
         is_long(scene, place).await;
     }
+    let deadlines = "redisson_lock_timeout:{it}";
+    scene
+        .assert_deadlines_within(deadlines, killed, bound)
+        .await;
     let next = scene.holder.other(1);
     let first = Waiting::begin(&next, &lock);
     is_long(scene, killed + 1).await;
@@ -106,7 +109,6 @@ async fn passes_by(scene: &Scene, killed: u64) -> Option<Duration> {
     scene.holder.unlock(&lock).await;
     let mut last = first.held().await.ended;
     let waited = begun.elapsed();
-    assert!(waited < bound + SLACK, "{waited:?}");
     next.unlock(&lock).await;
     for (waiting, peer) in behind {
         let held = waiting.held().await.ended;
@@ -126,9 +128,9 @@ async fn who_gives_up_leaves_the_queue(scene: &Scene) -> Option<Duration> {
     } = scene;
     holder.lock(&lock.lease(LONG)).await;
     let next = stands(scene, &other.other(1), 1).await;
-    assert_eq!(other.does("lock", &lock.with("wait", 300)).await, false);
+    assert_eq!(other.does("lock", &lock.with("wait", WAIT)).await, false);
     assert_eq!(
-        holder.other(1).does("lock", &lock.with("wait", 300)).await,
+        holder.other(1).does("lock", &lock.with("wait", WAIT)).await,
         false
     );
     is_long(scene, 1).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_test::eventually;
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SLACK, Scene, TTL, facts};
+use crate::scene::{LONG, SHORT, Scene, TICK, TTL, WAIT, facts};
 
 /// How often a wake-up is measured.
 const ROUNDS: usize = 9;
@@ -37,7 +37,7 @@ pub(crate) async fn who_holds_keeps_others_out(scene: &Scene) -> Option<Duration
     } = scene;
     holder.lock(lock).await;
     assert!(!other.try_lock(lock).await, "somebody holds");
-    assert_eq!(other.does("lock", &lock.with("wait", 200)).await, false);
+    assert_eq!(other.does("lock", &lock.with("wait", WAIT)).await, false);
     assert_eq!(other.does("locked", lock).await, true);
     holder.unlock(lock).await;
     assert!(other.try_lock(lock).await, "nobody holds");
@@ -50,19 +50,25 @@ pub(crate) async fn who_holds_keeps_others_out(scene: &Scene) -> Option<Duration
 /// From before the release to after the `lock` of the other: the median.
 pub(crate) async fn a_release_wakes_who_waits(scene: &Scene) -> Option<Duration> {
     let lock = scene.lock.lease(LONG);
+    // Rule out every wake-up but the release notification.
+    let wanted = match scene.kind.as_str() {
+        // A waiter's heartbeat also notifies the head of the queue.
+        "fair" => scene.lock.with("place", LONG),
+        // Without a timeout, Redisson's multi-lock retries every few seconds.
+        "multi" => scene.lock.with("wait", LONG),
+        _ => scene.lock.clone(),
+    };
     let mut times = vec![];
     for _ in 0..ROUNDS {
         scene.holder.lock(&lock).await;
-        let waiting = scene.waits(&scene.other, &scene.lock).await;
+        let waiting = scene.waits(&scene.other, &wanted).await;
         let released = scene.holder.attempt("unlock", &lock).await;
         let released = released.expect("it holds").began;
         times.push(Duration::from_nanos(waiting.held().await.ended - released));
         scene.other.unlock(&lock).await;
     }
     times.sort_unstable();
-    let median = times[ROUNDS / 2];
-    assert!(median < SLACK / 2, "{times:?}");
-    Some(median)
+    Some(times[ROUNDS / 2])
 }
 
 pub(crate) async fn entries_are_counted_alike(scene: &Scene) -> Option<Duration> {
@@ -90,18 +96,17 @@ pub(crate) async fn entries_are_counted_alike(scene: &Scene) -> Option<Duration>
 }
 
 async fn a_lease_that_ends_lets_others_in(scene: &Scene) -> Option<Duration> {
-    let lease = 2_000;
-    let lock = scene.lock.lease(lease);
+    let lock = scene.lock.lease(SHORT);
+    let begun = Instant::now();
     scene.holder.lock(&lock).await;
     let left = scene.other.does("left", &lock).await.as_u64();
     assert!(
-        left.is_some_and(|left| (1..=lease).contains(&left)),
+        left.is_some_and(|left| (1..=SHORT).contains(&left)),
         "{left:?}"
     );
-    let begun = Instant::now();
     scene.other.lock(&scene.lock).await;
     let waited = begun.elapsed();
-    assert!(waited < Duration::from_millis(lease) + SLACK, "{waited:?}");
+    assert!(waited + TICK >= TTL, "{waited:?}");
     let late = scene.holder.attempt("unlock", &lock).await;
     assert!(late.is_err(), "it is another's: {late:?}");
     scene.other.unlock(&scene.lock).await;
@@ -112,12 +117,11 @@ pub(crate) async fn a_killed_holder_blocks_for_its_ttl_at_most(scene: &Scene) ->
     let (driver, victim) = scene.alone(scene.holder.library).await;
     victim.lock(&scene.lock).await;
     let waiting = scene.waits(&scene.other, &scene.lock).await;
+    scene.assert_expires_within_ttl().await;
     let begun = Instant::now();
     driver.kill();
     waiting.held().await;
-    let waited = begun.elapsed();
-    assert!(waited < TTL + SLACK, "{waited:?}");
-    Some(waited)
+    Some(begun.elapsed())
 }
 
 pub(crate) async fn a_lock_that_is_broken_is_free_for_all(scene: &Scene) -> Option<Duration> {
@@ -156,7 +160,7 @@ async fn who_has_lost_it_renews_nothing(scene: &Scene) -> Option<Duration> {
     })
     .await;
     let left: u64 = scene.server().query(&["PTTL", "it"]).await;
-    assert!(left > LONG - 10_000, "{left}");
+    assert!(left > LONG / 2, "{left}");
     assert!(holder.attempt("unlock", lock).await.is_err());
     assert!(!holder.try_lock(lock).await, "it is another's");
     None

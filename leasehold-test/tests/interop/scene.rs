@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_test::peer::Answer;
-use leasehold_test::{Driver, Library, Peer, Server, Thing, eventually};
+use leasehold_test::{Driver, HANG, Library, Peer, Server, Thing, eventually};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use crate::table;
 use crate::topology::Topology;
@@ -13,13 +14,18 @@ use crate::topology::Topology;
 pub(crate) const OURS: &str = env!("CARGO_BIN_EXE_peer");
 
 /// The TTL of leases that are renewed.
-pub(crate) const TTL: Duration = Duration::from_millis(1_500);
+pub(crate) const TTL: Duration = Duration::from_millis(SHORT);
+/// A lease whose expiry a test waits for, in ms.
+pub(crate) const SHORT: u64 = 3_000;
 /// A lease that outlasts every test, in ms: who is not woken hangs.
 pub(crate) const LONG: u64 = 600_000;
 /// What a lock of several is about. In a cluster they share a slot, and are where `it` is.
 pub(crate) const BOTH: [&str; 2] = ["{it}:a", "{it}:b"];
-/// What machines that are busy with other tests may need on top of any time.
-pub(crate) const SLACK: Duration = Duration::from_secs(2);
+/// The timeout of a call that must report a busy lock, in ms. Leasehold returns an error instead if
+/// the first reply takes longer than this.
+pub(crate) const WAIT: u64 = 1_500;
+/// Servers count in whole milliseconds.
+pub(crate) const TICK: Duration = Duration::from_millis(2);
 
 /// Where a fact is tested.
 pub(crate) struct Scene {
@@ -39,10 +45,7 @@ impl Scene {
     async fn new(topology: &Arc<Topology>, kind: &str, holder: Library, other: Library) -> Self {
         let master = topology.master_of("it").await;
         topology.servers()[master].query::<()>(&["FLUSHALL"]).await;
-        let name = match [holder, other].contains(&Library::Pottery) {
-            true => "redlock:it",
-            false => "it",
-        };
+        let name = lock_name([holder, other]);
         // Redisson's asynchronous calls, with the actor's number for that of a thread.
         let (kind, lock) = match kind.strip_prefix("async_") {
             Some(kind) => (kind, Thing::new(kind, name).with("async", true)),
@@ -71,6 +74,32 @@ impl Scene {
         (driver, peer)
     }
 
+    /// Asserts that the lock's keys expire within [`TTL`] unless the holder renews them.
+    pub(crate) async fn assert_expires_within_ttl(&self) {
+        let keys = match self.kind.as_str() {
+            "multi" => BOTH.to_vec(),
+            _ => vec![lock_name([self.holder.library, self.other.library])],
+        };
+        for key in keys {
+            let left: i64 = self.server().query(&["PTTL", key]).await;
+            let expires = u64::try_from(left).is_ok_and(|left| left <= SHORT);
+            assert!(expires, "the PTTL of {key} is {left}");
+        }
+    }
+
+    /// Asserts that a sorted set has `count` deadlines, all at most `millis` from now.
+    pub(crate) async fn assert_deadlines_within(&self, key: &str, count: u64, millis: u64) {
+        // Read the clock second: a heartbeat between the two commands moves the deadlines.
+        let range = ["ZRANGE", key, "0", "-1", "WITHSCORES"];
+        let deadlines: Vec<(String, u64)> = self.server().query(&range).await;
+        let (seconds, micros): (u64, u64) = self.server().query(&["TIME"]).await;
+        let latest = seconds * 1_000 + micros.div_ceil(1_000) + millis;
+        assert_eq!(deadlines.len() as u64, count, "{key}: {deadlines:?}");
+        for (member, deadline) in deadlines {
+            assert!(deadline <= latest, "{member}: {deadline} is after {latest}");
+        }
+    }
+
     /// Asks for a lock, and returns once the peer is known to wait.
     pub(crate) async fn waits(&self, peer: &Peer, lock: &Thing) -> Waiting {
         let tries = async || self.server().calls("evalsha").await;
@@ -82,20 +111,31 @@ impl Scene {
     }
 }
 
+/// The name of the lock under test. Pottery prefixes every key.
+fn lock_name(libraries: [Library; 2]) -> &'static str {
+    match libraries.contains(&Library::Pottery) {
+        true => "redlock:it",
+        false => "it",
+    }
+}
+
 /// One who waits for the lock.
 pub(crate) struct Waiting(JoinHandle<Result<Answer, String>>);
 
 impl Waiting {
     pub(crate) fn begin(peer: &Peer, lock: &Thing) -> Self {
         let (peer, lock) = (peer.clone(), lock.clone());
-        Self(tokio::spawn(
-            async move { peer.attempt("lock", &lock).await },
-        ))
+        Self(tokio::spawn(async move {
+            peer.attempt_unbounded("lock", &lock).await
+        }))
     }
 
-    /// Returns once it holds.
+    /// Returns once it holds. The hang guard starts here, so it excludes the steps since `begin`.
     pub(crate) async fn held(self) -> Answer {
-        let answer = self.0.await.expect("it only waits");
+        let joined = timeout(HANG, self.0)
+            .await
+            .expect("the waiter acquires the lock");
+        let answer = joined.expect("it only waits");
         answer.expect("who waits for ever gets it")
     }
 }

@@ -5,6 +5,9 @@ use std::slice;
 
 use leasehold_test::{Cluster, Group, Server};
 
+/// The failure detection timeout after a failover, in ms, so that a stall cannot cause another.
+const DOWN_AFTER: &str = "60000";
+
 /// The servers of a test.
 #[derive(Debug)]
 pub(crate) enum Topology {
@@ -70,11 +73,27 @@ impl Topology {
             Self::Sentinel(group) => {
                 group.servers[before].kill();
                 group.has_another_master_than(before).await;
+                let set = [
+                    "SENTINEL",
+                    "SET",
+                    "locks",
+                    "down-after-milliseconds",
+                    DOWN_AFTER,
+                ];
+                for sentinel in &group.sentinels {
+                    sentinel.query::<()>(&set).await;
+                }
                 group.master().await
             }
             Self::Cluster(cluster) => {
                 cluster.servers[before].kill();
                 cluster.has_another_master_than(before, key).await;
+                let set = ["CONFIG", "SET", "cluster-node-timeout", DOWN_AFTER];
+                for (number, server) in cluster.servers.iter().enumerate() {
+                    if number != before {
+                        server.query::<()>(&set).await;
+                    }
+                }
                 cluster.master_of(key, Some(before)).await
             }
         }
