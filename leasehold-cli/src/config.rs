@@ -390,13 +390,17 @@ fn min_hold_within(min_hold: Duration, lease: Lease) -> Result<Duration, Wrong> 
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use clap::{CommandFactory, FromArgMatches};
 
     use super::*;
 
+    /// Parses `line` without the environment. `line` needs `--url`, to override `LEASEHOLD_URL`.
     fn config(line: &str) -> Result<Config, Wrong> {
         let words = ["leasehold"].into_iter().chain(line.split(' '));
-        Cli::try_parse_from(words)
+        Cli::command()
+            .mut_args(|arg| arg.env(None))
+            .try_get_matches_from(words)
+            .and_then(|matches| Cli::from_arg_matches(&matches))
             .map_err(|error| error.to_string())?
             .try_into()
     }
@@ -420,12 +424,13 @@ mod tests {
     #[test]
     fn a_time_has_units_or_is_a_number_of_seconds() {
         for (text, millis) in [("5", 5000), ("0.5", 500), ("0", 0), ("1m30s", 90_000)] {
-            let run = run(&format!("run -w {text} n -- true"));
+            let run = run(&format!("--url local: run -w {text} n -- true"));
             let wait = Duration::from_millis(millis);
             assert_eq!(run.patience, Patience::For(wait), "{text}");
         }
         for bad in [".", "", "1.2.3", "1e3", "inf", "99999999999999999999"] {
-            assert!(config(&format!("run -w {bad} n -- true")).is_err(), "{bad}");
+            let line = format!("--url local: run -w {bad} n -- true");
+            assert!(config(&line).is_err(), "{bad}");
         }
     }
 

@@ -414,7 +414,9 @@ mod tests {
         let good = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let good = good.local_addr().unwrap();
         let soon = || Clock::Boot.now().after(Duration::from_millis(400));
-        let stream = connect(&[mute, good], soon()).await.unwrap();
+        // The first address uses up half of the timeout. The rest must outlast a scheduling stall.
+        let deadline = Clock::Boot.now().after(Duration::from_secs(3));
+        let stream = connect(&[mute, good], deadline).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
         let error = connect(&[mute], soon()).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
