@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use crate::group::{LONG_SILENCE, SHORT_SILENCE, several};
+use crate::group::{FAILOVER_TIMEOUT, LONG_SILENCE, SHORT_SILENCE, several};
 use crate::{Server, eventually};
 
 const SLOTS: usize = 16_384;
+/// The cluster bus listens on the client port plus this offset.
+const BUS_PORT_OFFSET: u16 = 10_000;
 
 /// The servers of one cluster: first the masters, then as many replicas in the same order.
 #[derive(Debug)]
@@ -31,6 +33,9 @@ impl Cluster {
             "yes",
             "--cluster-node-timeout",
             "1000",
+            // A replica stays eligible for promotion however long the election takes.
+            "--cluster-replica-validity-factor",
+            "0",
             "--cluster-require-full-coverage",
             "no",
             "--repl-diskless-sync-delay",
@@ -52,16 +57,7 @@ impl Cluster {
             servers.push(server);
         }
         let cluster = Self { servers };
-        let first = cluster.servers[0].secure_port().to_string();
-        for server in &cluster.servers[1..] {
-            let meet = ["CLUSTER", "MEET", "127.0.0.1", &first];
-            server.query::<()>(&meet).await;
-        }
-        cluster
-            .agrees("all know of each other", |nodes| {
-                nodes.lines().count() == 2 * masters && !nodes.contains("handshake")
-            })
-            .await;
+        cluster.meet().await;
         for number in 0..masters {
             let id: String = cluster.servers[number].query(&["CLUSTER", "MYID"]).await;
             let replicate = ["CLUSTER", "REPLICATE", &id];
@@ -92,6 +88,35 @@ impl Cluster {
         cluster
     }
 
+    /// Introduces the servers to each other, and waits until all handshakes are complete.
+    async fn meet(&self) {
+        eventually("all know of each other", async || {
+            let mut complete = true;
+            for server in &self.servers {
+                let nodes: String = server.query(&["CLUSTER", "NODES"]).await;
+                complete &= !nodes.contains("handshake");
+                // Redis abandons a handshake after the node timeout and does not repeat it.
+                for other in self
+                    .servers
+                    .iter()
+                    .filter(|other| other.port() != server.port())
+                {
+                    let port = other.secure_port();
+                    if !nodes.contains(&format!("@{}", port + BUS_PORT_OFFSET)) {
+                        complete = false;
+                        let meet = ["CLUSTER", "MEET", "127.0.0.1", &port.to_string()];
+                        server.query::<()>(&meet).await;
+                    }
+                }
+            }
+            if !complete {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            complete
+        })
+        .await;
+    }
+
     /// After how many milliseconds of silence the others take a server for dead. One that is
     /// silent is not told.
     pub(crate) async fn replace_after(&self, millis: &str, silent: Option<usize>) {
@@ -106,8 +131,13 @@ impl Cluster {
     /// Starts a killed server again, and returns once all know who took over from it.
     pub(crate) async fn comes_back(&mut self, killed: usize, key: &str) {
         self.servers[killed].restart().await;
+        self.wait_for_new_master(killed, key).await;
+    }
+
+    /// Waits until no server reports `old` as the master for `key`.
+    pub(crate) async fn wait_for_new_master(&self, old: usize, key: &str) {
         eventually("all know who took over", async || {
-            self.all_say(key, |master| master != killed).await
+            self.all_say(key, |master| master != old).await
         })
         .await;
     }
@@ -207,7 +237,7 @@ impl Cluster {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let moved = tokio::time::timeout(Duration::from_secs(30), moved).await;
+        let moved = tokio::time::timeout(FAILOVER_TIMEOUT, moved).await;
         moved.expect("the cluster chooses another master");
     }
 
@@ -219,6 +249,17 @@ impl Cluster {
             .query::<()>(&["CLUSTER", "FAILOVER"])
             .await;
         self.is_moved_from(master, key).await;
+    }
+
+    /// Waits until every server knows a replica of `master`. Masters vote only for a known replica.
+    pub(crate) async fn wait_for_replica_of(&self, master: usize) {
+        let id: String = self.servers[master].query(&["CLUSTER", "MYID"]).await;
+        self.agrees("all servers know the replica", |nodes| {
+            nodes
+                .lines()
+                .any(|line| line.split(' ').nth(3) == Some(&id))
+        })
+        .await;
     }
 
     /// The replicas of a server, as it says itself.

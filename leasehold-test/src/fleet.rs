@@ -105,6 +105,9 @@ impl Fleet {
                 sleep(BESIDE).await;
                 self.server(before).resume();
                 self.bear_silence().await;
+                if let Self::Cluster(cluster) = self {
+                    cluster.wait_for_new_master(before, key).await;
+                }
                 if let Self::Group(group) = self
                     && group.sentinels.is_empty()
                 {
@@ -117,7 +120,10 @@ impl Fleet {
                 let before = self.ready(key).await;
                 match self {
                     Self::Group(group) => group.fail_over().await,
-                    Self::Cluster(cluster) => cluster.hand_over(before, key).await,
+                    Self::Cluster(cluster) => {
+                        cluster.hand_over(before, key).await;
+                        cluster.wait_for_new_master(before, key).await;
+                    }
                 }
             }
             Nemesis::Forget(time) => {
@@ -128,7 +134,9 @@ impl Fleet {
             Nemesis::MoveSlot => match self {
                 Self::Group(_) => panic!("only a cluster has slots"),
                 Self::Cluster(cluster) => {
-                    let masters = cluster.masters().await;
+                    let owner = cluster.master_of(key, None).await;
+                    let mut masters = cluster.masters().await;
+                    masters.retain(|master| *master != owner);
                     cluster.move_slot(key, *random.one_of(&masters)).await;
                 }
             },
@@ -137,13 +145,16 @@ impl Fleet {
     }
 
     /// The server that is the master for the key, once it has replicas that know all it knows.
-    async fn ready(&self, key: &str) -> usize {
+    pub(crate) async fn ready(&self, key: &str) -> usize {
         let master = self.master_of(key).await;
         let replicas = match self {
             Self::Group(group) => group.servers.len() - 1,
             Self::Cluster(_) => 1,
         };
         self.servers()[master].is_replicated_to(replicas).await;
+        if let Self::Cluster(cluster) = self {
+            cluster.wait_for_replica_of(master).await;
+        }
         master
     }
 

@@ -11,6 +11,8 @@ const SERVICE: &str = "locks";
 pub(crate) const SHORT_SILENCE: &str = "500";
 /// The same for all others, which may be silent because the machine is busy.
 pub(crate) const LONG_SILENCE: &str = "60000";
+/// The hang guard for a failover. A sentinel that stalls for 2 s enters TILT mode for 30 s.
+pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Servers of one test, the first of which is the master at first.
 #[derive(Debug)]
@@ -185,7 +187,7 @@ impl Group {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let moved = tokio::time::timeout(Duration::from_secs(30), moved).await;
+        let moved = tokio::time::timeout(FAILOVER_TIMEOUT, moved).await;
         moved.expect("the sentinels choose another master");
     }
 }
