@@ -9,8 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, Error, Result, Token};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::HANG;
 
 /// How many numbers each task has.
 const RANGE: i64 = 1 << 32;
@@ -25,6 +28,8 @@ pub struct Crowd {
     client: Client,
     tasks: JoinSet<Tally>,
     over: Arc<AtomicBool>,
+    /// One per task, notified after each successful acquire and release.
+    cycles: Vec<watch::Receiver<()>>,
 }
 
 /// What the answers were like.
@@ -45,27 +50,56 @@ pub struct Tally {
 impl Crowd {
     /// Starts so many tasks, each of which rests so long between two rounds.
     ///
+    /// `setup` initializes the counters, so that `client` can have short timeouts.
+    ///
     /// # Panics
     ///
     /// When the counters cannot be set.
-    pub async fn start(client: &Client, tasks: usize, pause: Duration) -> Self {
+    pub async fn start(setup: &Client, client: &Client, tasks: usize, pause: Duration) -> Self {
         let over = Arc::new(AtomicBool::new(false));
         let mut crowd = Self {
             client: client.clone(),
             tasks: JoinSet::new(),
             over,
+            cycles: vec![],
         };
         for number in 0..tasks {
-            let counter = client.counter(&Self::counter(number));
+            let counter = setup.counter(&Self::counter(number));
             let set = counter.store(base(number)).await;
             set.expect("a counter can be set");
         }
         for number in 0..tasks {
             let task = Task::new(number);
             let (client, over) = (client.clone(), Arc::clone(&crowd.over));
+            crowd.cycles.push(task.cycles.subscribe());
             crowd.tasks.spawn(task.go_on(client, over, pause));
         }
         crowd
+    }
+
+    /// Waits until every task has acquired and released its lock since this call.
+    ///
+    /// # Panics
+    ///
+    /// If that takes longer than [`HANG`].
+    pub async fn wait_for_progress(&mut self) {
+        let progress = async {
+            // The first cycle may have started before this call.
+            for _ in 0..2 {
+                self.cycles
+                    .iter_mut()
+                    .for_each(watch::Receiver::mark_unchanged);
+                for cycles in &mut self.cycles {
+                    cycles.changed().await.expect("a task panicked");
+                }
+            }
+        };
+        let progress = timeout(HANG, progress).await;
+        assert!(
+            progress.is_ok(),
+            "a task cannot acquire its lock: {:?}",
+            self.client
+        );
     }
 
     /// The lock of a task.
@@ -137,6 +171,7 @@ struct Task {
     least: i64,
     token: Option<Token>,
     tally: Tally,
+    cycles: watch::Sender<()>,
 }
 
 impl Task {
@@ -149,6 +184,7 @@ impl Task {
             least: base(number),
             token: None,
             tally: Tally::default(),
+            cycles: watch::Sender::new(()),
         }
     }
 
@@ -163,7 +199,7 @@ impl Task {
                     self.tally.grants.push((Instant::now(), self.number));
                     self.fenced(guard.token());
                     match guard.release().await {
-                        Ok(()) => {}
+                        Ok(()) => self.cycles.send_replace(()),
                         // The next master had not heard of it.
                         Err(Error::Lost(_)) => self.tally.failed += 1,
                         Err(error) => self.failed(&error),

@@ -6,13 +6,10 @@ use leasehold::{Client, LeaseState, MutexGuard, testing};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Fleet, eventually};
+use crate::{Fleet, HANG, eventually};
 
 /// Longer than any test: nobody learns anything by the end of a lease.
-const TTL: Duration = Duration::from_secs(90);
-/// How soon a client knows what has become of its holds, once it reaches their master, and a waiter
-/// gets what was given back.
-const SOON: Duration = Duration::from_secs(5);
+const TTL: Duration = Duration::from_secs(900);
 
 /// Locks that one client holds and another one waits for.
 #[derive(Debug)]
@@ -69,7 +66,7 @@ impl Lasting {
     /// Holds that are still taken for held although the master has not got them, after everybody
     /// had the time to notice.
     pub async fn wrongly_kept(&self, fleet: &Fleet) -> Vec<String> {
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + HANG;
         loop {
             let mut kept = vec![];
             for guard in &self.guards {
@@ -106,7 +103,7 @@ impl Lasting {
                 had.push(guard.expect("no waiter panics"));
             }
         };
-        let _ = timeout(SOON, come).await;
+        let _ = timeout(HANG, come).await;
         let late = testing::stats(&self.waiter).woken_by_timer - before;
         self.waiting.len() + usize::try_from(late).expect("they are few")
     }

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::Error;
+use nix::sys::signal::Signal;
 use tokio::time::sleep;
 
 use crate::history::KILLED;
 use crate::proxy::{Lane, Pace};
 use crate::run::Place;
-use crate::worker::{LOCKS, POOL};
-use crate::{Proxy, Random, Run, Server};
+use crate::worker::{LATCH, LOCKS, POOL};
+use crate::{Fleet, Proxy, Random, Run, Server, process};
 
 /// A kind of fault. It strikes again and again, each time for a moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,18 +96,55 @@ impl Nemesis {
         )
     }
 
+    /// Returns the minimum number of faults in a run. Slow faults are injected less often.
+    pub(crate) fn min_faults(self, place: &Place) -> usize {
+        match self {
+            Self::Any => BEARABLE.len(),
+            Self::KillMaster | Self::StopMaster | Self::HandOver | Self::Forget(_) => match place {
+                Place::Several(Fleet::Group(group)) if group.sentinels.is_empty() => 3,
+                Place::Several(Fleet::Cluster(_)) => 2,
+                // Sentinel takes up to ten seconds to reconfigure the old master.
+                _ => 1,
+            },
+            Self::StopWorker(time)
+            | Self::BlockWorker(time)
+            | Self::StopServer(time)
+            | Self::HoldAnswers(time)
+            | Self::Silence(_, time) => {
+                if time > Duration::from_secs(1) {
+                    2
+                } else {
+                    4
+                }
+            }
+            Self::PowerCut | Self::Delay(..) | Self::Disturb => 3,
+            Self::MoveSlot | Self::RestartServer => 5,
+            _ => 8,
+        }
+    }
+
+    /// Returns the time that workers may take to recover from a fault or a stall.
+    pub(crate) fn recovery_time(self, ttl: Duration) -> Duration {
+        match self {
+            // Without faults no waiter should have to wait for a lease to expire.
+            Self::Nothing => Duration::from_secs(1),
+            _ => ttl,
+        }
+    }
+
     /// Strikes once. Everything is as before when this returns, but for what was forgotten.
     pub(crate) async fn strike(self, run: &mut Run) {
         match self {
             Self::Nothing => sleep(Duration::from_millis(100)).await,
             Self::Any => {
-                let one = *run.random.one_of(&BEARABLE);
+                // Each fault once, then at random.
+                let next = BEARABLE.get(run.injected);
+                let one = *next.unwrap_or_else(|| run.random.one_of(&BEARABLE));
                 Box::pin(one.strike(run)).await;
             }
             Self::Break => {
                 run.tell("Break", "", true);
-                let client = Client::connect(&run.url()).await;
-                let client = client.expect("the store is there");
+                let client = run.client().await;
                 for lock in LOCKS {
                     let broken = client.force_unlock(lock).await;
                     broken.expect("a lock can be broken");
@@ -121,6 +159,7 @@ impl Nemesis {
             Self::StopWorker(_) | Self::KillWorker | Self::BlockWorker(_) => {
                 self.strike_worker(run).await;
             }
+            Self::Forget(lag) if run.injected == 0 => self.lose_count_down(run, lag).await,
             _ => {
                 let name = format!("{self:?}");
                 run.tell(&name, "", true);
@@ -141,11 +180,60 @@ impl Nemesis {
         }
     }
 
+    /// Injects the fault in the way most likely to cause its violation.
+    ///
+    /// When a server loses data, a holder normally reconnects and notices before another worker
+    /// acquires its lock. So this pauses one worker, which by itself is safe, from just before the
+    /// server is killed until the others have reconnected.
+    pub(crate) async fn provoke_violation(self, run: &mut Run) {
+        let pause_after = match (self, &run.place) {
+            (Self::RestartServer, _) => Duration::ZERO,
+            (Self::PowerCut, _) => Duration::from_millis(900),
+            (Self::Forget(lag), Place::Several(fleet)) => {
+                fleet.ready(LATCH.0).await;
+                lag
+            }
+            _ => return self.strike(run).await,
+        };
+        let worker = &run.workers[run.injected % run.workers.len()];
+        let pid = worker.pid();
+        // The worker records the pause itself, as a stall.
+        let pause = async {
+            if !pause_after.is_zero() {
+                sleep(pause_after).await;
+            }
+            process::signal(pid, Signal::SIGSTOP);
+        };
+        tokio::join!(pause, self.strike(run));
+        sleep(Duration::from_millis(700)).await;
+        process::signal(pid, Signal::SIGCONT);
+    }
+
+    /// Fails over to a replica that has missed an acknowledged count-down of the latch, so that the
+    /// final count is wrong whatever the workers do during the `lag`.
+    async fn lose_count_down(self, run: &mut Run, lag: Duration) {
+        let (name, client) = (format!("{self:?}"), run.client().await);
+        run.tell(&name, "", true);
+        let Place::Several(fleet) = &mut run.place else {
+            panic!("{self:?} needs a replica");
+        };
+        let deaf = fleet.deafen(LATCH.0).await;
+        let counted = client.latch(LATCH.0).count_down().await;
+        counted.expect("failed to count down the latch");
+        client.close().await;
+        sleep(lag).await;
+        fleet.forget(LATCH.0, deaf).await;
+        run.record_count_down();
+        run.tell(&name, "", false);
+    }
+
     async fn strike_worker(self, run: &mut Run) {
         let count = run.workers.len() as u64;
         let index = usize::try_from(run.random.between(0, count)).expect("it is one of few");
         let victim = run.workers[index].plan.name.clone();
         if let Self::KillWorker = self {
+            // Stop the worker first, so that it does not keep running after its recorded death.
+            run.workers[index].pause();
             run.tell(KILLED, &victim, true);
             run.workers.remove(index).kill().await;
             run.spawn();

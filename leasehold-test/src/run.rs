@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::history::event::{nanos, tell_stalls};
-use crate::history::{History, Log, MACHINE, Verdict, What};
-use crate::time::soon;
+use crate::history::{History, Log, MACHINE, Tail, Verdict, What};
+use crate::time::{TEST_TIMEOUT, soon};
 use crate::worker::{COUNTS, HEAP, LATCH, POOL, Plan, Worker};
 use crate::{Fleet, Nemesis, Proxy, Random, Server, observer, soak};
 
@@ -18,8 +18,12 @@ use crate::{Fleet, Nemesis, Proxy, Random, Server, observer, soak};
 const WORKERS: u64 = 3;
 /// How late anybody may be on a machine that is busy.
 const SLACK: Duration = Duration::from_secs(1);
-/// How long faults go on unless `SOAK` says otherwise.
-const LENGTH: Duration = Duration::from_secs(5);
+/// The minimum number of holds in a run.
+const MIN_HOLDS: usize = 300;
+/// The number of new holds that shows that the workers are making progress.
+const PROGRESS_HOLDS: usize = 20;
+/// How often the workers' logs are read while waiting for progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a worker may take to end.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -62,6 +66,9 @@ pub struct Run {
     resource: Server,
     spawned: u64,
     nemesis: Nemesis,
+    /// The number of faults injected so far.
+    pub(crate) injected: usize,
+    tail: Tail,
 }
 
 impl Run {
@@ -78,16 +85,20 @@ impl Run {
         nemesis: Nemesis,
     ) -> Self {
         let cell = dir.file_name().unwrap_or_default();
-        let mut random = Random::seeded(&cell.to_string_lossy());
+        let cell = cell.to_string_lossy();
+        let seed = Random::seeded(&cell).seed();
         let _ = std::fs::remove_dir_all(dir);
         std::fs::create_dir_all(dir).expect("a history can be written");
         let log = Log::new(dir, "nemesis");
         let about = What::Run {
-            seed: random.seed(),
-            ttl: nanos(ttl),
+            seed,
+            ttl: nanos(nemesis.recovery_time(ttl)),
             slack: nanos(SLACK),
         };
         log.tell("", 0, about);
+        // Mix in the name, so that one seed gives each cell a different workload.
+        let mix = |seed, byte| Random::fixed(seed ^ u64::from(byte)).number();
+        let mut random = Random::fixed(cell.bytes().fold(seed, mix));
         let seed = random.number();
         let mut run = Self {
             random,
@@ -101,6 +112,8 @@ impl Run {
             resource: Server::start().await,
             spawned: 0,
             nemesis,
+            injected: 0,
+            tail: Tail::default(),
         };
         run.set_counts().await;
         for _ in 0..WORKERS {
@@ -110,7 +123,7 @@ impl Run {
     }
 
     /// A client, once there is a master that takes one.
-    async fn client(&self) -> leasehold::Client {
+    pub(crate) async fn client(&self) -> leasehold::Client {
         let mut client = None;
         soon(PATIENCE, "the store is there", async || {
             client = leasehold::Client::connect(&self.url()).await.ok();
@@ -136,6 +149,12 @@ impl Run {
             let answered = true;
             self.log.tell(lock, 0, What::Changed { step, answered });
         }
+    }
+
+    /// Records an acknowledged count-down of the latch by the nemesis.
+    pub(crate) fn record_count_down(&self) {
+        let (step, answered) = (-1, true);
+        self.log.tell(LATCH.0, 0, What::Changed { step, answered });
     }
 
     /// Tells what has become of them, and how many permits with leases can be had.
@@ -204,12 +223,17 @@ impl Run {
         );
     }
 
-    /// Lets the nemesis strike again and again, then everybody recover and end, and judges.
+    /// Injects faults, lets the workers recover and exit, and checks the history.
+    ///
+    /// Injection continues until the run has its minimum number of faults, `SOAK` seconds have
+    /// passed, and `goal` is true of the holds that have ended. The workers then continue until the
+    /// run has its minimum number of holds.
     ///
     /// # Panics
     ///
-    /// When the server is gone at the end.
-    pub async fn judge(mut self) -> Verdict {
+    /// If the workers stop making progress, the goal is not reached within [`TEST_TIMEOUT`], or the
+    /// server is gone at the end.
+    pub async fn judge(mut self, goal: fn(&History) -> bool) -> Verdict {
         let mut observing = JoinSet::new();
         let machine = Arc::new(Log::new(&self.dir, MACHINE));
         tell_stalls(&machine);
@@ -217,15 +241,7 @@ impl Run {
             let log = Log::new(&self.dir, &format!("observer-{number}"));
             observing.spawn(observer::observe(server.url(), log));
         }
-        let end = Instant::now() + soak(LENGTH);
-        while Instant::now() < end {
-            // Now and then long enough to see who did not recover.
-            let calm = self.random.between(0, 10) == 0;
-            let short = self.random.up_to(Duration::from_millis(600));
-            sleep(if calm { self.recovery() } else { short }).await;
-            self.nemesis.strike(&mut self).await;
-        }
-        sleep(self.recovery()).await;
+        let outcome = self.inject_faults(goal).await;
         let mut ending = JoinSet::new();
         for worker in std::mem::take(&mut self.workers) {
             ending.spawn(worker.end(PATIENCE));
@@ -240,38 +256,105 @@ impl Run {
         }
         let left = self.left().await;
         self.log.tell("", 0, What::Rest { left });
-        Verdict::of(&History::read(&self.dir))
+        let verdict = Verdict::of(&History::read(&self.dir));
+        if let Err(reason) = outcome {
+            panic!(
+                "{reason}; the history is in {}\n{verdict}",
+                self.dir.display()
+            );
+        }
+        verdict
+    }
+
+    async fn inject_faults(&mut self, goal: fn(&History) -> bool) -> Result<(), &'static str> {
+        let workers = self.workers.len();
+        self.wait_for(|tail| tail.holders.len() == workers).await?;
+        let soak_end = Instant::now() + soak(Duration::ZERO);
+        let min_faults = self.nemesis.min_faults(&self.place);
+        while self.injected < min_faults
+            || Instant::now() < soak_end
+            || !goal(&self.tail.completed_holds())
+        {
+            if Instant::now() > soak_end + TEST_TIMEOUT {
+                return Err("timed out before the run reached its goal");
+            }
+            // A long pause after every tenth fault exposes workers that do not recover.
+            if self.injected > 0 && self.injected.is_multiple_of(10) {
+                sleep(self.recovery()).await;
+            }
+            // Every other fault hits active workers. The rest may hit them during recovery.
+            if self.injected.is_multiple_of(2) {
+                self.wait_for_progress().await?;
+            }
+            sleep(self.random.up_to(Duration::from_millis(600))).await;
+            if self.injected < min_faults || Instant::now() < soak_end {
+                self.nemesis.strike(self).await;
+            } else {
+                self.nemesis.provoke_violation(self).await;
+            }
+            self.injected += 1;
+            self.read_logs();
+        }
+        sleep(self.recovery()).await;
+        loop {
+            self.wait_for_progress().await?;
+            if self.tail.holds >= MIN_HOLDS {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn wait_for_progress(&mut self) -> Result<(), &'static str> {
+        self.read_logs();
+        let target = self.tail.holds + PROGRESS_HOLDS;
+        self.wait_for(|tail| tail.holds >= target).await
+    }
+
+    async fn wait_for(&mut self, condition: impl Fn(&Tail) -> bool) -> Result<(), &'static str> {
+        let deadline = Instant::now() + PATIENCE;
+        while !condition(&self.tail) {
+            if Instant::now() > deadline {
+                return Err("the workers stopped acquiring locks");
+            }
+            sleep(POLL_INTERVAL).await;
+            self.read_logs();
+        }
+        Ok(())
+    }
+
+    fn read_logs(&mut self) {
+        for worker in &self.workers {
+            self.tail.read(&self.dir, &worker.plan.name);
+        }
     }
 
     /// Time for all to recover, and some more in which nothing excuses them.
     fn recovery(&self) -> Duration {
-        self.ttl + SLACK * 2
+        self.nemesis.recovery_time(self.ttl) + SLACK * 2
     }
 
     /// What is left once all leases have run out.
     async fn left(&self) -> Vec<String> {
-        let mut left = vec![];
-        let gone = async {
-            loop {
-                left.clear();
-                match &self.place {
-                    Place::Local(_) => left = held(&self.url()).await,
-                    Place::Server(server, _) => left = remains(server).await,
-                    // What replicas have is what their masters had.
-                    Place::Several(fleet) => {
-                        for master in fleet.masters().await {
-                            left.extend(remains(&fleet.servers()[master]).await);
-                        }
+        let expiry = Instant::now() + self.ttl + SLACK;
+        loop {
+            // Only a scan that starts after the expiry can report a leak, however long it takes.
+            let expired = Instant::now() > expiry;
+            let mut left = vec![];
+            match &self.place {
+                Place::Local(_) => left = held(&self.url()).await,
+                Place::Server(server, _) => left = remains(server).await,
+                // What replicas have is what their masters had.
+                Place::Several(fleet) => {
+                    for master in fleet.masters().await {
+                        left.extend(remains(&fleet.servers()[master]).await);
                     }
                 }
-                if left.is_empty() {
-                    return;
-                }
-                sleep(Duration::from_millis(50)).await;
             }
-        };
-        let _ = timeout(self.ttl + SLACK, gone).await;
-        left
+            if left.is_empty() || expired {
+                return left;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
     }
 }
 

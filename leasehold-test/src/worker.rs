@@ -132,6 +132,10 @@ impl Worker {
     }
 
     fn signal(&self, signal: Signal) {
-        process::signal(self.child.id().expect("the worker runs"), signal);
+        process::signal(self.pid(), signal);
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id().expect("the worker runs")
     }
 }

@@ -2,15 +2,15 @@
 //!
 //! `voter NAME TTL_MS SEED URL…`
 //!
-//! Prints `+ BEGIN` when it has the lock, and `- END TOKEN` when it does not rely on it any more;
-//! both in nanoseconds since boot.
+//! Prints `+ BEGIN DEADLINE` when it acquires the lock, and `- END TOKEN` when it stops relying on
+//! it. Times are in nanoseconds since boot.
 #![allow(clippy::expect_used, clippy::print_stdout, reason = "a tool for tests")]
 
 use std::time::Duration;
 
 use leasehold::{Client, RedLock, testing};
 use leasehold_test::Random;
-use leasehold_test::history::event::now;
+use leasehold_test::history::event::{nanos, now};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -31,16 +31,16 @@ async fn main() {
         let Ok(guard) = lock.lock().await else {
             continue;
         };
-        println!("+ {}", now());
+        let lease = guard.lease();
+        println!("+ {} {}", now(), nanos(testing::deadline(&lease)));
         // Mostly short, now and then for some renewals.
         let longest = match random.between(0, 20) {
             0 => ttl * 2,
             _ => Duration::from_millis(5),
         };
-        let lease = guard.lease();
         let work = tokio::time::sleep(random.up_to(longest));
         let _ = lease.while_held(work).await;
-        let end = u64::try_from(testing::deadline(&lease).as_nanos()).unwrap_or(u64::MAX);
+        let end = nanos(testing::deadline(&lease));
         let token = guard.token().expect("it is fenced");
         println!("- {} {token}", now().min(end));
         let _ = guard.release().await;

@@ -1,8 +1,9 @@
 //! What a history is made of.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -152,7 +153,7 @@ pub enum What {
     Run {
         /// For the variable `SEED`.
         seed: u64,
-        /// The TTL of all leases, in nanoseconds.
+        /// The time allowed for recovery from a fault, in nanoseconds: normally the lease TTL.
         ttl: u64,
         /// How late on this machine anybody may be, in nanoseconds.
         slack: u64,
@@ -202,6 +203,40 @@ pub fn tell_stalls(log: &Arc<Log>) {
             log.tell_delay(due);
         }
     });
+}
+
+/// Records a stall whenever a thread of this process spends half of its time waiting for a CPU.
+///
+/// [`tell_stalls`] misses this, because the scheduler keeps serving its mostly idle thread while
+/// busy threads starve. A blocked thread is not runnable, so a blocked runtime is not recorded.
+pub fn record_cpu_starvation(log: &Arc<Log>) {
+    let log = Arc::downgrade(log);
+    std::thread::spawn(move || {
+        let mut previous = run_queue_delays();
+        while let Some(log) = log.upgrade() {
+            std::thread::park_timeout(LATE * 2);
+            let current = run_queue_delays();
+            let delays = current.iter().map(|(thread, total)| {
+                total.saturating_sub(previous.get(thread).copied().unwrap_or(0))
+            });
+            log.tell_delay(now() - delays.max().unwrap_or(0));
+            previous = current;
+        }
+    });
+}
+
+/// Returns the nanoseconds that each thread has spent waiting for a CPU, if the kernel counts them.
+fn run_queue_delays() -> BTreeMap<PathBuf, u64> {
+    let threads = std::fs::read_dir("/proc/self/task")
+        .into_iter()
+        .flatten()
+        .flatten();
+    threads
+        .filter_map(|thread| {
+            let stats = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            Some((thread.path(), stats.split(' ').nth(1)?.parse().ok()?))
+        })
+        .collect()
 }
 
 /// A file that one teller writes.

@@ -30,8 +30,9 @@ pub fn zombies(history: &History) -> Vec<String> {
             Err(_) => "has no end",
             Ok(_) if after(released.get(hold).copied().flatten()) => "was released",
             Ok(millis) if after(killed(hold)) => {
-                let end = event.at + millis * 1_000_000;
-                if end <= *ends.entry(hold).or_insert(end) + slack {
+                // The server read the TTL at some point between the request and the reply.
+                let [earliest, latest] = [*asked, event.at].map(|at| at + millis * 1_000_000);
+                if earliest <= *ends.entry(hold).or_insert(latest) + slack {
                     continue;
                 }
                 "is renewed, and its process is dead"

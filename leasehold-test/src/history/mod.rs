@@ -11,6 +11,7 @@ mod exclusion;
 mod keys;
 #[cfg(test)]
 mod sample;
+mod tail;
 mod tokens;
 mod verdict;
 mod waits;
@@ -25,6 +26,7 @@ pub use entry::Entry;
 pub use event::{Effect, Event, Log, What};
 pub use exclusion::overlaps;
 pub use keys::{leaks, zombies};
+pub(crate) use tail::Tail;
 pub use tokens::disorder;
 pub use verdict::Verdict;
 pub use waits::{idle, timers, wrong_answers};

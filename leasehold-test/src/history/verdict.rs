@@ -35,6 +35,8 @@ pub struct Verdict {
     pub holds: usize,
     /// How often a process got no processor.
     pub stalls: usize,
+    /// The number of injected faults.
+    pub faults: usize,
     /// How many changes were refused for their token.
     pub refused: usize,
     /// The violations by the name of their checker.
@@ -53,6 +55,7 @@ impl Verdict {
             calls: count(asked),
             holds: count(held),
             stalls: count(stalled),
+            faults: count(|what| matches!(what, What::Fault { begins: true, .. })),
             refused: refused(history),
             violations: CHECKERS.map(|(name, check)| (name, check(history))).into(),
         }
@@ -73,7 +76,7 @@ impl Verdict {
     #[must_use]
     pub fn head() -> String {
         let names = CHECKERS.map(|(name, _)| format!("  {name}")).concat();
-        format!("{:<36}  calls  holds  refused  stalls{names}", "")
+        format!("{:<44}  faults  calls  holds  refused  stalls{names}", "")
     }
 
     /// A row of that table.
@@ -85,13 +88,14 @@ impl Verdict {
         };
         let found: String = self.violations.iter().map(count).collect();
         let Self {
+            faults,
             calls,
             holds,
             stalls,
             refused,
             ..
         } = self;
-        format!("{cell:<36}{calls:>7}{holds:>7}{refused:>9}{stalls:>8}{found}")
+        format!("{cell:<44}{faults:>8}{calls:>7}{holds:>7}{refused:>9}{stalls:>8}{found}")
     }
 }
 

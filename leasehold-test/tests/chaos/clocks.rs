@@ -17,14 +17,15 @@ async fn clocks(url: &str) -> Vec<Option<String>> {
 
 #[tokio::test]
 async fn a_clock_that_is_off_is_compared_with_ours_and_with_the_masters() {
-    let master = Server::start_with_clock(&[]).await;
+    let master = Server::start_with_clock(&["--repl-diskless-sync-delay", "0"]).await;
     assert_eq!(clocks(&master.url()).await, [None]);
     let port = master.port().to_string();
     let of = ["--replicaof", "127.0.0.1", &port];
     let replica = Server::start_with_clock(&of).await;
     eventually("the replica follows", async || {
         let info: String = master.query(&["INFO", "replication"]).await;
-        info.contains("state=online")
+        let link: String = replica.query(&["INFO", "replication"]).await;
+        info.contains("state=online") && link.contains("master_link_status:up")
     })
     .await;
     assert_eq!(clocks(&master.url()).await, [None, None]);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leasehold::{Client, RedLock};
 use leasehold_test::history::event::now;
-use leasehold_test::{Random, Server, soak};
+use leasehold_test::{HANG, Random, Server, eventually, soak, within};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -19,6 +19,10 @@ const PROCESSES: usize = 8;
 const SERVERS: usize = 5;
 /// The largest number that are no majority.
 const FEW: usize = 2;
+/// The minimum number of faults in a run.
+const MIN_FAULTS: usize = 16;
+/// The number of holds that must follow the last fault.
+const FINAL_HOLDS: usize = 100;
 
 /// From when to when a process relied on the lock, and its token if it has told it.
 type Claim = (u64, u64, Option<u64>);
@@ -42,9 +46,14 @@ impl Voter {
 
     /// Ends it, and reads when it had the lock: at last until now.
     fn end(mut self) -> Vec<Claim> {
+        let dead = now();
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        let dead = now();
+        self.claims(dead)
+    }
+
+    /// Reads the claims so far. An unfinished claim ends at its first deadline or at `cutoff`.
+    fn claims(&self, cutoff: u64) -> Vec<Claim> {
         let text = std::fs::read_to_string(&self.told).unwrap();
         let mut claims = vec![];
         for line in text.lines() {
@@ -52,7 +61,9 @@ impl Voter {
             let sign = words.next();
             let mut number = || words.next().and_then(|word| word.parse().ok());
             match (sign, number(), number()) {
-                (Some("+"), Some(begin), None) => claims.push((begin, dead, None)),
+                (Some("+"), Some(begin), Some(deadline)) => {
+                    claims.push((begin, cutoff.min(deadline), None));
+                }
                 (Some("-"), Some(end), token @ Some(_)) => {
                     let claim: &mut Claim = claims.last_mut().unwrap();
                     (claim.1, claim.2) = (end, token);
@@ -61,8 +72,35 @@ impl Voter {
                 _ => assert_eq!(Some(line), text.lines().last(), "{line}"),
             }
         }
+        // A process that was paused past its deadline before it saw the guard never relied on it.
+        claims.retain(|(begin, end, _)| begin < end);
         claims
     }
+}
+
+impl Drop for Voter {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Waits until the voters have acquired the lock `count` more times.
+async fn wait_for_holds(voters: &[Option<Voter>], count: usize) {
+    let holds = || {
+        voters
+            .iter()
+            .flatten()
+            .flat_map(|voter| voter.claims(now()))
+            .count()
+    };
+    let target = holds() + count;
+    within("acquiring the RedLock", async {
+        while holds() < target {
+            sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
 }
 
 /// Lets something befall a few servers, or one process.
@@ -119,9 +157,13 @@ async fn no_two_rely_on_it_whatever_befalls_a_minority() {
     let mut voters: Vec<_> = (0..PROCESSES)
         .map(|_| spawn(&mut random, &servers))
         .collect();
-    let (mut faults, mut killed) = (0, 0);
-    let end = Instant::now() + soak(Duration::from_secs(20));
-    while Instant::now() < end {
+    let (mut faults, mut killed) = (0_usize, 0);
+    let end = Instant::now() + soak(Duration::ZERO);
+    while faults < MIN_FAULTS || Instant::now() < end {
+        // Every fourth fault hits active voters. The rest may hit them during recovery.
+        if faults.is_multiple_of(4) {
+            wait_for_holds(&voters, 1).await;
+        }
         if let Some(one) = strike(&mut random, &mut servers, &voters).await {
             claims.extend(voters[one].take().unwrap().end());
             voters[one] = spawn(&mut random, &servers);
@@ -130,7 +172,7 @@ async fn no_two_rely_on_it_whatever_befalls_a_minority() {
         faults += 1;
         sleep(random.up_to(TTL)).await;
     }
-    sleep(TTL * 3).await;
+    wait_for_holds(&voters, FINAL_HOLDS).await;
     claims.extend(voters.into_iter().flatten().flat_map(Voter::end));
     claims.sort_unstable();
     let overlaps: Vec<_> = claims
@@ -164,16 +206,28 @@ async fn two_rely_on_it_when_the_clocks_of_most_servers_jump() {
         }
         servers.push(server);
     }
-    let [one, two] = clients.map(|clients| RedLock::new(&clients, "x"));
+    let [one, two] = clients.map(|clients| {
+        // No renewal is due during the test, so the first holder cannot notice its loss.
+        let ttl = Duration::from_secs(600);
+        let lock = RedLock::new(&clients, "x").ttl(ttl).longest_lease(ttl);
+        lock.answer_timeout(HANG)
+    });
     let guard = one.lock().await.unwrap();
+    // `lock` returns as soon as a majority has granted it.
+    for server in &servers {
+        eventually("every server has the lock", async || {
+            server.query(&["EXISTS", "x"]).await
+        })
+        .await;
+    }
     // So many may be wrong.
     servers[..FEW]
         .iter()
-        .for_each(|server| server.shift_clock(31));
+        .for_each(|server| server.shift_clock(601));
     assert!(two.try_lock().await.unwrap().is_none());
-    servers[FEW].shift_clock(31);
+    servers[FEW].shift_clock(601);
     // What the call before has got is given back in the background.
-    let other = two.try_lock_for(TTL).await.unwrap();
+    let other = two.try_lock_for(HANG).await.unwrap();
     let other = other.expect("most have forgotten it");
     assert!(guard.is_held() && other.is_held());
 }

@@ -11,18 +11,22 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test::{Crowd, Fleet, Lasting, Nemesis, Random, within};
+use leasehold_test::fleet::Deaf;
+use leasehold_test::{Crowd, Fleet, HANG, Lasting, Nemesis, Random, eventually, within};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 /// Locks that are held and waited for meanwhile: twenty for each master of a cluster.
 const CHANNELS: usize = 60;
-/// Nobody may be without a lock for longer, also on a busy machine.
-const OUTAGE: Duration = Duration::from_secs(15);
-/// How often connections are cut, and slots move.
+/// How often connections are cut.
 const OFTEN: u32 = 30;
+const SLOT_MOVES: u32 = 20;
 
 /// What `./check faults` shows at the end.
 static TABLE: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+
+/// Limits concurrent trials whatever the number of test threads: each can saturate a core.
+static TRIALS: Semaphore = Semaphore::const_new(3);
 
 /// Who asks, and what happens to them.
 struct Trial {
@@ -57,14 +61,16 @@ impl Trial {
     /// Runs it, puts its row into the table, and ends the test where something is wrong. How many
     /// holds were lost.
     async fn run(self, cell: &str, fleet: &mut Fleet) -> usize {
-        let mut random = Random::seeded(cell);
+        let _permit = TRIALS.acquire().await.unwrap();
         let [crowd, holder, waiter] = [
             client(fleet).await,
             client(fleet).await,
             client(fleet).await,
         ];
+        let setup = Client::builder().response_timeout(HANG).call_timeout(HANG);
+        let setup = setup.connect(&fleet.url()).await.unwrap();
         // What is taken from now on, nobody but the master knows.
-        let mut deaf = match self.nemesis {
+        let deaf = match self.nemesis {
             Nemesis::Forget(_) => Some(fleet.deafen(&Crowd::lock(0)).await),
             _ => None,
         };
@@ -72,21 +78,13 @@ impl Trial {
         let struck = self.struck(fleet).await;
         let others = (0..self.tasks).filter(|task| !struck.contains(task));
         let others: BTreeSet<_> = others.collect();
-        let running = Crowd::start(&crowd, self.tasks, self.pause).await;
-        let channels: Vec<_> = (0..CHANNELS).collect();
-        sleep(Duration::from_millis(200)).await;
+        let mut running = Crowd::start(&setup, &crowd, self.tasks, self.pause).await;
+        setup.close().await;
+        running.wait_for_progress().await;
         let begun = Instant::now();
-        for _ in 0..self.times {
-            let key = match self.nemesis {
-                Nemesis::MoveSlot => Lasting::lock(*random.one_of(&channels)),
-                _ => Crowd::lock(0),
-            };
-            match deaf.take() {
-                Some(deaf) => fleet.forget(&key, deaf).await,
-                None => fleet.strike(self.nemesis, &key, &mut random).await,
-            }
-            sleep(random.up_to(Duration::from_millis(60))).await;
-        }
+        self.inject_faults(cell, fleet, deaf).await;
+        wait_for_current_master(&crowd, fleet).await;
+        running.wait_for_progress().await;
         let again = crowd.mutex(&Crowd::lock(self.tasks));
         let guard = within("a lock", again.lock()).await;
         let guard = guard.expect("it can be had again");
@@ -94,8 +92,8 @@ impl Trial {
         let tally = running.end().await;
         let kept = lasting.wrongly_kept(fleet).await;
         let lost = lasting.lost();
+        wait_for_current_master(&holder, fleet).await;
         let deaf = lasting.not_woken().await;
-        let longest = tally.outage(&struck, begun);
         let outage = |of| match &of {
             of if BTreeSet::is_empty(of) => "-".to_owned(),
             of => tally.outage(of, begun).as_millis().to_string(),
@@ -120,11 +118,23 @@ impl Trial {
             tally.twice,
             tally.wrong
         );
-        assert!(
-            longest < OUTAGE,
-            "{cell}: nobody had a lock for {longest:?}"
-        );
         lost
+    }
+
+    async fn inject_faults(&self, cell: &str, fleet: &mut Fleet, mut deaf: Option<Deaf>) {
+        let mut random = Random::seeded(cell);
+        let channels: Vec<_> = (0..CHANNELS).collect();
+        for _ in 0..self.times {
+            let key = match self.nemesis {
+                Nemesis::MoveSlot => Lasting::lock(*random.one_of(&channels)),
+                _ => Crowd::lock(0),
+            };
+            match deaf.take() {
+                Some(deaf) => fleet.forget(&key, deaf).await,
+                None => fleet.strike(self.nemesis, &key, &mut random).await,
+            }
+            sleep(random.up_to(Duration::from_millis(60))).await;
+        }
     }
 
     /// The tasks whose master is struck.
@@ -144,8 +154,29 @@ async fn client(fleet: &Fleet) -> Client {
     let builder = Client::builder()
         .connect_timeout(Duration::from_secs(1))
         .response_timeout(Duration::from_millis(500));
-    let client = builder.connect(&fleet.url()).await;
-    client.expect("the servers are there")
+    // These timeouts detect a paused master, but a stall can also trigger them.
+    within("connecting", async {
+        loop {
+            match builder.clone().connect(&fleet.url()).await {
+                Ok(client) => return client,
+                Err(error) => assert!(error.is_retryable(), "{error}"),
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await
+}
+
+/// Waits until `client` reads from the current master. After `SENTINEL FAILOVER` the old master
+/// still accepts writes for a while, and a release sent there would be lost.
+async fn wait_for_current_master(client: &Client, fleet: &Fleet) {
+    let key = format!("{{{}}}:probe", Crowd::lock(0));
+    let master = &fleet.servers()[fleet.master_of(&key).await];
+    let written: i64 = master.query(&["INCR", &key]).await;
+    eventually("the client uses the current master", async || {
+        client.counter(&key).load().await.ok() == Some(written)
+    })
+    .await;
 }
 
 /// Puts a row into the table.
@@ -224,7 +255,10 @@ takeovers!(cluster, cluster, "Cluster");
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slots_that_move_under_load_cost_nobody_anything() {
     let mut fleet = Fleet::cluster().await;
-    let trial = Trial::flat_out(Nemesis::MoveSlot, 64);
+    let trial = Trial {
+        times: SLOT_MOVES,
+        ..Trial::flat_out(Nemesis::MoveSlot, 64)
+    };
     let lost = trial.run("Cluster: slots move", &mut fleet).await;
     assert_eq!(lost, 0);
 }

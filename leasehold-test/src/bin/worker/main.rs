@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Client, testing};
-use leasehold_test::history::event::tell_stalls;
+use leasehold_test::HANG;
+use leasehold_test::history::event::{record_cpu_starvation, tell_stalls};
 use leasehold_test::history::{History, Log, Verdict, What};
 use leasehold_test::worker::Plan;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -39,13 +40,22 @@ fn main() {
 }
 
 async fn run(plan: Plan) {
+    // Injected faults must trigger timeouts. In a run without faults, a stall must not.
+    let timeout = |millis| {
+        if plan.outlasts {
+            Duration::from_millis(millis)
+        } else {
+            HANG
+        }
+    };
     let builder = Client::builder()
-        .connect_timeout(Duration::from_secs(1))
-        .response_timeout(Duration::from_millis(500))
-        .call_timeout(Duration::from_secs(3));
+        .connect_timeout(timeout(1_000))
+        .response_timeout(timeout(500))
+        .call_timeout(timeout(3_000));
     let client = connect(&builder, &plan.url).await;
     let log = Arc::new(Log::new(&plan.history, &plan.name));
     tell_stalls(&log);
+    record_cpu_starvation(&log);
     let threads = plan.threads;
     let work = Work::new(client.clone(), log, plan).await;
     let mut tasks = JoinSet::new();

@@ -19,6 +19,9 @@ use crate::resource::Resource;
 /// So much later a lease is over for all.
 const MOMENT: Duration = Duration::from_millis(50);
 
+/// Limits ordinary work under a lock, so that a long TTL does not slow the run.
+const MAX_WORK: Duration = Duration::from_millis(750);
+
 /// How those ask who do not wait to be told.
 const POLL: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(50), 2);
 
@@ -220,7 +223,7 @@ impl Work {
     /// How long work takes that a lease outlasts.
     fn spell(&self, random: &mut Random) -> Duration {
         match random.between(0, 100) {
-            0..7 => random.up_to(self.plan.ttl / 4),
+            0..7 => random.up_to(MAX_WORK.min(self.plan.ttl / 4)),
             _ => random.up_to(Duration::from_millis(10)),
         }
     }
