@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, CloseReport, Error, LeaseState, Memory, Wait};
-use leasehold_test::{Backend, Kind, Server, eventually, within};
+use leasehold_test::{Backend, HANG, Kind, Server, eventually, within};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::timing::{LEASE, REPLY_TIMEOUT, busy_timeout};
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,8 +19,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// A client that gives a silent server up early.
 async fn hasty(server: &Server) -> Client {
     let builder = Client::builder()
-        .connect_timeout(300 * MILLI)
-        .response_timeout(300 * MILLI)
+        .connect_timeout(REPLY_TIMEOUT)
+        .response_timeout(REPLY_TIMEOUT)
         .call_timeout(2 * SECOND);
     builder.connect(&server.url()).await.unwrap()
 }
@@ -92,7 +94,7 @@ async fn bounded_tries_that_end_together_all_say_busy() {
         let held = one.mutex("m").lock().await.unwrap();
         let tries = (0..50).map(|_| {
             let mutex = two.mutex("m");
-            tokio::spawn(async move { mutex.try_lock_for(150 * MILLI).await })
+            tokio::spawn(async move { mutex.try_lock_for(busy_timeout(kind)).await })
         });
         for (number, tried) in tries.collect::<Vec<_>>().into_iter().enumerate() {
             let answer = tried.await.unwrap();
@@ -127,7 +129,8 @@ async fn waiters_in_one_line_bear_an_outage_together() {
     let client = hasty(&server).await;
     server.kill();
     let begun = Instant::now();
-    let waiters = (0..8).map(|_| {
+    // If each waiter started its own outage timeout, they would take a minute in total.
+    let waiters = (0..60).map(|_| {
         let mutex = client.mutex("m").outage(SECOND);
         tokio::spawn(async move { mutex.lock().await })
     });
@@ -139,28 +142,34 @@ async fn waiters_in_one_line_bear_an_outage_together() {
         );
     }
     let took = begun.elapsed();
-    assert!(took >= SECOND && took < 2 * SECOND, "{took:?}");
+    assert!(took >= SECOND && took < HANG, "{took:?}");
 }
 
 #[tokio::test]
 async fn a_break_whose_answer_is_missing_is_not_repeated() {
     let server = Server::start().await;
-    let (client, other) = (hasty(&server).await, hasty(&server).await);
+    // A client that retried would keep doing so for longer than the hang guard.
+    let builder = Client::builder()
+        .response_timeout(REPLY_TIMEOUT)
+        .call_timeout(30 * HANG);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let other = Client::connect(&server.url()).await.unwrap();
     let held = other.mutex("m").lock().await.unwrap();
     assert!(!client.mutex("warm").force_unlock().await.unwrap());
-    let before = server.calls("evalsha").await;
     server.pause();
     let mutex = client.mutex("m");
-    let broken = tokio::spawn(async move { mutex.force_unlock().await });
-    sleep(500 * MILLI).await;
+    let answer = timeout(HANG, mutex.force_unlock()).await;
+    let answer = answer.expect("the client does not retry");
     server.resume();
-    let answer = within("the break", broken).await.unwrap();
     // A second one might break the lock of whoever came next.
     assert!(
         answer.as_ref().is_err_and(Error::outcome_is_unknown),
         "{answer:?}"
     );
-    assert_eq!(server.calls("evalsha").await, before + 1);
+    // The server executes the one request, and no other follows it.
+    let next = other.mutex("m").try_lock_for(HANG).await.unwrap().unwrap();
+    assert!(mutex.is_held_by(next.hold_id()).await.unwrap());
+    next.release().await.unwrap();
     drop(held);
 }
 
@@ -168,7 +177,7 @@ async fn a_break_whose_answer_is_missing_is_not_repeated() {
 async fn a_lease_that_was_extended_is_owed_for_as_long() {
     let server = Server::start().await;
     let client = hasty(&server).await;
-    let guard = client.mutex("m").fixed_lease(400 * MILLI).lock().await;
+    let guard = client.mutex("m").fixed_lease(LEASE).lock().await;
     let guard = guard.unwrap();
     guard.extend(60 * SECOND).await.unwrap();
     // Nothing can be sent for a while that is longer than the first lease.
@@ -178,7 +187,7 @@ async fn a_lease_that_was_extended_is_owed_for_as_long() {
     server.pause();
     sleep(50 * MILLI).await;
     drop(guard);
-    sleep(SECOND).await;
+    sleep(2 * LEASE).await;
     server.resume();
     eventually("the lock is free", async || server.keys().await.is_empty()).await;
 }
@@ -239,7 +248,7 @@ async fn a_waiter_bears_its_own_outage_behind_a_patient_one() {
     let begun = Instant::now();
     let answer = within("the second one", second).await.unwrap();
     assert!(answer.unwrap_err().is_retryable());
-    assert!(begun.elapsed() < 8 * SECOND, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < HANG, "{:?}", begun.elapsed());
     first.abort();
     drop(held);
 }

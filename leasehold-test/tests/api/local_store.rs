@@ -8,11 +8,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
+use leasehold_test::{HANG, eventually, isolated_async};
 use tempfile::TempDir;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-/// Far more than any wake-up takes, far less than a TTL.
-const SOON: Duration = Duration::from_secs(5);
+use crate::timing::{LEASE, PAST_TTL, REPLY_TIMEOUT, TTL, assert_lost_at_renewal, waiters_parked};
 
 fn directory() -> TempDir {
     tempfile::Builder::new()
@@ -48,9 +48,10 @@ fn hold_files(dir: &Path) -> usize {
 
 /// Waits until a waiter of this client listens, so that it is asleep or about to be.
 async fn listening(client: &Client) {
-    while testing::stats(client).listening == 0 {
-        tokio::task::yield_now().await;
-    }
+    eventually("the waiter subscribes", async || {
+        testing::stats(client).listening > 0
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -85,7 +86,7 @@ async fn a_release_wakes_the_waiter_of_another_client() {
         let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
         listening(&b).await;
         guard.release().await.unwrap();
-        let guard = tokio::time::timeout(SOON, waiter).await.unwrap().unwrap();
+        let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
         guard.release().await.unwrap();
     }
     let stats = testing::stats(&b);
@@ -106,14 +107,16 @@ async fn a_release_that_nobody_hears_of_is_found_by_looking() {
     let (semaphore, lock) = (b.permit_semaphore("permits"), b.rw_lock("shared"));
     let waiting = tokio::spawn(async move { semaphore.acquire().await.unwrap() });
     let reading = tokio::spawn(async move { lock.read().await.unwrap() });
-    while testing::stats(&b).listening < 2 {
-        tokio::task::yield_now().await;
-    }
+    eventually("both waiters subscribe", async || {
+        testing::stats(&b).listening == 2
+    })
+    .await;
+    waiters_parked(&b).await;
     let _deaf = intercept(dir.path());
     permit.release().await.unwrap();
     let reader = writer.downgrade().await.unwrap();
-    let permit = tokio::time::timeout(SOON, waiting).await.unwrap().unwrap();
-    let other = tokio::time::timeout(SOON, reading).await.unwrap().unwrap();
+    let permit = tokio::time::timeout(HANG, waiting).await.unwrap().unwrap();
+    let other = tokio::time::timeout(HANG, reading).await.unwrap().unwrap();
     permit.release().await.unwrap();
     reader.release().await.unwrap();
     other.release().await.unwrap();
@@ -165,7 +168,7 @@ async fn a_dropped_guard_frees() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     drop(a.mutex("name").lock().await.unwrap());
-    let guard = b.mutex("name").try_lock_for(SOON).await.unwrap();
+    let guard = b.mutex("name").try_lock_for(HANG).await.unwrap();
     assert!(guard.is_some());
 }
 
@@ -177,7 +180,7 @@ async fn nothing_is_left_when_all_is_released() {
     assert_eq!(lock_files(dir.path()).len(), 1);
     assert_eq!(hold_files(dir.path()), 1);
     let late = b.mutex("name");
-    let late = late.try_lock_for(Duration::from_millis(20)).await;
+    let late = late.try_lock_for(REPLY_TIMEOUT).await;
     assert!(late.unwrap().is_none());
     guard.release().await.unwrap();
     assert_eq!(lock_files(dir.path()), Vec::<PathBuf>::new());
@@ -205,14 +208,14 @@ async fn a_waiter_that_is_dropped_leaves_nothing() {
 async fn a_hold_that_was_forgotten_ends_by_its_ttl() {
     let dir = directory();
     let a = client(dir.path()).await;
-    let ttl = Duration::from_millis(300);
+    let ttl = LEASE;
     let taken = Instant::now();
     let hold = a.mutex("name").ttl(ttl).lock().await.unwrap().forget();
     a.close().await;
     let b = client(dir.path()).await;
     let status = b.mutex("name").status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold, hold);
-    let guard = b.mutex("name").try_lock_for(SOON).await.unwrap();
+    let guard = b.mutex("name").try_lock_for(HANG).await.unwrap();
     assert!(guard.is_some());
     assert!(taken.elapsed() >= ttl - Duration::from_millis(1));
 }
@@ -223,18 +226,17 @@ async fn a_fixed_lease_ends_although_its_holder_lives() {
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let short = a.mutex("name").fixed_lease(Duration::from_millis(100));
     let guard = short.lock().await.unwrap();
-    let other = b.mutex("name").try_lock_for(SOON).await.unwrap();
+    let other = b.mutex("name").try_lock_for(HANG).await.unwrap();
     assert!(other.is_some());
     assert_eq!(guard.lease().state(), LeaseState::Lost);
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     assert!(b.mutex("name").is_locked().await.unwrap());
 }
 
-/// Held by tests that count on who has a hold file: a process that another test starts has, until
-/// it runs its own program, copies of every file of this one.
-static STARTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 /// A process that does nothing for a long time, and has inherited the hold file.
+///
+/// Tests that depend on which processes have a hold file open run isolated. Otherwise a child of
+/// another test could inherit the descriptor.
 fn keeper(guard: &MutexGuard) -> Child {
     let _file = guard.hold_file().unwrap().unwrap();
     let mut sleep = Command::new("sleep");
@@ -243,69 +245,73 @@ fn keeper(guard: &MutexGuard) -> Child {
 
 #[tokio::test]
 async fn a_lock_that_was_handed_over_is_free_when_the_last_process_ends() {
-    let _alone = STARTING.lock().await;
-    let dir = directory();
-    let (a, b) = (client(dir.path()).await, client(dir.path()).await);
-    let guard = a.mutex("name").lock().await.unwrap();
-    let mut child = keeper(&guard);
-    assert!(guard.hand_over().await.unwrap());
-    a.close().await;
-    assert!(b.mutex("name").try_lock().await.unwrap().is_none());
-    let mutex = b.mutex("name");
-    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    listening(&b).await;
-    child.kill().unwrap();
-    child.wait().unwrap();
-    let guard = tokio::time::timeout(SOON, waiter).await.unwrap().unwrap();
-    assert_eq!(testing::stats(&b).woken_by_timer, 0);
-    guard.release().await.unwrap();
+    isolated_async(async {
+        let dir = directory();
+        let (a, b) = (client(dir.path()).await, client(dir.path()).await);
+        let guard = a.mutex("name").lock().await.unwrap();
+        let mut child = keeper(&guard);
+        assert!(guard.hand_over().await.unwrap());
+        a.close().await;
+        assert!(b.mutex("name").try_lock().await.unwrap().is_none());
+        let mutex = b.mutex("name");
+        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        listening(&b).await;
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
+        assert_eq!(testing::stats(&b).woken_by_timer, 0);
+        guard.release().await.unwrap();
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_lock_that_nobody_else_has_is_released_by_handing_it_over() {
-    let _alone = STARTING.lock().await;
-    let dir = directory();
-    let a = client(dir.path()).await;
-    let guard = a.mutex("name").lock().await.unwrap();
-    assert!(!guard.hand_over().await.unwrap());
-    assert!(!a.mutex("name").is_locked().await.unwrap());
-    assert_eq!(hold_files(dir.path()), 0);
+    isolated_async(async {
+        let dir = directory();
+        let a = client(dir.path()).await;
+        let guard = a.mutex("name").lock().await.unwrap();
+        assert!(!guard.hand_over().await.unwrap());
+        assert!(!a.mutex("name").is_locked().await.unwrap());
+        assert_eq!(hold_files(dir.path()), 0);
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_client_that_opens_frees_what_the_dead_held() {
-    let _alone = STARTING.lock().await;
-    let dir = directory();
-    let a = client(dir.path()).await;
-    let guard = a.mutex("name").lock().await.unwrap();
-    let mut child = keeper(&guard);
-    assert!(guard.hand_over().await.unwrap());
-    child.kill().unwrap();
-    child.wait().unwrap();
-    let b = client(dir.path()).await;
-    assert_eq!(lock_files(dir.path()), Vec::<PathBuf>::new());
-    assert_eq!(hold_files(dir.path()), 0);
-    assert!(b.mutex("name").try_lock().await.unwrap().is_some());
+    isolated_async(async {
+        let dir = directory();
+        let a = client(dir.path()).await;
+        let guard = a.mutex("name").lock().await.unwrap();
+        let mut child = keeper(&guard);
+        assert!(guard.hand_over().await.unwrap());
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let b = client(dir.path()).await;
+        assert_eq!(lock_files(dir.path()), Vec::<PathBuf>::new());
+        assert_eq!(hold_files(dir.path()), 0);
+        assert!(b.mutex("name").try_lock().await.unwrap().is_some());
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_listing_shows_what_other_processes_keep_past_its_ttl() {
-    let _alone = STARTING.lock().await;
-    let dir = directory();
-    let a = client(dir.path()).await;
-    let ttl = Duration::from_millis(150);
-    let guard = a.mutex("name").ttl(ttl).lock().await.unwrap();
-    let mut child = keeper(&guard);
-    let begun = Instant::now();
-    assert!(guard.hand_over().await.unwrap());
-    while begun.elapsed() <= ttl {
-        tokio::task::yield_now().await;
-    }
-    let found = a.list("*").await.unwrap();
-    child.kill().unwrap();
-    child.wait().unwrap();
-    assert_eq!(found.len(), 1, "the process that has it lives");
-    assert_eq!(a.list("*").await.unwrap(), [], "it died");
+    isolated_async(async {
+        let dir = directory();
+        let a = client(dir.path()).await;
+        let guard = a.mutex("name").ttl(TTL).lock().await.unwrap();
+        let mut child = keeper(&guard);
+        assert!(guard.hand_over().await.unwrap());
+        sleep(PAST_TTL).await;
+        let found = a.list("*").await.unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(found.len(), 1, "the process that has it lives");
+        assert_eq!(a.list("*").await.unwrap(), [], "it died");
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -401,13 +407,11 @@ fn of_another_boot(mut bytes: Vec<u8>, (was, is): (&str, &str)) -> Vec<u8> {
 async fn a_lock_file_that_is_removed_by_hand_is_a_loss() {
     let dir = directory();
     let a = client(dir.path()).await;
-    let mutex = a.mutex("name").ttl(Duration::from_millis(600));
+    let mutex = a.mutex("name").ttl(TTL);
     let guard = mutex.lock().await.unwrap();
     fs::remove_file(lock_files(dir.path()).remove(0)).unwrap();
-    let third = Duration::from_millis(200);
-    let lost = tokio::time::timeout(third * 2, guard.lost()).await;
-    assert!(lost.is_ok(), "the first renewal after it finds the loss");
-    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
+    tokio::time::timeout(HANG, guard.lost()).await.unwrap();
+    assert_lost_at_renewal(guard.release().await);
 }
 
 #[tokio::test]
@@ -420,7 +424,7 @@ async fn a_request_that_is_dropped_while_the_file_is_busy_is_never_run() {
     let wait = Duration::from_millis(30);
     let mutex = a.mutex("{x}2");
     assert!(tokio::time::timeout(wait, mutex.lock()).await.is_err());
-    let error = mutex.try_lock_for(wait).await.unwrap_err();
+    let error = mutex.try_lock_for(REPLY_TIMEOUT).await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(
         testing::stats(&a).owed,
@@ -452,6 +456,6 @@ async fn a_worker_that_is_blocked_keeps_no_lock_file_from_others() {
     }
     file.try_lock().unwrap();
     file.unlock().unwrap();
-    let guard = tokio::time::timeout(SOON, waiter).await.unwrap().unwrap();
+    let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }

@@ -8,9 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState};
-use leasehold_test::Taker;
+use leasehold_test::{HANG, Taker, isolated_async};
 use tempfile::TempDir;
 use tokio::time::timeout;
+
+use crate::timing::assert_lost_at_renewal;
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 /// Two descriptors stand at the head of a lock file, one behind the other.
@@ -127,10 +129,11 @@ async fn a_damaged_descriptor_costs_the_last_write_and_that_is_told() {
     file.write_all_at(&[0; 4], u64::try_from(descriptor).unwrap())
         .unwrap();
     file.unlock().unwrap();
-    let told = timeout(Duration::from_secs(5), second.lost()).await;
+    let told = timeout(HANG, second.lost()).await;
     assert!(told.is_ok(), "the next renewal finds it");
     assert_ne!(first.lease().state(), LeaseState::Lost);
     first.release().await.unwrap();
+    assert_lost_at_renewal(second.release().await);
 }
 
 #[tokio::test]
@@ -180,36 +183,40 @@ fn users() -> Vec<(u32, Vec<String>)> {
 
 #[tokio::test]
 async fn each_user_has_locks_of_its_own() {
-    // Where everybody may run it.
-    let bin = TempDir::new().unwrap();
-    fs::set_permissions(bin.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    let taker = bin.path().join("taker");
-    fs::copy(TAKER, &taker).unwrap();
-    let taker = taker.to_str().unwrap();
-    let name = format!("users-{}", std::process::id());
-    let mut takers = vec![];
-    for (user, starter) in users() {
-        let starter = ["env", "-u", "LEASEHOLD_DIR"]
-            .into_iter()
-            .chain(starter.iter().map(String::as_str));
-        let starter: Vec<_> = starter.collect();
-        let mut one = Taker::spawn_by(&starter, taker, "local:", &name, &[]);
-        // Although the one before has the lock of that name.
-        one.held().await;
-        takers.push((user, one));
-    }
-    for (user, mut one) in takers {
-        let dir = ["/run/lock", "/tmp"].map(|base| format!("{base}/leasehold-{user}"));
-        let dir = dir.iter().find(|dir| Path::new(dir).exists()).unwrap();
-        let seen = fs::metadata(dir).unwrap();
-        assert_eq!((seen.uid(), seen.mode() & 0o777), (user, 0o700));
-        one.release().await;
-        one.kill().await;
-        if STRANGERS.contains(&user) {
-            enter_as_another(taker, dir);
-            fs::remove_dir_all(dir).unwrap();
+    // A child of another test could inherit the copy while it is open for writing (`ETXTBSY`).
+    isolated_async(async {
+        // Where everybody may run it.
+        let bin = TempDir::new().unwrap();
+        fs::set_permissions(bin.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let taker = bin.path().join("taker");
+        fs::copy(TAKER, &taker).unwrap();
+        let taker = taker.to_str().unwrap();
+        let name = format!("users-{}", std::process::id());
+        let mut takers = vec![];
+        for (user, starter) in users() {
+            let starter = ["env", "-u", "LEASEHOLD_DIR"]
+                .into_iter()
+                .chain(starter.iter().map(String::as_str));
+            let starter: Vec<_> = starter.collect();
+            let mut one = Taker::spawn_by(&starter, taker, "local:", &name, &[]);
+            // Although the one before has the lock of that name.
+            one.held().await;
+            takers.push((user, one));
         }
-    }
+        for (user, mut one) in takers {
+            let dir = ["/run/lock", "/tmp"].map(|base| format!("{base}/leasehold-{user}"));
+            let dir = dir.iter().find(|dir| Path::new(dir).exists()).unwrap();
+            let seen = fs::metadata(dir).unwrap();
+            assert_eq!((seen.uid(), seen.mode() & 0o777), (user, 0o700));
+            one.release().await;
+            one.kill().await;
+            if STRANGERS.contains(&user) {
+                enter_as_another(taker, dir);
+                fs::remove_dir_all(dir).unwrap();
+            }
+        }
+    })
+    .await;
 }
 
 /// Shows that a user who names the directory of another is sent away.

@@ -20,3 +20,4 @@ mod records;
 mod settings;
 mod shape;
 mod spinning;
+mod timing;

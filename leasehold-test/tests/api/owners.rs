@@ -1,20 +1,24 @@
 //! Named owners whose steps get no answer, and holds that pass between processes.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
-use leasehold_test::{Backend, Kind, Random, Server, Taker, eventually, within};
-use tokio::time::{Instant, sleep, timeout};
+use leasehold_test::{Backend, HANG, Kind, Random, Server, Taker, eventually, within};
+use tokio::time::{sleep, timeout};
+
+use crate::timing::{LEASE, PAST_TTL, REPLY_TIMEOUT, TTL, assert_held, assert_lost_at_renewal};
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const SHORT: Duration = Duration::from_millis(200);
 
 /// A client that soon gives up on an answer.
-async fn impatient(server: &Server) -> Client {
+async fn impatient(server: &Server, response_timeout: Duration) -> Client {
     let builder = Client::builder()
-        .response_timeout(SHORT / 2)
-        .call_timeout(SHORT);
+        .response_timeout(response_timeout)
+        .call_timeout(2 * response_timeout);
     builder.connect(&server.url()).await.unwrap()
 }
 
@@ -63,13 +67,13 @@ async fn a_step_that_is_answered_late_is_one_step() {
 #[tokio::test]
 async fn a_step_repeated_over_new_connections_is_one_step() {
     let server = Server::start().await;
-    let client = impatient(&server).await;
+    let client = impatient(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let mut guards = entered(&mutex, 2).await;
     server.pause();
     let step = tokio::spawn(async move { mutex.lock().await });
     // Several silences: the connection is replaced, and the step sent anew.
-    sleep(SHORT * 5).await;
+    sleep(REPLY_TIMEOUT * 4).await;
     server.resume();
     guards.push(within("the step", step).await.unwrap().unwrap());
     assert_eq!(count(&server).await, 3);
@@ -107,7 +111,7 @@ async fn a_dropped_step_is_stepped_back() {
 #[tokio::test]
 async fn a_step_without_an_answer_is_an_error_and_stepped_back() {
     let server = Server::start().await;
-    let client = impatient(&server).await;
+    let client = impatient(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let outer = mutex.lock().await.unwrap();
     server.pause();
@@ -127,7 +131,7 @@ async fn a_step_without_an_answer_is_an_error_and_stepped_back() {
 #[tokio::test]
 async fn a_step_down_without_an_answer_is_finished() {
     let server = Server::start().await;
-    let client = impatient(&server).await;
+    let client = impatient(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let mut guards = entered(&mutex, 4).await;
     server.pause();
@@ -172,16 +176,17 @@ async fn a_first_entry_without_an_answer_lets_in_whoever_comes_behind() {
 #[tokio::test]
 async fn outages_at_random_moments_leave_no_count_behind() {
     let server = Server::start().await;
-    let client = impatient(&server).await;
+    let client = impatient(&server, SHORT / 2).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let mut random = Random::seeded("outages_at_random_moments");
-    let end = Instant::now() + Duration::from_secs(6);
+    let done = Arc::new(AtomicBool::new(false));
     let mut tasks = vec![];
     for _ in 0..4 {
         let (mutex, mut random) = (mutex.clone(), Random::fixed(random.number()));
+        let done = Arc::clone(&done);
         tasks.push(tokio::spawn(async move {
             let mut guards: Vec<MutexGuard> = vec![];
-            while Instant::now() < end {
+            while !done.load(Ordering::SeqCst) {
                 let cut = random.up_to(Duration::from_millis(3));
                 match random.between(0, 5) {
                     0 => guards.extend(timeout(cut, mutex.lock()).await.ok().and_then(Result::ok)),
@@ -201,12 +206,13 @@ async fn outages_at_random_moments_leave_no_count_behind() {
             }
         }));
     }
-    while Instant::now() < end {
+    for _ in 0..10 {
         sleep(random.up_to(Duration::from_millis(300))).await;
         server.pause();
         sleep(random.up_to(Duration::from_millis(350))).await;
         server.resume();
     }
+    done.store(true, Ordering::SeqCst);
     for task in tasks {
         task.await.unwrap();
     }
@@ -220,11 +226,11 @@ async fn outages_at_random_moments_leave_no_count_behind() {
 async fn what_the_server_keeps_of_a_lost_hold_does_not_bar_its_owner() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
-    let mutex = client.mutex("m").owner(&client.owner()).fixed_lease(SHORT);
+    let mutex = client.mutex("m").owner(&client.owner()).fixed_lease(LEASE);
     let lost = entered(&mutex, 2).await;
     server.query::<u64>(&["PEXPIRE", "m", "3600000"]).await;
     within("the loss", lost[0].lost()).await;
-    let fresh = timeout(Duration::from_secs(5), mutex.lock()).await;
+    let fresh = timeout(HANG, mutex.lock()).await;
     let fresh = fresh.expect("the rest is released").unwrap();
     assert_ne!(fresh.hold_id(), lost[0].hold_id());
     drop(lost);
@@ -281,14 +287,13 @@ async fn a_step_without_the_right_to_its_end_leaves_the_count_as_it_was() {
 async fn the_hold_of_a_dead_process_is_adopted_on_a_server() {
     let store = Backend::start(Kind::Redis).await;
     let url = store.url().unwrap();
-    let ttl = Duration::from_millis(1500);
-    let mut taker = Taker::spawn(TAKER, &url, "m", &["--ttl", "1500"]);
+    let mut taker = Taker::spawn(TAKER, &url, "m", &["--ttl", &TTL.as_millis().to_string()]);
     let hold: leasehold::HoldId = taker.held().await.parse().unwrap();
     taker.kill().await;
     let client = store.client().await;
-    let guard = client.mutex("m").ttl(ttl).adopt(hold).await.unwrap();
-    sleep(2 * ttl).await;
-    assert_eq!(guard.lease().state(), LeaseState::Held);
+    let guard = client.mutex("m").ttl(TTL).adopt(hold).await.unwrap();
+    sleep(PAST_TTL).await;
+    assert_held(Kind::Redis, guard.lease()).await;
     guard.release().await.unwrap();
     assert!(!client.mutex("m").is_locked().await.unwrap());
 }
@@ -296,7 +301,12 @@ async fn the_hold_of_a_dead_process_is_adopted_on_a_server() {
 #[tokio::test]
 async fn a_living_process_learns_that_its_adopted_hold_was_released() {
     let store = Backend::start(Kind::Redis).await;
-    let mut taker = Taker::spawn(TAKER, &store.url().unwrap(), "m", &["--ttl", "900"]);
+    let mut taker = Taker::spawn(
+        TAKER,
+        &store.url().unwrap(),
+        "m",
+        &["--ttl", &TTL.as_millis().to_string()],
+    );
     let hold = taker.held().await.parse().unwrap();
     let client = store.client().await;
     let guard = client.mutex("m").adopt(hold).await.unwrap();
@@ -307,16 +317,16 @@ async fn a_living_process_learns_that_its_adopted_hold_was_released() {
 #[tokio::test]
 async fn an_adopted_hold_of_this_machine_stays_bound_to_its_process() {
     let store = Backend::start(Kind::Local).await;
-    let ttl = Duration::from_millis(900);
     let mut taker = Taker::spawn(TAKER, &store.url().unwrap(), "m", &["--ttl", "60000"]);
     let hold = taker.held().await.parse().unwrap();
     let client = store.client().await;
-    let guard = client.mutex("m").ttl(ttl).adopt(hold).await.unwrap();
-    sleep(ttl).await;
-    assert_eq!(guard.lease().state(), LeaseState::Held);
+    let guard = client.mutex("m").ttl(TTL).adopt(hold).await.unwrap();
+    sleep(TTL).await;
+    assert_held(Kind::Local, guard.lease()).await;
     taker.kill().await;
-    timeout(ttl, guard.lost())
+    timeout(HANG, guard.lost())
         .await
         .expect("it ended with its process");
     assert!(client.mutex("m").try_lock().await.unwrap().is_some());
+    assert_lost_at_renewal(guard.release().await);
 }

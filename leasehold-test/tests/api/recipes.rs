@@ -30,7 +30,7 @@ async fn tokens() -> (i64, i64) {
     (tokens[0], tokens[1])
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_row_takes_no_write_of_a_holder_that_was_overtaken() {
     let (stale, fresh) = tokens().await;
     let database = Connection::open_in_memory().unwrap();
@@ -71,7 +71,7 @@ fn insert(database: &Connection, token: i64, amount: i64) -> bool {
     true
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_table_takes_no_row_of_a_holder_that_was_overtaken() {
     let (stale, fresh) = tokens().await;
     let database = Connection::open_in_memory().unwrap();
@@ -120,7 +120,7 @@ async fn put(store: &InMemory, path: &Path, mode: PutMode, token: i64, text: &st
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_object_takes_no_write_of_a_holder_that_was_overtaken() {
     let (stale, fresh) = tokens().await;
     let (store, path) = (InMemory::new(), Path::from("orders/42"));

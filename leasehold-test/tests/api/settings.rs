@@ -60,7 +60,7 @@ fn manual() -> impl Iterator<Item = &'static str> {
     rows.lines().filter(|line| line.starts_with("| "))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_pairs_that_are_refused_are_those_of_the_manual() {
     let mutex = refused(
         |client| client.mutex("m"),
@@ -121,7 +121,7 @@ fn is_refused<T>(answer: &Result<T>) -> bool {
     matches!(answer, Err(Error::Config(_)))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_does_not_go_with_an_owner_or_a_hold_is_refused() {
     let memory = Memory::new();
     let client = Client::builder().memory(&memory);

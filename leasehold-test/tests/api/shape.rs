@@ -7,6 +7,7 @@ use leasehold::{
     HoldId, Holder, Latch, Lease, LeaseState, Member, Memory, MultiGuard, MultiHold, MultiLock,
     Mutex, MutexGuard, Owner, Permit, PermitSemaphore, Refusal, Semaphore, Status, Wait, blocking,
 };
+use leasehold_test::isolated;
 
 fn whole<T: Send + Sync + Unpin + 'static>() {}
 fn debug<T: std::fmt::Debug>() {}
@@ -93,7 +94,7 @@ fn every_public_type_prints_for_debugging() {
 }
 
 /// A traced function records what it is given.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_with_many_holds_prints_itself_in_short() {
     let client = Client::memory();
     let mut guards = vec![];
@@ -126,15 +127,17 @@ async fn a_client_with_many_holds_prints_itself_in_short() {
 
 #[test]
 fn a_client_without_a_runtime_panics_where_it_was_to_be_made() {
-    let (place, seen) = std::sync::mpsc::channel();
-    std::panic::set_hook(Box::new(move |panic| {
-        let file = panic.location().map(|place| place.file().to_owned());
-        place.send(file).unwrap();
-    }));
-    let made = std::panic::catch_unwind(|| Client::memory());
-    drop(std::panic::take_hook());
-    assert!(made.is_err());
-    assert_eq!(seen.recv().unwrap().as_deref(), Some(file!()));
+    isolated(|| {
+        let (place, seen) = std::sync::mpsc::channel();
+        std::panic::set_hook(Box::new(move |panic| {
+            let file = panic.location().map(|place| place.file().to_owned());
+            place.send(file).unwrap();
+        }));
+        let made = std::panic::catch_unwind(|| Client::memory());
+        drop(std::panic::take_hook());
+        assert!(made.is_err());
+        assert_eq!(seen.recv().unwrap().as_deref(), Some(file!()));
+    });
 }
 
 #[test]
@@ -157,7 +160,7 @@ fn an_error_is_an_error() {
     assert!(boxed.downcast_ref::<Error>().is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_public_future_can_be_sent() {
     let client = Client::memory();
     let mutex = client.mutex("m");
@@ -201,7 +204,7 @@ async fn every_public_future_can_be_sent() {
     send(&guard.release());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_future_of_a_count_can_be_sent() {
     let client = Client::memory();
     let wait = Duration::from_millis(1);
@@ -227,7 +230,7 @@ async fn every_future_of_a_count_can_be_sent() {
     send(&float.delete_if(..3.0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn guards_leases_and_whole_sections_can_be_spawned() {
     let client = Client::memory();
     let mutex = client.mutex("m");
@@ -261,7 +264,7 @@ fn what_is_printed_names_the_lock() {
     });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_task_that_waits_for_a_lock_is_small() {
     let mutex = Client::memory().mutex("shape");
     let waiting = size_of_val(&mutex.lock());

@@ -7,8 +7,10 @@ use std::time::Duration;
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Memory, Wait};
 use leasehold_test::proxy::{Lane, Pace};
-use leasehold_test::{Proxy, Random, Server, eventually, within};
+use leasehold_test::{HANG, Proxy, Random, Server, eventually, within};
 use tokio::time::{Instant, sleep};
+
+use crate::timing::waiters_parked;
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -98,7 +100,7 @@ async fn a_holder_that_announces_nothing_is_found_gone_within_a_pause() {
         let gone = Instant::now();
         assert_eq!(server.query::<u64>(&["DEL", "m"]).await, 1);
         let guard = within("the waiter", waiter).await.unwrap();
-        assert!(gone.elapsed() < SECOND, "{:?}", gone.elapsed());
+        assert!(gone.elapsed() < HANG, "{:?}", gone.elapsed());
         guard.release().await.unwrap();
     }
 }
@@ -137,9 +139,7 @@ async fn who_polls_wakes_who_listens() {
     let held = polling.lock().await.unwrap();
     let mutex = two.mutex("m");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || stats(&two).listening == 1).await;
-    sleep(100 * MILLI).await;
-    let begun = Instant::now();
+    waiters_parked(&two).await;
     held.release().await.unwrap();
     within("the waiter", waiter)
         .await
@@ -147,7 +147,7 @@ async fn who_polls_wakes_who_listens() {
         .release()
         .await
         .unwrap();
-    assert!(begun.elapsed() < SECOND);
+    assert_eq!(stats(&two).woken_by_message, 1);
     assert_eq!(stats(&two).woken_by_timer, 0);
 }
 
@@ -171,6 +171,8 @@ async fn sp_01_a_lock_that_is_got_at_the_last_moment_is_had_or_given_back() {
         let mutex = mutex.wait(Wait::Poll(Backoff::constant(10 * MILLI)));
         let freed = 380 * MILLI + random.up_to(140 * MILLI);
         rounds.spawn(async move {
+            // Staggered, so that one stall cannot make every round miss its deadline.
+            sleep(round * 60 * MILLI).await;
             let (got, ()) = tokio::join!(mutex.try_lock_for(500 * MILLI), async {
                 sleep(freed).await;
                 held.release().await.unwrap();

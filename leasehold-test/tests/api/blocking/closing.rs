@@ -8,6 +8,7 @@ use leasehold::{Error, LeaseState};
 
 use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, eventually, ms, work};
+use crate::timing::{PAST_TTL, TTL};
 
 everywhere! {
     every_call_after_the_close_says_closed,
@@ -117,8 +118,7 @@ fn calls_that_race_with_a_close_end(bench: &Bench) {
                     while open.load(Ordering::SeqCst) {
                         let call = match kind {
                             0 => mutex.lock().map(drop),
-                            // Less may be over before any answer, which is an error.
-                            1 => mutex.try_lock_for(ms(300)).map(drop),
+                            1 => mutex.try_lock_for(SOON).map(drop),
                             2 => other.try_lock().map(drop),
                             3 => other.with(|_| ()),
                             4 => mutex.status().map(drop),
@@ -157,7 +157,7 @@ fn a_releasing_close_tells_the_loss_and_frees(bench: &Bench) {
 
 fn a_hold_outlives_a_close_until_its_lease_ends(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
-    let guard = a.mutex("m").ttl(ms(1_000)).lock().unwrap();
+    let guard = a.mutex("m").ttl(TTL).lock().unwrap();
     let lease = guard.lease();
     let watching = work(move || lease.lost());
     assert_eq!(a.close().outstanding, 1);
@@ -181,10 +181,10 @@ fn a_dropped_client_sends_what_was_queued(bench: &Bench) {
 
 fn a_guard_outlives_its_client(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
-    let kept = a.mutex("kept").ttl(ms(300)).lock().unwrap();
+    let kept = a.mutex("kept").ttl(TTL).lock().unwrap();
     let left = a.mutex("left").lock().unwrap();
     drop(a);
-    assert!(!kept.lost_for(ms(700)), "it is renewed on");
+    assert!(!kept.lost_for(PAST_TTL), "it is renewed on");
     kept.release().unwrap();
     thread::spawn(move || drop(left)).join().unwrap();
     eventually("the lock is free", || !b.mutex("left").is_locked().unwrap());

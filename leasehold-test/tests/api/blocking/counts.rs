@@ -5,6 +5,7 @@ use leasehold::blocking::Interrupt;
 
 use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, work};
+use crate::timing::busy_timeout;
 
 everywhere! {
     a_thread_waits_for_a_permit,
@@ -19,7 +20,7 @@ fn a_thread_waits_for_a_permit(bench: &Bench) {
     let semaphore = a.semaphore("s");
     assert!(semaphore.try_set_permits(1).unwrap());
     assert!(semaphore.try_acquire().unwrap());
-    assert!(!semaphore.try_acquire_for(BRIEF).unwrap());
+    assert!(!semaphore.try_acquire_for(busy_timeout(bench.kind)).unwrap());
     let waiting = b.semaphore("s");
     let waiting = work(move || waiting.acquire().unwrap());
     assert!(waiting.within(BRIEF).is_none());

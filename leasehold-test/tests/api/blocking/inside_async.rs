@@ -1,22 +1,18 @@
 //! What happens in asynchronous code: calls panic and name the caller, drops do nothing bad.
 
 use std::panic::{self, AssertUnwindSafe, Location, catch_unwind};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold::Memory;
 use leasehold::blocking::{Client, Interrupt};
-use leasehold_test::in_time;
+use leasehold_test::{in_time, isolated};
 use tokio::runtime::Runtime;
 
 use crate::blocking::support::{Bench, SOON, eventually, work};
 
-/// Only one test at a time may have its hook.
-static HOOK: Mutex<()> = Mutex::new(());
-
 /// Where `call` panics, and with which words.
 fn panic_of(call: impl FnOnce()) -> (String, u32) {
-    let _one = HOOK.lock().unwrap_or_else(PoisonError::into_inner);
     static PLACE: Mutex<Option<(String, u32)>> = Mutex::new(None);
     let me = std::thread::current().id();
     let before = panic::take_hook();
@@ -48,8 +44,13 @@ fn runtime() -> Runtime {
 }
 
 #[test]
-#[rustfmt::skip] // one line each: a panic names the line
 fn every_call_panics_and_blames_its_caller() {
+    // The panic hook is process-wide.
+    isolated(check_panic_locations);
+}
+
+#[rustfmt::skip] // one line each: a panic names the line
+fn check_panic_locations() {
     in_time("every call", || {
         let (runtime, wait) = (runtime(), Duration::from_millis(1));
         let client = Client::memory();

@@ -4,7 +4,8 @@ use leasehold::Error;
 use leasehold::blocking::Interrupt;
 
 use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench, SOON, eventually, ms, now, work};
+use crate::blocking::support::{BRIEF, Bench, SOON, eventually, now, work};
+use crate::timing::{LEASE, busy_timeout};
 
 everywhere! {
     ac_05_a_plain_lock_is_not_ended_by_an_interrupt,
@@ -95,7 +96,7 @@ fn a_bounded_wait_is_interrupted_too(bench: &Bench) {
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
     let mutex = client.mutex("m");
-    let busy = mutex.try_lock_for_interruptibly(BRIEF, &interrupt);
+    let busy = mutex.try_lock_for_interruptibly(busy_timeout(bench.kind), &interrupt);
     assert!(busy.unwrap().is_none());
     let asked = interrupt.clone();
     let waiting = work(move || mutex.try_lock_for_interruptibly(10 * SOON, &asked));
@@ -146,7 +147,7 @@ fn one_interrupt_ends_many_waits(bench: &Bench) {
 
 fn an_interruptible_lock_with_a_lease_ends_with_it(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
-    let leased = a.mutex("m").fixed_lease(ms(700));
+    let leased = a.mutex("m").fixed_lease(LEASE);
     let guard = leased.lock_interruptibly(&Interrupt::new()).unwrap();
     assert!(b.mutex("m").try_lock().unwrap().is_none());
     eventually("the lease is over", || !b.mutex("m").is_locked().unwrap());

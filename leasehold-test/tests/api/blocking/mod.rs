@@ -12,14 +12,19 @@ mod support;
 mod thread_owners;
 
 /// Makes a test of each fact for each store named, in a module of the store's name.
+/// `name in wrapper` passes the test to `wrapper` as a closure.
 macro_rules! on_stores {
-    ($($store:ident: $kind:ident [$($fact:ident),* $(,)?])*) => {$(
+    ($($store:ident: $kind:ident [$($fact:ident $(in $wrapper:path)?),* $(,)?])*) => {$(
         mod $store {
             $(
                 #[test]
                 fn $fact() {
-                    let bench = || crate::blocking::support::Bench::new(leasehold_test::Kind::$kind);
-                    leasehold_test::in_time(stringify!($fact), move || super::$fact(&bench()));
+                    let kind = leasehold_test::Kind::$kind;
+                    let bench = move || crate::blocking::support::Bench::new(kind);
+                    let body = move || super::$fact(&bench());
+                    let test = || leasehold_test::in_time(stringify!($fact), body);
+                    $(let test = || $wrapper(test);)?
+                    test();
                 }
             )*
         }

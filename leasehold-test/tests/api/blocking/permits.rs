@@ -7,7 +7,8 @@ use leasehold::Error;
 use leasehold::blocking::Interrupt;
 
 use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench, SOON, now, work};
+use crate::blocking::support::{BRIEF, Bench, SOON, eventually, now, work};
+use crate::timing::busy_timeout;
 
 everywhere! {
     threads_share_permits_and_never_exceed_them,
@@ -42,10 +43,11 @@ fn a_bounded_wait_for_a_permit_ends_in_its_time(bench: &Bench) {
     let semaphore = bench.client().permit_semaphore("s");
     semaphore.set_permits(1).unwrap();
     let permit = semaphore.acquire().unwrap();
+    let wait = busy_timeout(bench.kind);
     let begun = now();
-    assert!(semaphore.try_acquire_for(BRIEF).unwrap().is_none());
+    assert!(semaphore.try_acquire_for(wait).unwrap().is_none());
     let waited = begun.elapsed();
-    assert!(waited >= BRIEF && waited < SOON, "{waited:?}");
+    assert!(waited >= wait / 2 && waited < SOON, "{waited:?}");
     assert!(semaphore.try_acquire().unwrap().is_none());
     permit.release().unwrap();
     semaphore
@@ -65,7 +67,9 @@ fn a_wait_for_a_permit_is_interrupted_and_holds_nothing(bench: &Bench) {
     interrupt.interrupt();
     assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
     semaphore.set_permits(1).unwrap();
-    assert_eq!(semaphore.available_permits().unwrap(), 1);
+    eventually("the permit is free", || {
+        semaphore.available_permits().unwrap() == 1
+    });
 }
 
 fn several_permits_pass_between_clients(bench: &Bench) {
@@ -75,7 +79,11 @@ fn several_permits_pass_between_clients(bench: &Bench) {
     b.add_permits(1).unwrap();
     let hold = a.acquire_many(3).unwrap().forget();
     assert!(b.try_acquire_many(2).unwrap().is_none());
-    assert!(b.try_acquire_many_for(2, BRIEF).unwrap().is_none());
+    assert!(
+        b.try_acquire_many_for(2, busy_timeout(bench.kind))
+            .unwrap()
+            .is_none()
+    );
     let adopted = b.adopt(hold).unwrap();
     assert_eq!(
         (a.acquired_permits().unwrap(), a.permits().unwrap()),

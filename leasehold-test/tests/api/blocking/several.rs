@@ -5,6 +5,7 @@ use leasehold::{Error, LeaseState};
 
 use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, eventually, work};
+use crate::timing::{TTL, busy_timeout};
 
 everywhere! {
     threads_take_locks_of_every_kind_and_client_together,
@@ -45,7 +46,7 @@ fn a_bounded_wait_for_several_locks_is_interrupted(bench: &Bench) {
     let client = bench.client();
     let busy = client.rw_lock(NAMES[2]).write().unwrap();
     let (locks, interrupt) = (locks(&client, &client), Interrupt::new());
-    let late = locks.try_lock_for_interruptibly(BRIEF, &interrupt);
+    let late = locks.try_lock_for_interruptibly(busy_timeout(bench.kind), &interrupt);
     assert!(late.unwrap().is_none());
     let asked = interrupt.clone();
     let waiting = work(move || locks.try_lock_for_interruptibly(10 * SOON, &asked));
@@ -58,7 +59,7 @@ fn a_bounded_wait_for_several_locks_is_interrupted(bench: &Bench) {
 
 fn a_thread_that_has_several_locks_hears_that_one_is_lost(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
-    let guard = locks(&a, &b).ttl(SOON / 5).lock().unwrap();
+    let guard = locks(&a, &b).ttl(TTL).lock().unwrap();
     bench.remove(NAMES[3]);
     guard.lost();
     assert_eq!(guard.state(), LeaseState::Lost);

@@ -5,11 +5,11 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use leasehold::blocking::{Client, ClientBuilder};
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, HANG, Kind};
 use tokio::runtime::Runtime;
 
 /// Longer than any wake-up takes, shorter than any lease that would hide a missing one.
-pub(crate) const SOON: Duration = Duration::from_secs(5);
+pub(crate) const SOON: Duration = HANG;
 /// Long enough to see that something does not happen.
 pub(crate) const BRIEF: Duration = Duration::from_millis(150);
 
@@ -29,6 +29,7 @@ pub(crate) fn now() -> Instant {
 pub(crate) struct Bench {
     runtime: Runtime,
     store: Backend,
+    pub(crate) kind: Kind,
 }
 
 impl Bench {
@@ -36,7 +37,11 @@ impl Bench {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
         let store = runtime.block_on(Backend::start(kind));
-        Self { runtime, store }
+        Self {
+            runtime,
+            store,
+            kind,
+        }
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -86,7 +91,7 @@ impl<T> Work<T> {
 pub(crate) fn eventually(what: &str, fact: impl Fn() -> bool) {
     let begun = now();
     while !fact() {
-        assert!(begun.elapsed() < 2 * SOON, "it never came true that {what}");
+        assert!(begun.elapsed() < HANG, "it never came true that {what}");
         thread::park_timeout(ms(2));
     }
 }

@@ -1,4 +1,6 @@
 //! What is told and measured, compared with the manual's page `observing`.
+//!
+//! Tests that install a subscriber run isolated, because tracing's callsite cache is process-wide.
 
 mod page;
 mod recorder;
@@ -8,14 +10,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, MutexGuard, RedLock};
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{Server, eventually, isolated_async, within};
 use tokio::task::JoinHandle;
 
+use crate::timing::{REPLY_TIMEOUT, TTL, waiters_parked};
 use recorder::Recorder;
 use subscriber::Subscriber;
 
 const PASSWORD: &str = "hunter2-is-secret";
-const TTL: Duration = Duration::from_millis(600);
 
 /// A listener to everything that the test's thread does, and so its runtime.
 struct Heard {
@@ -61,7 +63,7 @@ async fn everything(heard: &Heard) {
     ];
     let mut server = Server::start_with(&args).await;
     let url = format!("redis://app:{PASSWORD}@127.0.0.1:{}/", server.port());
-    let builder = || Client::builder().response_timeout(Duration::from_millis(300));
+    let builder = || Client::builder().response_timeout(REPLY_TIMEOUT);
     let one = builder().connect(&url).await.unwrap();
     let two = builder().connect(&url).await.unwrap();
 
@@ -74,6 +76,7 @@ async fn everything(heard: &Heard) {
         heard.measured.value("leasehold_waiters") == 1.0
     })
     .await;
+    waiters_parked(&two).await;
     heard.event("renewed", "m").await;
     guard.release().await.unwrap();
     let guard = waiting.await.unwrap().unwrap();
@@ -81,6 +84,7 @@ async fn everything(heard: &Heard) {
 
     // A vote.
     let several = RedLock::new([&one], "r").ttl(TTL).longest_lease(TTL);
+    let several = several.answer_timeout(REPLY_TIMEOUT);
     several.lock().await.unwrap().release().await.unwrap();
 
     // A dropped call, and a dropped guard, which the reaper gives back.
@@ -101,19 +105,25 @@ async fn everything(heard: &Heard) {
     let late = one.mutex("late").ttl(TTL).lock().await.unwrap();
     server.query::<u64>(&["DEL", "late"]).await;
     assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    let short = one.mutex("short").fixed_lease(TTL).lock().await.unwrap();
+    let short = one
+        .mutex("short")
+        .fixed_lease(TTL / 4)
+        .lock()
+        .await
+        .unwrap();
     short.lost().await;
     drop(short);
 
     // An outage, under a waiter and a hold that is long enough for it.
     let long = Duration::from_secs(30);
     let held = one.mutex("held").ttl(long).lock().await.unwrap();
-    let brief = one.mutex("brief").ttl(TTL).lock().await.unwrap();
+    let brief = one.mutex("brief").ttl(2 * TTL).lock().await.unwrap();
     let waiting = waiter(&two, "held");
     eventually("it waits", async || {
         heard.measured.value("leasehold_waiters") == 1.0
     })
     .await;
+    waiters_parked(&two).await;
     server.pause();
     heard.event("uncertain", "").await;
     heard.event("silent", "").await;
@@ -140,175 +150,193 @@ async fn everything(heard: &Heard) {
 
 #[tokio::test]
 async fn what_is_told_and_measured_is_what_the_manual_lists() {
-    let (heard, ()) = Heard::of(everything).await;
-    assert_eq!(heard.told.spans(), page::told("## Spans"));
-    assert_eq!(heard.told.events(), page::told("## Events"));
-    assert_eq!(heard.measured.measurements(), page::measured());
-    assert_eq!(heard.measured.described(), heard.measured.units());
+    isolated_async(async {
+        let (heard, ()) = Heard::of(everything).await;
+        assert_eq!(heard.told.spans(), page::told("## Spans"));
+        assert_eq!(heard.told.events(), page::told("## Events"));
+        assert_eq!(heard.measured.measurements(), page::measured());
+        assert_eq!(heard.measured.described(), heard.measured.units());
 
-    let values = [
-        ("acquire", "outcome", "held busy failed cancelled"),
-        ("renew", "outcome", "answered unknown"),
-        ("release", "outcome", "freed lost"),
-        ("woken", "cause", "message gap"),
-        ("lost", "reason", "expired gone closed"),
-        ("reconnected", "connection", "commands announcements"),
-    ];
-    for (name, field, all) in values {
-        let all: BTreeSet<_> = all.split(' ').map(str::to_owned).collect();
-        let seen = heard.told.values(name, field);
-        assert!(all.is_subset(&seen), "{name} {field}: {seen:?}");
-    }
-    for gauge in ["leasehold_waiters", "leasehold_holds"] {
-        assert_eq!(
-            heard.measured.value(gauge),
-            0.0,
-            "{gauge} does not return to zero"
+        let values = [
+            ("acquire", "outcome", "held busy failed cancelled"),
+            ("renew", "outcome", "answered unknown"),
+            ("release", "outcome", "freed lost"),
+            ("woken", "cause", "message gap"),
+            ("lost", "reason", "expired gone closed"),
+            ("reconnected", "connection", "commands announcements"),
+        ];
+        for (name, field, all) in values {
+            let all: BTreeSet<_> = all.split(' ').map(str::to_owned).collect();
+            let seen = heard.told.values(name, field);
+            assert!(all.is_subset(&seen), "{name} {field}: {seen:?}");
+        }
+        for gauge in ["leasehold_waiters", "leasehold_holds"] {
+            assert_eq!(
+                heard.measured.value(gauge),
+                0.0,
+                "{gauge} does not return to zero"
+            );
+        }
+        for counter in ["losses", "wakes", "votes", "reconnects"] {
+            let name = format!("leasehold_{counter}_total");
+            assert!(heard.measured.value(&name) > 0.0, "{name}");
+        }
+        for text in heard.told.texts().into_iter().chain(heard.measured.texts()) {
+            assert!(!text.contains(PASSWORD), "{text}");
+        }
+        assert!(
+            heard
+                .told
+                .texts()
+                .iter()
+                .any(|text| text.contains("127.0.0.1"))
         );
-    }
-    for counter in ["losses", "wakes", "votes", "reconnects"] {
-        let name = format!("leasehold_{counter}_total");
-        assert!(heard.measured.value(&name) > 0.0, "{name}");
-    }
-    for text in heard.told.texts().into_iter().chain(heard.measured.texts()) {
-        assert!(!text.contains(PASSWORD), "{text}");
-    }
-    assert!(
-        heard
-            .told
-            .texts()
-            .iter()
-            .any(|text| text.contains("127.0.0.1"))
-    );
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn measurements_follow_a_hold_from_its_wait_to_its_end() {
-    let (heard, ()) = Heard::of(async |heard: &Heard| {
-        let memory = Memory::new();
-        let one = Client::builder().memory(&memory);
-        let two = Client::builder().memory(&memory);
-        let lease = Duration::from_secs(30);
-        let guard = one.mutex("m").lock().await.unwrap();
-        let mutex = two.mutex("m");
-        let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        tokio::time::sleep(lease).await;
-        assert_eq!(heard.measured.value("leasehold_holds"), 1.0);
-        assert_eq!(heard.measured.value("leasehold_waiters"), 1.0);
-        guard.release().await.unwrap();
-        let guard = waiting.await.unwrap();
-        assert_eq!(heard.measured.value("leasehold_waiters"), 0.0);
-        assert_eq!(guard.reenter().hold_id(), guard.hold_id());
-        assert_eq!(heard.measured.value("leasehold_holds"), 1.0);
-        let _ = guard.forget();
-        assert_eq!(heard.measured.value("leasehold_holds"), 0.0);
-        assert_eq!(heard.measured.value("leasehold_losses_total"), 0.0);
-        one.close().await;
-        two.close().await;
+    isolated_async(async {
+        let (heard, ()) = Heard::of(async |heard: &Heard| {
+            let memory = Memory::new();
+            let one = Client::builder().memory(&memory);
+            let two = Client::builder().memory(&memory);
+            let lease = Duration::from_secs(30);
+            let guard = one.mutex("m").lock().await.unwrap();
+            let mutex = two.mutex("m");
+            let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+            tokio::time::sleep(lease).await;
+            assert_eq!(heard.measured.value("leasehold_holds"), 1.0);
+            assert_eq!(heard.measured.value("leasehold_waiters"), 1.0);
+            guard.release().await.unwrap();
+            let guard = waiting.await.unwrap();
+            assert_eq!(heard.measured.value("leasehold_waiters"), 0.0);
+            assert_eq!(guard.reenter().hold_id(), guard.hold_id());
+            assert_eq!(heard.measured.value("leasehold_holds"), 1.0);
+            let _ = guard.forget();
+            assert_eq!(heard.measured.value("leasehold_holds"), 0.0);
+            assert_eq!(heard.measured.value("leasehold_losses_total"), 0.0);
+            one.close().await;
+            two.close().await;
+        })
+        .await;
+        let waits = heard.measured.samples("leasehold_wait_seconds");
+        assert_eq!(waits.len(), 2);
+        assert!(waits[0] < 1.0 && waits[1] >= 30.0, "{waits:?}");
+        let margins = heard.measured.samples("leasehold_renewal_margin_seconds");
+        assert!(margins.len() >= 2, "{margins:?}");
+        for margin in margins {
+            // Two thirds of the TTL, less 1 % of it and 2 ms.
+            assert!((margin - 19.698).abs() < 0.1, "{margin}");
+        }
     })
     .await;
-    let waits = heard.measured.samples("leasehold_wait_seconds");
-    assert_eq!(waits.len(), 2);
-    assert!(waits[0] < 1.0 && waits[1] >= 30.0, "{waits:?}");
-    let margins = heard.measured.samples("leasehold_renewal_margin_seconds");
-    assert!(margins.len() >= 2, "{margins:?}");
-    for margin in margins {
-        // Two thirds of the TTL, less 1 % of it and 2 ms.
-        assert!((margin - 19.698).abs() < 0.1, "{margin}");
-    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_vote_is_counted() {
-    let (heard, ()) = Heard::of(async |heard: &Heard| {
-        let memories = [(); 3].map(|()| Memory::new());
-        let clients = memories
-            .each_ref()
-            .map(|memory| Client::builder().memory(memory));
-        let mut others = Vec::new();
-        for memory in &memories[1..] {
-            let other = Client::builder().memory(memory);
-            others.push(other.mutex("x").lock().await.unwrap());
-        }
-        let lock = RedLock::new(&clients, "x");
-        assert!(lock.try_lock().await.unwrap().is_none());
-        let busy = |server| {
-            heard
-                .measured
-                .labelled("leasehold_votes_total", &[server, "busy"])
-        };
-        assert_eq!(["1", "2", "3"].map(busy), [0.0, 1.0, 1.0]);
-        for other in others {
-            other.release().await.unwrap();
-        }
-        lock.lock().await.unwrap().release().await.unwrap();
-        let given = heard.measured.labelled("leasehold_votes_total", &["given"]);
-        assert!(given >= 2.0, "{given}");
+    isolated_async(async {
+        let (heard, ()) = Heard::of(async |heard: &Heard| {
+            let memories = [(); 3].map(|()| Memory::new());
+            let clients = memories
+                .each_ref()
+                .map(|memory| Client::builder().memory(memory));
+            let mut others = Vec::new();
+            for memory in &memories[1..] {
+                let other = Client::builder().memory(memory);
+                others.push(other.mutex("x").lock().await.unwrap());
+            }
+            let lock = RedLock::new(&clients, "x");
+            assert!(lock.try_lock().await.unwrap().is_none());
+            let busy = |server| {
+                heard
+                    .measured
+                    .labelled("leasehold_votes_total", &[server, "busy"])
+            };
+            assert_eq!(["1", "2", "3"].map(busy), [0.0, 1.0, 1.0]);
+            for other in others {
+                other.release().await.unwrap();
+            }
+            lock.lock().await.unwrap().release().await.unwrap();
+            let given = heard.measured.labelled("leasehold_votes_total", &["given"]);
+            assert!(given >= 2.0, "{given}");
+        })
+        .await;
+        assert_eq!(heard.measured.value("leasehold_holds"), 0.0);
     })
     .await;
-    assert_eq!(heard.measured.value("leasehold_holds"), 0.0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_uncontended_lock_does_not_wait() {
-    let (heard, ()) = Heard::of(async |_: &Heard| {
-        let client = Client::memory();
-        let guard = client.mutex("m").lock().await.unwrap();
-        guard.release().await.unwrap();
-        client.close().await;
+    isolated_async(async {
+        let (heard, ()) = Heard::of(async |_: &Heard| {
+            let client = Client::memory();
+            let guard = client.mutex("m").lock().await.unwrap();
+            guard.release().await.unwrap();
+            client.close().await;
+        })
+        .await;
+        assert!(!heard.told.spans().keys().any(|name| name == "wait"));
+        assert_eq!(heard.told.events().len(), 2, "acquired and released");
+        assert_eq!(heard.measured.value("leasehold_wakes_total"), 0.0);
     })
     .await;
-    assert!(!heard.told.spans().keys().any(|name| name == "wait"));
-    assert_eq!(heard.told.events().len(), 2, "acquired and released");
-    assert_eq!(heard.measured.value("leasehold_wakes_total"), 0.0);
 }
 
 /// Each under its own name, also when the one that was waited for is another than the first.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_hold_of_several_is_told() {
-    let (heard, holds) = Heard::of(async |_: &Heard| {
-        let client = Client::memory();
-        let busy = client.mutex("b").lock().await.unwrap();
-        let locks = client.multi_lock(["a", "b", "c"]);
-        let taking = async { locks.lock().await.unwrap() };
-        let releasing = async { busy.release().await.unwrap() };
-        let (guard, ()) = tokio::join!(taking, releasing);
-        let holds = guard.holds().to_vec();
-        guard.release().await.unwrap();
-        client.close().await;
-        holds
-    })
-    .await;
-    for hold in holds {
-        let id = hold.hold.as_str();
-        assert_eq!(
-            heard.told.locks("acquired", id),
-            std::slice::from_ref(&hold.name)
-        );
-        assert_eq!(heard.told.locks("released", id), [hold.name]);
-    }
-}
-
-#[tokio::test]
-async fn an_entry_that_is_dropped_while_others_are_in_frees_nothing() {
-    let (heard, ()) = Heard::of(async |_: &Heard| {
-        let client = Client::memory();
-        let mutex = client.mutex("m").owner(&client.owner());
-        let guard = mutex.lock().await.unwrap();
-        drop(mutex.lock().await.unwrap());
-        eventually("it has stepped back", async || {
-            mutex.hold_count(guard.hold_id()).await.unwrap() == 1
+    isolated_async(async {
+        let (heard, holds) = Heard::of(async |_: &Heard| {
+            let client = Client::memory();
+            let busy = client.mutex("b").lock().await.unwrap();
+            let locks = client.multi_lock(["a", "b", "c"]);
+            let taking = async { locks.lock().await.unwrap() };
+            let releasing = async { busy.release().await.unwrap() };
+            let (guard, ()) = tokio::join!(taking, releasing);
+            let holds = guard.holds().to_vec();
+            guard.release().await.unwrap();
+            client.close().await;
+            holds
         })
         .await;
-        guard.release().await.unwrap();
-        assert_eq!(client.close().await.unreleased, 0);
+        for hold in holds {
+            let id = hold.hold.as_str();
+            assert_eq!(
+                heard.told.locks("acquired", id),
+                std::slice::from_ref(&hold.name)
+            );
+            assert_eq!(heard.told.locks("released", id), [hold.name]);
+        }
     })
     .await;
-    let by = heard.told.values("released", "by");
-    assert_eq!(by.into_iter().collect::<Vec<_>>(), ["caller"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_is_dropped_while_others_are_in_frees_nothing() {
+    isolated_async(async {
+        let (heard, ()) = Heard::of(async |_: &Heard| {
+            let client = Client::memory();
+            let mutex = client.mutex("m").owner(&client.owner());
+            let guard = mutex.lock().await.unwrap();
+            drop(mutex.lock().await.unwrap());
+            eventually("it has stepped back", async || {
+                mutex.hold_count(guard.hold_id()).await.unwrap() == 1
+            })
+            .await;
+            guard.release().await.unwrap();
+            assert_eq!(client.close().await.unreleased, 0);
+        })
+        .await;
+        let by = heard.told.values("released", "by");
+        assert_eq!(by.into_iter().collect::<Vec<_>>(), ["caller"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_that_takes_a_lock_is_small_although_it_is_observed() {
     let client = Client::memory();
     let mutex = client.mutex("m");

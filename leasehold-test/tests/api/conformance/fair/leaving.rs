@@ -4,22 +4,26 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
-use leasehold_test::{Backend, Kind, Random, eventually};
+use leasehold_test::{Backend, HANG, Kind, Random, eventually};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{nothing_is_left, settle, waiter};
+use crate::timing::{at_once, busy_timeout, limit, settles};
 
 /// As short as a place can be kept on a busy machine.
-const PLACE: Duration = Duration::from_millis(900);
+const PLACE: Duration = Duration::from_secs(2);
 
 pub(super) async fn who_gives_up_leaves_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
-    let wait = Duration::from_millis(200);
+    let wait = busy_timeout(kind);
     let got = two.fair_mutex("m").try_lock_for(wait).await.unwrap();
     assert!(got.is_none());
-    assert_eq!(stats(&two).left(), 0, "its place is given up, not owed");
+    settles(kind, "the queue entry is removed", || {
+        stats(&two).left() == 0
+    })
+    .await;
     guard.release().await.unwrap();
     let guard = one.fair_mutex("m").try_lock().await.unwrap();
     guard.expect("nobody waits").release().await.unwrap();
@@ -30,16 +34,18 @@ pub(super) async fn a_dropped_waiter_leaves_nothing_and_hands_on_its_turn(kind: 
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut random = Random::seeded("a_dropped_waiter_leaves_nothing_and_hands_on_its_turn");
-    for _ in 0..20 {
+    // An abandoned queue entry would outlast the hang guard.
+    let place = 30 * HANG;
+    for _ in 0..10 {
         let guard = one.fair_mutex("m").lock().await.unwrap();
-        let first = waiter(&two, &two.fair_mutex("m")).await;
-        let second = waiter(&one, &one.fair_mutex("m")).await;
+        let first = waiter(&two, &two.fair_mutex("m").keep_place(place)).await;
+        let second = waiter(&one, &one.fair_mutex("m").keep_place(place)).await;
         let release = tokio::spawn(guard.release());
         sleep(random.up_to(Duration::from_millis(2))).await;
         first.abort();
         let _ = first.await;
         release.await.unwrap().unwrap();
-        let second = timeout(Duration::from_secs(1), second).await;
+        let second = timeout(at_once(kind), second).await;
         let second = second.expect("the turn is handed on").unwrap();
         second.release().await.unwrap();
         nothing_is_left(&store, &two).await;
@@ -51,6 +57,7 @@ pub(super) async fn a_waiter_that_nobody_polls_loses_its_place(kind: Kind) {
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
     let mutex = two.fair_mutex("m").keep_place(PLACE);
+    let begun = Instant::now();
     let mut idle = Box::pin(mutex.lock());
     tokio::select! {
         biased;
@@ -59,10 +66,9 @@ pub(super) async fn a_waiter_that_nobody_polls_loses_its_place(kind: Kind) {
     }
     let next = waiter(&one, &one.fair_mutex("m").keep_place(PLACE)).await;
     guard.release().await.unwrap();
-    let begun = Instant::now();
     // It is the turn of the one that is not polled, and nobody passes it by.
     assert!(one.fair_mutex("m").try_lock().await.unwrap().is_none());
-    let next = timeout(PLACE * 5 / 3 + store.slack(), next).await;
+    let next = timeout(limit(kind, PLACE * 5 / 3), next).await;
     let next = next.expect("the next gets in").unwrap();
     assert!(begun.elapsed() >= PLACE / 3, "{:?}", begun.elapsed());
     // Polled again, it stands in the queue anew.
@@ -79,9 +85,9 @@ pub(super) async fn a_living_waiter_keeps_its_place_however_long_it_waits(kind: 
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
     let first = waiter(&two, &two.fair_mutex("m").keep_place(PLACE)).await;
-    sleep(PLACE * 2).await;
+    sleep(PLACE * 7 / 4).await;
     let second = waiter(&one, &one.fair_mutex("m").keep_place(PLACE)).await;
-    sleep(PLACE).await;
+    sleep(PLACE / 2).await;
     guard.release().await.unwrap();
     let first = first.await.unwrap();
     settle().await;

@@ -10,6 +10,8 @@ use leasehold::{Client, Mutex, MutexGuard, testing};
 use leasehold_test::{Backend, eventually};
 use tokio::task::JoinHandle;
 
+use crate::timing::waiters_parked;
+
 /// A waiter, once it stands in the queue and listens.
 async fn waiter(client: &Client, mutex: &Mutex<Fair>) -> JoinHandle<MutexGuard> {
     let (before, mutex) = (testing::stats(client).listening, mutex.clone());
@@ -18,10 +20,11 @@ async fn waiter(client: &Client, mutex: &Mutex<Fair>) -> JoinHandle<MutexGuard> 
         testing::stats(client).listening > before
     })
     .await;
+    waiters_parked(client).await;
     waiting
 }
 
-/// Time to look once more after the subscription, and to sleep then.
+/// Gives a waiter time to make progress that the test asserts it does not make.
 async fn settle() {
     tokio::time::sleep(Duration::from_millis(100)).await;
 }

@@ -1,13 +1,13 @@
 //! Who gets the lock next.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold_test::{Backend, Kind};
 use tokio::time::{Instant, timeout};
 
 use super::{nothing_is_left, settle, waiter};
+use crate::timing::{LEASE, assert_no_timer_wake, at_once, limit};
 
 pub(super) async fn waiters_of_several_clients_go_in_the_order_of_their_coming(kind: Kind) {
     const WAITERS: usize = 12;
@@ -48,7 +48,6 @@ pub(super) async fn a_release_wakes_only_the_next(kind: Kind) {
     for client in [&two, &one, &two, &one] {
         waiters.push(waiter(client, &client.fair_mutex("m")).await);
     }
-    settle().await;
     let woken = || stats(&one).woken_by_message + stats(&two).woken_by_message;
     for (number, waiter) in (0..).zip(waiters) {
         assert_eq!(woken(), number);
@@ -73,7 +72,7 @@ pub(super) async fn an_owner_enters_again_while_others_wait(kind: Kind) {
     let waiting = waiter(&two, &two.fair_mutex("m")).await;
     let begun = Instant::now();
     let inner = mutex.lock().await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < at_once(kind));
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 2);
     inner.release().await.unwrap();
     assert!(mutex.is_held_by(&owner).await.unwrap());
@@ -89,10 +88,10 @@ pub(super) async fn a_broken_lock_goes_to_the_first_who_waits(kind: Kind) {
     let guard = one.fair_mutex("m").lock().await.unwrap();
     let first = waiter(&two, &two.fair_mutex("m")).await;
     let second = waiter(&one, &one.fair_mutex("m")).await;
-    settle().await;
     assert!(two.fair_mutex("m").force_unlock().await.unwrap());
-    let first = timeout(store.slack(), first).await;
+    let first = timeout(at_once(kind), first).await;
     let first = first.expect("it is woken at once").unwrap();
+    assert_no_timer_wake(&two);
     assert!(!second.is_finished());
     first.release().await.unwrap();
     second.await.unwrap().release().await.unwrap();
@@ -120,12 +119,11 @@ pub(super) async fn a_fenced_lock_is_as_fair_and_its_tokens_rise(kind: Kind) {
 pub(super) async fn a_lease_that_ends_gives_the_lock_to_the_first(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let lease = Duration::from_millis(600);
-    let left = one.fair_mutex("m").fixed_lease(lease);
+    let left = one.fair_mutex("m").fixed_lease(LEASE);
     let left = left.lock().await.unwrap().forget();
     let first = waiter(&two, &two.fair_mutex("m")).await;
     let second = waiter(&one, &one.fair_mutex("m")).await;
-    let first = timeout(lease + store.slack(), first).await;
+    let first = timeout(limit(kind, LEASE), first).await;
     let first = first.expect("the end of the lease wakes it").unwrap();
     assert!(!second.is_finished() && first.hold_id() != &left);
     first.release().await.unwrap();

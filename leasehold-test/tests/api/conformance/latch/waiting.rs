@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use leasehold::{Client, testing};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-/// Well before a waiter looks by itself.
-const SOON: Duration = Duration::from_secs(2);
+use crate::timing::{
+    assert_no_timer_wake, assert_timed_out, at_once, busy_timeout, settles, waiters_parked,
+};
 
 /// So many who wait for `l`, and listen already.
 async fn waiters(client: &Client, count: usize) -> JoinSet<()> {
@@ -17,12 +18,7 @@ async fn waiters(client: &Client, count: usize) -> JoinSet<()> {
         let latch = client.latch("l");
         waiters.spawn(async move { latch.wait().await.unwrap() });
     }
-    eventually("they listen", async || {
-        testing::stats(client).listening == 1
-    })
-    .await;
-    // They look again when the subscription is confirmed, and then sleep.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    waiters_parked(client).await;
     waiters
 }
 
@@ -52,7 +48,7 @@ pub(super) async fn everybody_goes_on_at_zero(kind: Kind) {
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(waiters.try_join_next().is_none(), "one is still to come");
     latch.count_down().await.unwrap();
-    let all = timeout(SOON, waiters.join_all()).await;
+    let all = timeout(at_once(kind), waiters.join_all()).await;
     all.expect("all were woken");
     let seen = testing::stats(&two);
     assert_eq!((seen.left(), seen.woken_by_timer), (0, 0), "{seen:?}");
@@ -75,8 +71,9 @@ pub(super) async fn many_wait_and_many_count_down(kind: Kind) {
         });
         tasks.spawn(async move { counting.count_down().await.unwrap() });
     }
-    let all = timeout(SOON, tasks.join_all()).await;
+    let all = timeout(at_once(kind), tasks.join_all()).await;
     all.expect("all go on");
+    clients.iter().for_each(assert_no_timer_wake);
 }
 
 pub(super) async fn deleting_a_latch_lets_everybody_go_on(kind: Kind) {
@@ -85,8 +82,9 @@ pub(super) async fn deleting_a_latch_lets_everybody_go_on(kind: Kind) {
     one.latch("l").try_set(2).await.unwrap();
     let waiters = waiters(&two, 3).await;
     assert!(one.latch("l").delete().await.unwrap());
-    let all = timeout(SOON, waiters.join_all()).await;
+    let all = timeout(at_once(kind), waiters.join_all()).await;
     all.expect("all were woken");
+    assert_no_timer_wake(&two);
 }
 
 pub(super) async fn a_bounded_wait_sees_the_end_in_its_time(kind: Kind) {
@@ -94,11 +92,12 @@ pub(super) async fn a_bounded_wait_sees_the_end_in_its_time(kind: Kind) {
     let (one, two) = store.clients().await;
     one.latch("l").try_set(1).await.unwrap();
     let latch = two.latch("l");
-    let waiting = tokio::spawn(async move { latch.try_wait_for(SOON * 5).await });
+    let waiting = tokio::spawn(async move { latch.try_wait_for(3 * HANG).await });
     eventually("it listens", async || testing::stats(&two).listening == 1).await;
     one.latch("l").count_down().await.unwrap();
-    let open = timeout(SOON, waiting).await.expect("it was woken");
+    let open = timeout(at_once(kind), waiting).await.expect("it was woken");
     assert!(open.unwrap().unwrap());
+    assert_no_timer_wake(&two);
 }
 
 pub(super) async fn a_bounded_wait_gives_up_in_its_time(kind: Kind) {
@@ -106,10 +105,9 @@ pub(super) async fn a_bounded_wait_gives_up_in_its_time(kind: Kind) {
     let client = store.client().await;
     let latch = client.latch("l");
     latch.try_set(1).await.unwrap();
-    let (begun, wait) = (Instant::now(), Duration::from_millis(300));
+    let (begun, wait) = (Instant::now(), busy_timeout(kind));
     assert!(!latch.try_wait_for(wait).await.unwrap());
-    let took = begun.elapsed();
-    assert!(took >= wait && took < wait + store.slack(), "{took:?}");
+    assert_timed_out(kind, begun, wait);
     assert_eq!(latch.count().await.unwrap(), 1);
 }
 
@@ -122,7 +120,9 @@ pub(super) async fn a_dropped_wait_leaves_nothing(kind: Kind) {
         let gone = timeout(Duration::from_millis(wait), latch.wait()).await;
         assert!(gone.is_err());
     }
-    let seen = testing::stats(&client);
-    assert_eq!(seen.left(), 0, "{seen:?}");
+    settles(kind, "nothing is left", || {
+        testing::stats(&client).left() == 0
+    })
+    .await;
     assert_eq!(latch.count().await.unwrap(), 1);
 }

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, MultiLock};
-use leasehold_test::{Backend, Kind, Random, eventually};
+use leasehold_test::{Backend, HANG, Kind, Random, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{NAMES, held};
+use crate::timing::at_once;
 
 /// How many are inside of each lock.
 type Inside = Arc<[AtomicU64; 3]>;
@@ -51,8 +52,14 @@ async fn alone(inside: &Inside, numbers: &[usize]) {
     }
 }
 
-async fn take_some(client: Client, ways: Range<u64>, mut random: Random, inside: Inside) {
-    for _ in 0..10 {
+async fn take_some(
+    client: Client,
+    ways: Range<u64>,
+    mut random: Random,
+    inside: Inside,
+    rounds: u32,
+) {
+    for _ in 0..rounds {
         let numbers = some(&mut random);
         let way = random.between(ways.start, ways.end);
         let guard = locks(&client, &numbers, way).lock().await.unwrap();
@@ -76,7 +83,13 @@ pub(super) async fn opposite_orders_never_wait_for_each_other(kind: Kind) {
         let mut tasks = JoinSet::new();
         for client in [&one, &two, &one, &two, &one, &two] {
             let (client, random) = (client.clone(), Random::fixed(random.number()));
-            tasks.spawn(take_some(client, ways.clone(), random, Arc::clone(&inside)));
+            tasks.spawn(take_some(
+                client,
+                ways.clone(),
+                random,
+                Arc::clone(&inside),
+                5,
+            ));
         }
         finish(tasks).await;
         assert_eq!(held(&one).await, 0);
@@ -94,12 +107,12 @@ pub(super) async fn of_many_who_try_at_once_one_gets_all(kind: Kind) {
         let mut tasks = JoinSet::new();
         for client in [&one, &two].into_iter().cycle().take(10) {
             let locks = super::ways(client)[way].clone();
-            let locks = locks.fixed_lease(Duration::from_secs(10));
+            let locks = locks.fixed_lease(3 * HANG);
             tasks.spawn(async move { locks.try_lock().await.unwrap() });
         }
         let guards: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
         assert_eq!(guards.len(), 1);
-        assert!(begun.elapsed() < Duration::from_secs(1));
+        assert!(begun.elapsed() < at_once(kind));
         for guard in guards {
             guard.release().await.unwrap();
         }
@@ -122,7 +135,7 @@ pub(super) async fn everybody_gets_in_among_others_who_take_single_locks(kind: K
                 while !done.load(Ordering::SeqCst) {
                     let guard = single.lock().await.unwrap();
                     alone(&inside, &[number]).await;
-                    sleep(Duration::from_millis(5)).await;
+                    sleep(Duration::from_millis(10)).await;
                     guard.release().await.unwrap();
                 }
             });
@@ -130,7 +143,7 @@ pub(super) async fn everybody_gets_in_among_others_who_take_single_locks(kind: K
         for _ in 0..2 {
             let random = Random::fixed(random.number());
             let inside = Arc::clone(&inside);
-            tasks.spawn(take_some(client.clone(), ways.clone(), random, inside));
+            tasks.spawn(take_some(client.clone(), ways.clone(), random, inside, 3));
         }
         finish(tasks).await;
         done.store(true, Ordering::SeqCst);

@@ -7,8 +7,7 @@ use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{NAMES, each, held, ways};
-
-const TTL: Duration = Duration::from_millis(1_500);
+use crate::timing::{PAST_TTL, TTL, assert_lost_at_renewal, limit, may_have_expired};
 
 fn is_lost(released: &leasehold::Result<()>) -> bool {
     matches!(released, Err(Error::Lost(_)))
@@ -21,13 +20,13 @@ pub(super) async fn one_that_is_removed_is_a_loss_of_all_and_frees_the_rest(kind
         let guard = locks.ttl(TTL).lock().await.unwrap();
         let lease = guard.lease();
         store.remove(NAMES[1]).await;
-        timeout(TTL, guard.lost()).await.unwrap();
+        timeout(limit(kind, TTL / 3), guard.lost()).await.unwrap();
         assert_eq!(lease.state(), LeaseState::Lost);
         assert_eq!(lease.remaining(), Duration::ZERO);
         // While the guard is still there.
         eventually("the rest is free", async || held(&two).await == 0).await;
         let next = two.multi_lock(NAMES).try_lock().await.unwrap().unwrap();
-        assert!(is_lost(&guard.release().await));
+        assert_lost_at_renewal(guard.release().await);
         assert_eq!(lease.state(), LeaseState::Lost);
         assert!(next.is_held());
         next.release().await.unwrap();
@@ -48,15 +47,15 @@ pub(super) async fn a_release_frees_all_although_one_is_lost(kind: Kind) {
 }
 
 pub(super) async fn all_are_renewed(kind: Kind) {
-    let store = Backend::start(kind).await;
-    let client = store.client().await;
-    for locks in ways(&client) {
-        let locks = locks.ttl(Duration::from_millis(600));
-        let guard = locks.lock().await.unwrap();
-        sleep(Duration::from_millis(1_500)).await;
+    let renewed = async |way: usize| {
+        let store = Backend::start(kind).await;
+        let locks = ways(&store.client().await)[way].clone();
+        let guard = locks.ttl(TTL).lock().await.unwrap();
+        sleep(PAST_TTL).await;
         assert!(guard.is_held());
         guard.release().await.unwrap();
-    }
+    };
+    tokio::join!(renewed(0), renewed(1), renewed(2));
 }
 
 pub(super) async fn a_fixed_lease_ends_for_all(kind: Kind) {
@@ -68,11 +67,13 @@ pub(super) async fn a_fixed_lease_ends_for_all(kind: Kind) {
         let guard = locks.fixed_lease(lease).lock().await.unwrap();
         assert!(guard.lease().remaining() <= lease);
         for mutex in each(&two) {
-            let left = mutex.remaining().await.unwrap().unwrap();
-            assert!(left <= lease, "{left:?}");
+            match mutex.remaining().await.unwrap() {
+                Some(left) => assert!(left <= lease, "{left:?}"),
+                None => assert!(may_have_expired(begun, lease)),
+            }
         }
         let next = two.multi_lock(NAMES).lock().await.unwrap();
-        assert!(begun.elapsed() < lease + store.slack());
+        assert!(begun.elapsed() < limit(kind, lease));
         assert_eq!(guard.lease().state(), LeaseState::Lost);
         assert!(is_lost(&guard.release().await));
         next.release().await.unwrap();
@@ -89,8 +90,8 @@ pub(super) async fn work_ends_when_one_is_lost(kind: Kind) {
             store.remove(NAMES[2]).await;
         };
         let work = locks.with(async |_lease| std::future::pending::<()>().await);
-        let (ended, ()) = tokio::join!(timeout(TTL, work), remove);
-        assert!(matches!(ended.unwrap(), Err(Error::Lost(_))));
+        let (ended, ()) = tokio::join!(timeout(limit(kind, TTL / 3), work), remove);
+        assert_lost_at_renewal(ended.unwrap());
         eventually("the rest is free", async || held(&client).await == 0).await;
         assert_eq!(locks.with(async |_lease| 7).await.unwrap(), 7);
     }

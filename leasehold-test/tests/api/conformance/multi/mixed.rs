@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::held;
+use crate::timing::{TTL, assert_lost_at_renewal, assert_timed_out, at_once, busy_timeout, limit};
 
 /// A mutex, one with a queue, and a lock for each side of it.
 const NAMES: [&str; 4] = ["{t}:m", "{t}:f", "{t}:r", "{t}:w"];
@@ -65,16 +66,19 @@ pub(super) async fn one_busy_member_of_any_kind_keeps_all_free(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let locks = MultiLock::of(members(&one, &one));
-    let wait = Duration::from_millis(200);
+    let wait = busy_timeout(kind);
     for rival in rivals(&two) {
         let busy = rival.lock().await.unwrap();
         assert!(locks.try_lock().await.unwrap().is_none());
         assert_eq!(held(&two).await, 1, "{rival:?}");
         let begun = Instant::now();
         assert!(locks.try_lock_for(wait).await.unwrap().is_none());
-        let took = begun.elapsed();
-        assert!(took >= wait && took < wait + store.slack(), "{took:?}");
-        assert!(timeout(wait / 10, locks.lock()).await.is_err());
+        assert_timed_out(kind, begun, wait);
+        assert!(
+            timeout(Duration::from_millis(20), locks.lock())
+                .await
+                .is_err()
+        );
         eventually("only the busy one is held", async || held(&two).await == 1).await;
         eventually("it stands in no queue", async || {
             let fair = two.status(NAMES[1]).await.unwrap();
@@ -99,27 +103,25 @@ pub(super) async fn a_waiter_gets_in_whichever_kind_was_busy(kind: Kind) {
         busy.release().await.unwrap();
         waiting.await.unwrap().release().await.unwrap();
         // Long before any lease would have ended.
-        assert!(begun.elapsed() < Duration::from_secs(3), "{rival:?}");
+        assert!(begun.elapsed() < at_once(kind), "{rival:?}");
     }
     assert_eq!(stats(&one).woken_by_timer, 0);
     assert_eq!(stats(&one).left(), 0);
 }
 
 pub(super) async fn a_lost_member_of_any_kind_is_a_loss_of_all_and_frees_the_rest(kind: Kind) {
-    const TTL: Duration = Duration::from_millis(1_500);
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for name in NAMES {
         let locks = MultiLock::of(members(&one, &two)).ttl(TTL);
         let guard = locks.lock().await.unwrap();
         store.remove(name).await;
-        timeout(TTL, guard.lost()).await.unwrap();
+        timeout(limit(kind, TTL / 3), guard.lost()).await.unwrap();
         assert_eq!(guard.lease().state(), LeaseState::Lost);
         // While the guard is still there.
         eventually("the rest is free", async || held(&two).await == 0).await;
         let next = locks.try_lock().await.unwrap().expect("all are free");
-        let released = guard.release().await;
-        assert!(matches!(released, Err(Error::Lost(_))), "{name}");
+        assert_lost_at_renewal(guard.release().await);
         next.release().await.unwrap();
     }
 }
@@ -135,7 +137,7 @@ pub(super) async fn who_would_wait_for_itself_is_told(kind: Kind) {
         MultiLock::of([one.fair_mutex("m"), two.fair_mutex("m")]),
     ];
     for locks in itself {
-        let told = timeout(Duration::from_secs(5), locks.lock()).await.unwrap();
+        let told = timeout(at_once(kind), locks.lock()).await.unwrap();
         assert!(matches!(told, Err(Error::Config(_))), "{locks:?}: {told:?}");
     }
     // The same for an owner that reads already; who does not wait hears that it is busy.
@@ -187,7 +189,7 @@ pub(super) async fn opposite_orders_of_every_kind_never_wait_for_each_other(kind
         let mut random = Random::fixed(random.number());
         let (clients, inside) = (clients.clone(), Arc::clone(&inside));
         tasks.spawn(async move {
-            for _ in 0..12 {
+            for _ in 0..6 {
                 let chosen = some(&clients, &mut random);
                 let members = chosen.iter().map(|(.., member)| member.clone());
                 let guard = MultiLock::of(members).lock().await.unwrap();

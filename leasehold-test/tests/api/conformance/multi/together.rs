@@ -8,6 +8,7 @@ use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::Instant;
 
 use super::{NAMES, each, held, ways};
+use crate::timing::{assert_timed_out, busy_timeout, limit};
 
 pub(super) async fn all_are_taken_and_given_back(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -45,19 +46,22 @@ pub(super) async fn one_that_is_busy_keeps_all_free(kind: Kind) {
 pub(super) async fn a_waiter_gets_in_when_the_last_is_free(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for locks in ways(&two) {
+    // After a rollback the waiter backs off for up to 100 ms. A release by an unfair holder does
+    // not notify a fair waiter, which finds the lock free at its next heartbeat.
+    let (backoff, heartbeat) = (Duration::from_millis(100), Duration::from_secs(5) / 3);
+    for (locks, delay) in ways(&two).into_iter().zip([backoff, backoff, heartbeat]) {
         let [a, b, c] = each(&one);
         let (a, b, c) = tokio::join!(a.lock(), b.lock(), c.lock());
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
-        let begun = Instant::now();
         for busy in [b, a, c] {
             eventually("it listens", async || stats(&two).listening > 0).await;
             assert!(!waiting.is_finished());
             busy.unwrap().release().await.unwrap();
         }
+        let begun = Instant::now();
         let guard = waiting.await.unwrap();
-        // Long before any lease would have ended.
-        assert!(begun.elapsed() < Duration::from_secs(3));
+        let took = begun.elapsed();
+        assert!(took < limit(kind, delay), "{took:?}");
         guard.release().await.unwrap();
         assert_eq!(stats(&two).woken_by_timer, 0);
     }
@@ -83,12 +87,11 @@ pub(super) async fn a_bounded_wait_keeps_its_limit_and_leaves_nothing(kind: Kind
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _busy = one.mutex(NAMES[1]).lock().await.unwrap();
-    let wait = Duration::from_millis(200);
+    let wait = busy_timeout(kind);
     for locks in ways(&two) {
         let begun = Instant::now();
         assert!(locks.try_lock_for(wait).await.unwrap().is_none());
-        let took = begun.elapsed();
-        assert!(took >= wait && took < wait + store.slack(), "{took:?}");
+        assert_timed_out(kind, begun, wait);
         eventually("only the busy one is held", async || held(&one).await == 1).await;
     }
     eventually("nothing is left", async || stats(&two).left() == 0).await;

@@ -7,6 +7,8 @@ use leasehold::{Error, LeaseState};
 use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::Instant;
 
+use crate::timing::{LEASE, at_once, limit};
+
 pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -28,7 +30,7 @@ pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
     for waiter in waiters {
         assert!(matches!(waiter.await.unwrap(), Some(Error::Closed(_))));
     }
-    assert!(begun.elapsed() < Duration::from_secs(2));
+    assert!(begun.elapsed() < at_once(kind));
     assert_eq!((report.unreleased, report.outstanding), (0, 0));
     let seen = stats(&probe);
     assert_eq!((seen.listening, seen.lines, seen.owed), (0, 0, 0));
@@ -121,7 +123,7 @@ pub(super) async fn a_releasing_close_tells_the_loss_and_frees_at_once(kind: Kin
     let report = one.close_and_release().await;
     assert_eq!((report.released, report.outstanding), (10, 0));
     let guard = waiter.await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(2));
+    assert!(begun.elapsed() < at_once(kind));
     for number in 0..10 {
         let mutex = two.mutex(&format!("m:{number}"));
         assert_eq!(mutex.is_locked().await.unwrap(), number == 0);
@@ -135,7 +137,7 @@ pub(super) async fn a_releasing_close_tells_the_loss_and_frees_at_once(kind: Kin
 pub(super) async fn nothing_is_renewed_after_the_close(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let ttl = Duration::from_millis(600);
+    let ttl = LEASE;
     let guard = one.mutex("m").ttl(ttl).lock().await.unwrap();
     let probe = one.clone();
     assert_eq!(one.close().await.outstanding, 1);
@@ -143,7 +145,7 @@ pub(super) async fn nothing_is_renewed_after_the_close(kind: Kind) {
     let sent = stats(&probe).renewal_batches;
     guard.lost().await;
     let next = two.mutex("m").lock().await.unwrap();
-    assert!(begun.elapsed() < ttl + store.slack());
+    assert!(begun.elapsed() < limit(kind, ttl));
     assert_eq!(stats(&probe).renewal_batches, sent);
     next.release().await.unwrap();
 }

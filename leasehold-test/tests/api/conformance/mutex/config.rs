@@ -6,6 +6,8 @@ use leasehold::testing::stats;
 use leasehold::{Backoff, Client, Error, Mutex, Wait};
 use leasehold_test::{Backend, Kind};
 
+use crate::timing::busy_timeout;
+
 const NAMES: [&str; 7] = ["", "{", "{x", "{}x", "a}b", "}{", "{}{a}"];
 
 /// Settings that cannot work.
@@ -80,7 +82,7 @@ pub(super) async fn a_hundred_years_are_a_lease(kind: Kind) {
     let guard = mutex.lock().await.unwrap();
     let left = mutex.remaining().await.unwrap().unwrap();
     assert!(left <= century && left > century - Duration::from_secs(60));
-    let wait = Duration::from_millis(50);
+    let wait = busy_timeout(kind);
     assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
     guard.release().await.unwrap();
     let guard = client.mutex("m").ttl(century).lock().await.unwrap();

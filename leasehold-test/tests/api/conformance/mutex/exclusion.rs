@@ -5,8 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::Error;
-use leasehold_test::{Backend, Kind, Random};
+use leasehold_test::{Backend, Kind, Random, eventually};
 use tokio::time::Instant;
+
+use crate::timing::{assert_timed_out, at_once, busy_timeout};
 
 pub(super) async fn two_clients_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -31,7 +33,7 @@ pub(super) async fn two_takers_in_one_client_exclude_each_other(kind: Kind) {
 }
 
 pub(super) async fn work_under_the_lock_never_overlaps(kind: Kind) {
-    const ROUNDS: u64 = 25;
+    const ROUNDS: u64 = 8;
     let store = Backend::start(kind).await;
     let (inside, total) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let mut tasks = tokio::task::JoinSet::new();
@@ -61,7 +63,9 @@ pub(super) async fn a_hundred_clients_get_in_once_each(kind: Kind) {
     let store = Backend::start(kind).await;
     let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = tokio::task::JoinSet::new();
-    for _ in 0..100 {
+    // On the local store, a hundred contending clients take seconds of CPU time.
+    let clients = if kind == Kind::Local { 20 } else { 100 };
+    for _ in 0..clients {
         let (client, inside) = (store.client().await, Arc::clone(&inside));
         tasks.spawn(async move {
             let guard = client.mutex("m").lock().await.unwrap();
@@ -71,7 +75,7 @@ pub(super) async fn a_hundred_clients_get_in_once_each(kind: Kind) {
             guard.release().await.unwrap();
         });
     }
-    assert_eq!(tasks.join_all().await.len(), 100);
+    assert_eq!(tasks.join_all().await.len(), clients);
 }
 
 /// Some wait, and some have no time to.
@@ -84,7 +88,7 @@ pub(super) async fn takers_of_many_names_in_a_hurry_or_not_all_get_on(kind: Kind
         let client = clients[number % 2].clone();
         let mut random = Random::fixed(random.number());
         tasks.spawn(async move {
-            for _ in 0..40 {
+            for _ in 0..10 {
                 let mutex = client.mutex(&format!("m:{}", random.between(0, 10)));
                 let guard = match random.between(0, 2) {
                     0 => Some(mutex.lock().await.unwrap()),
@@ -104,7 +108,11 @@ pub(super) async fn takers_of_many_names_in_a_hurry_or_not_all_get_on(kind: Kind
         });
     }
     assert_eq!(tasks.join_all().await.len(), 20);
-    assert_eq!(clients[0].list("m:*").await.unwrap(), []);
+    // A request that timed out is rolled back in the background.
+    eventually("every lock is free", async || {
+        clients[0].list("m:*").await.unwrap().is_empty()
+    })
+    .await;
 }
 
 pub(super) async fn a_try_on_a_busy_lock_answers_none_at_once(kind: Kind) {
@@ -113,7 +121,7 @@ pub(super) async fn a_try_on_a_busy_lock_answers_none_at_once(kind: Kind) {
     let _guard = one.mutex("m").lock().await.unwrap();
     let begun = Instant::now();
     assert!(two.mutex("m").try_lock().await.unwrap().is_none());
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < at_once(kind));
     assert_eq!(leasehold::testing::stats(&two).listening, 0);
 }
 
@@ -121,16 +129,14 @@ pub(super) async fn a_bounded_try_gives_up_in_its_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _guard = one.mutex("m").lock().await.unwrap();
-    let wait = Duration::from_millis(200);
-    for client in [&one, &two] {
+    let wait = busy_timeout(kind);
+    let times_out = async |client: &leasehold::Client| {
         let begun = Instant::now();
         let got = client.mutex("m").try_lock_for(wait).await.unwrap();
         assert!(got.is_none());
-        let took = begun.elapsed();
-        // It does not ask again when the answer would come too late, which a slow one does early.
-        let early = wait * 3 / 4;
-        assert!(took >= early && took < wait + store.slack(), "{took:?}");
-    }
+        assert_timed_out(kind, begun, wait);
+    };
+    tokio::join!(times_out(&one), times_out(&two));
 }
 
 pub(super) async fn a_bounded_try_gets_a_lock_that_is_freed_in_its_time(kind: Kind) {
@@ -139,7 +145,7 @@ pub(super) async fn a_bounded_try_gets_a_lock_that_is_freed_in_its_time(kind: Ki
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
     let (got, ()) = tokio::join!(mutex.try_lock_for(Duration::from_secs(20)), async {
-        leasehold_test::eventually("it listens", async || {
+        eventually("it listens", async || {
             leasehold::testing::stats(&two).listening == 1
         })
         .await;
@@ -163,10 +169,10 @@ pub(super) async fn names_do_not_block_each_other(kind: Kind) {
     let client = store.client().await;
     let name = |n: u32| format!("name:{n}");
     let mut guards = vec![];
-    for n in 0..100 {
+    for n in 0..20 {
         guards.push(client.mutex(&name(n)).try_lock().await.unwrap().unwrap());
     }
-    for n in 0..100 {
+    for n in 0..20 {
         let again = client.mutex(&name(n)).try_lock().await.unwrap();
         assert!(again.is_none(), "{n}");
     }

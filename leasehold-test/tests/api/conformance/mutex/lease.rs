@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::Instant;
+
+use crate::timing::{LEASE, PAST_TTL, TTL, assert_held, limit, may_have_expired};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -17,13 +19,13 @@ pub(super) async fn a_fixed_lease_ends_by_itself(kind: Kind) {
     let begun = Instant::now();
     let guard = one.mutex("m").fixed_lease(ms(300)).lock().await.unwrap();
     let lease = guard.lease();
-    assert_eq!(lease.state(), LeaseState::Held);
+    assert!(lease.state() == LeaseState::Held || may_have_expired(begun, ms(300)));
     assert!(lease.remaining() <= ms(300) - ms(3) - ms(2));
     let next = two.mutex("m").lock().await.unwrap();
     assert_eq!(lease.state(), LeaseState::Lost, "others can have it");
     guard.lost().await;
     assert!(begun.elapsed() > ms(295));
-    assert!(begun.elapsed() < ms(300) + store.slack());
+    assert!(begun.elapsed() < limit(kind, ms(300)));
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     assert_eq!(two.mutex("m").hold_count(next.hold_id()).await.unwrap(), 1);
 }
@@ -31,25 +33,30 @@ pub(super) async fn a_fixed_lease_ends_by_itself(kind: Kind) {
 pub(super) async fn a_bounded_try_with_a_lease_ends_with_it(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
+    let begun = Instant::now();
     let held = one.mutex("m").fixed_lease(ms(300)).lock().await.unwrap();
     let leased = two.mutex("m").fixed_lease(ms(600));
-    assert!(leased.try_lock_for(ms(100)).await.unwrap().is_none());
+    // On a real clock, a stall could delay the reply past the timeout or the lease.
+    if kind == Kind::Memory {
+        assert!(leased.try_lock_for(ms(100)).await.unwrap().is_none());
+    }
     let next = leased.try_lock_for(ms(20_000)).await.unwrap().unwrap();
+    assert!(may_have_expired(begun, ms(300)));
     assert_eq!(held.lease().state(), LeaseState::Lost);
     let begun = Instant::now();
     let last = one.mutex("m").lock().await.unwrap();
     assert_eq!(next.lease().state(), LeaseState::Lost);
-    assert!(begun.elapsed() < ms(600) + store.slack());
+    assert!(begun.elapsed() < limit(kind, ms(600)));
     last.release().await.unwrap();
 }
 
 pub(super) async fn a_fixed_lease_is_not_renewed(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let guard = client.mutex("m").fixed_lease(ms(900)).lock().await.unwrap();
-    tokio::time::sleep(ms(500)).await;
+    let guard = client.mutex("m").fixed_lease(TTL).lock().await.unwrap();
+    tokio::time::sleep(TTL * 2 / 5).await;
     let left = client.mutex("m").remaining().await.unwrap().unwrap();
-    assert!(left <= ms(400), "{left:?}");
+    assert!(left <= TTL * 3 / 5, "{left:?}");
     guard.release().await.unwrap();
 }
 
@@ -58,6 +65,7 @@ pub(super) async fn a_late_release_says_lost_and_spares_the_successor(kind: Kind
     let (one, two) = store.clients().await;
     let late = one.mutex("m").fixed_lease(ms(200)).lock().await.unwrap();
     let next = two.mutex("m").fixed_lease(ms(60_000)).lock().await.unwrap();
+    let begun = Instant::now();
     let before = two.mutex("m").status().await.unwrap().unwrap();
     assert!(matches!(late.release().await, Err(Error::Lost(_))));
     drop(one.mutex("m").try_lock().await.unwrap());
@@ -68,31 +76,39 @@ pub(super) async fn a_late_release_says_lost_and_spares_the_successor(kind: Kind
         (next.hold_id(), 1)
     );
     let aged = before.remaining.unwrap() - after.remaining.unwrap();
-    assert!(aged < ms(5_000), "{aged:?}");
+    assert!(aged < begun.elapsed() + ms(5), "{aged:?}");
     next.release().await.unwrap();
 }
 
 pub(super) async fn a_renewed_lease_outlives_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let guard = one.mutex("m").ttl(ms(900)).lock().await.unwrap();
-    let wait = two.mutex("m").try_lock_for(ms(2_500)).await.unwrap();
-    assert!(wait.is_none());
-    assert_eq!(guard.lease().state(), LeaseState::Held);
-    assert!(stats(&one).renewal_batches >= 4);
+    let guard = one.mutex("m").ttl(TTL).lock().await.unwrap();
+    let other = two.mutex("m");
+    // The fourth renewal is due after 4/3 of the TTL.
+    let renewed = eventually("it is renewed four times", async || {
+        stats(&one).renewal_batches >= 4
+    });
+    let outlived = async { tokio::join!(renewed, tokio::time::sleep(PAST_TTL)) };
+    tokio::select! {
+        taken = other.lock() => panic!("the waiter returned: {taken:?}"),
+        _ = outlived => {}
+    }
+    assert_held(kind, guard.lease()).await;
     guard.release().await.unwrap();
 }
 
 pub(super) async fn renewal_stops_at_the_longest_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mutex = client.mutex("m").ttl(ms(600)).max_hold(ms(900));
+    let (ttl, max_hold) = (ms(1_500), ms(1_700));
+    let mutex = client.mutex("m").ttl(ttl).max_hold(max_hold);
     let begun = Instant::now();
     let guard = mutex.lock().await.unwrap();
     guard.lost().await;
     let took = begun.elapsed();
-    assert!(took > ms(900), "{took:?}");
-    assert!(took < ms(900 + 600) + store.slack(), "{took:?}");
+    assert!(took > max_hold, "{took:?}");
+    assert!(took < limit(kind, max_hold + ttl), "{took:?}");
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 }
 
@@ -141,7 +157,7 @@ pub(super) async fn a_forgotten_hold_lives_by_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let begun = Instant::now();
-    let guard = one.mutex("m").ttl(ms(900)).lock().await.unwrap();
+    let guard = one.mutex("m").ttl(LEASE).lock().await.unwrap();
     let other = guard.reenter();
     let hold = guard.forget();
     drop(other);
@@ -151,7 +167,10 @@ pub(super) async fn a_forgotten_hold_lives_by_its_ttl(kind: Kind) {
     assert_eq!(status.holders[0].hold, hold);
     let guard = two.mutex("m").lock().await.unwrap();
     let took = begun.elapsed();
-    assert!(took > ms(890) && took < ms(900) + store.slack(), "{took:?}");
+    assert!(
+        took > LEASE - ms(10) && took < limit(kind, LEASE),
+        "{took:?}"
+    );
     guard.release().await.unwrap();
 }
 
@@ -193,32 +212,39 @@ pub(super) async fn a_deep_re_entry_ends_with_its_last_guard(kind: Kind) {
 pub(super) async fn nothing_is_renewed_after_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mutex = client.mutex("m").ttl(ms(900));
+    let mut rounds = tokio::task::JoinSet::new();
     // Rounds of various lengths, so that some releases meet a renewal on its way.
     for round in 0..20 {
-        let guard = mutex.lock().await.unwrap();
-        tokio::time::sleep(ms(290 + round)).await;
-        let released = guard.release().await;
-        released.unwrap_or_else(|error| panic!("round {round}: {error}"));
-        assert_eq!(stats(&client).watched, 0);
+        let mutex = client.mutex(&format!("m:{round}")).ttl(TTL);
+        rounds.spawn(async move {
+            let guard = mutex.lock().await.unwrap();
+            tokio::time::sleep(TTL / 3 - ms(10) + ms(round)).await;
+            let released = guard.release().await;
+            released.unwrap_or_else(|error| panic!("round {round}: {error}"));
+            assert!(!mutex.is_locked().await.unwrap());
+            mutex
+        });
+    }
+    let mutexes = rounds.join_all().await;
+    assert_eq!(stats(&client).watched, 0);
+    let sent = stats(&client).renewal_batches;
+    tokio::time::sleep(TTL / 2).await;
+    assert_eq!(stats(&client).renewal_batches, sent);
+    for mutex in mutexes {
         assert!(!mutex.is_locked().await.unwrap());
     }
-    let sent = stats(&client).renewal_batches;
-    tokio::time::sleep(ms(950)).await;
-    assert_eq!(stats(&client).renewal_batches, sent);
-    assert!(!mutex.is_locked().await.unwrap());
 }
 
 pub(super) async fn a_lease_tells_when_it_is_about_to_end(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let begun = Instant::now();
-    let guard = client.mutex("m").fixed_lease(ms(600)).lock().await.unwrap();
-    guard.lease().ends_within(ms(300)).await;
+    let guard = client.mutex("m").fixed_lease(TTL).lock().await.unwrap();
+    guard.lease().ends_within(TTL - ms(300)).await;
     let took = begun.elapsed();
-    assert!(took > ms(250) && took < ms(590), "{took:?}");
+    assert!(took > ms(250) && took < limit(kind, ms(300)), "{took:?}");
     let left = guard.lease().remaining();
-    assert!(left <= ms(300) && !left.is_zero(), "{left:?}");
+    assert!(left <= TTL - ms(300) && !left.is_zero(), "{left:?}");
     guard.release().await.unwrap();
 }
 

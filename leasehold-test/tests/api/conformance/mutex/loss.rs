@@ -7,7 +7,7 @@ use leasehold::{Error, LeaseState};
 use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::{Instant, timeout};
 
-const TTL: Duration = Duration::from_millis(1_500);
+use crate::timing::{PAST_TTL, TTL, assert_held, assert_lost_at_renewal, limit};
 
 pub(super) async fn a_removed_lock_is_lost_within_a_third_of_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -17,10 +17,9 @@ pub(super) async fn a_removed_lock_is_lost_within_a_third_of_its_ttl(kind: Kind)
     let begun = Instant::now();
     guard.lost().await;
     let took = begun.elapsed();
-    // Past that, only the end of the lease would have told.
-    assert!(took < TTL / 3 + Duration::from_millis(300), "{took:?}");
+    assert!(took < limit(kind, TTL / 3), "{took:?}");
     assert_eq!(guard.lease().state(), LeaseState::Lost);
-    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
+    assert_lost_at_renewal(guard.release().await);
 }
 
 pub(super) async fn a_loss_is_latched(kind: Kind) {
@@ -55,14 +54,14 @@ pub(super) async fn a_loss_ends_the_work_under_it(kind: Kind) {
         store.remove("m").await;
     };
     let work = mutex.with(async |_lease| std::future::pending::<()>().await);
-    let (ended, ()) = tokio::join!(timeout(TTL, work), remove);
-    assert!(matches!(ended.unwrap(), Err(Error::Lost(_))));
+    let (ended, ()) = tokio::join!(timeout(limit(kind, TTL / 3), work), remove);
+    assert_lost_at_renewal(ended.unwrap());
 
     let guard = mutex.lock().await.unwrap();
     store.remove("m").await;
     let work = guard.while_held(std::future::pending::<()>());
-    let ended = timeout(TTL, work).await.unwrap();
-    assert!(matches!(ended, Err(Error::Lost(_))));
+    let ended = timeout(limit(kind, TTL / 3), work).await.unwrap();
+    assert_lost_at_renewal(ended);
     // Latched: work that is done at once comes too late.
     let late = guard.while_held(async { 7 }).await;
     assert!(matches!(late, Err(Error::Lost(_))));
@@ -87,10 +86,14 @@ pub(super) async fn work_that_ends_in_time_gives_its_result(kind: Kind) {
 pub(super) async fn renewal_never_brings_a_removed_lock_back(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mutex = client.mutex("m").ttl(Duration::from_millis(300));
-    for _ in 0..5 {
+    let mut removed = vec![];
+    for number in 0..5 {
+        let mutex = client.mutex(&format!("m:{number}")).ttl(TTL);
         let guard = mutex.lock().await.unwrap();
-        store.remove("m").await;
+        store.remove(mutex.name()).await;
+        removed.push((mutex, guard));
+    }
+    for (mutex, guard) in removed {
         guard.lost().await;
         eventually("it is watched no more", async || {
             stats(&client).watched == 0
@@ -104,15 +107,14 @@ pub(super) async fn renewal_never_brings_a_removed_lock_back(kind: Kind) {
 pub(super) async fn one_lost_lock_does_not_stop_the_renewal_of_others(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let ttl = Duration::from_millis(900);
     let mut guards = vec![];
     for number in 0..20 {
-        let mutex = client.mutex(&format!("m:{number}")).ttl(ttl);
+        let mutex = client.mutex(&format!("m:{number}")).ttl(TTL);
         guards.push(mutex.lock().await.unwrap());
     }
     store.remove("m:7").await;
     guards[7].lost().await;
-    tokio::time::sleep(2 * ttl).await;
+    tokio::time::sleep(PAST_TTL).await;
     for (number, guard) in guards.into_iter().enumerate() {
         let released = guard.release().await;
         match number {
@@ -125,16 +127,15 @@ pub(super) async fn one_lost_lock_does_not_stop_the_renewal_of_others(kind: Kind
 pub(super) async fn the_same_name_locks_again_after_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let ttl = Duration::from_millis(900);
-    let mutex = client.mutex("m").ttl(ttl);
+    let mutex = client.mutex("m").ttl(TTL);
     let lost = mutex.lock().await.unwrap();
     store.remove("m").await;
     let next = mutex.lock().await.unwrap();
     lost.lost().await;
     // What is left of the first hold neither ends nor stops the second.
     assert!(matches!(lost.release().await, Err(Error::Lost(_))));
-    tokio::time::sleep(2 * ttl).await;
-    assert_eq!(next.lease().state(), LeaseState::Held);
+    tokio::time::sleep(PAST_TTL).await;
+    assert_held(kind, next.lease()).await;
     assert_eq!(mutex.hold_count(next.hold_id()).await.unwrap(), 1);
     next.release().await.unwrap();
 }

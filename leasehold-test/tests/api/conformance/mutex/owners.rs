@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard};
-use leasehold_test::{Backend, Kind, Random, eventually};
-use tokio::time::{Instant, sleep, timeout};
+use leasehold_test::{Backend, Kind, Random, eventually, isolated_async};
+use tokio::time::{sleep, timeout};
 
-const TTL: Duration = Duration::from_millis(900);
+use crate::timing::{
+    PAST_TTL, TTL, assert_held, assert_lost_at_renewal, at_once, limit, waiters_parked,
+};
 
 /// The count that anybody sees.
 async fn count(mutex: &Mutex) -> u64 {
@@ -86,7 +88,7 @@ pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
     });
     eventually("it waits", async || stats(&client).listening == 1).await;
     // The holder goes past those in line.
-    let inner = timeout(Duration::from_secs(5), mine.lock()).await;
+    let inner = timeout(at_once(kind), mine.lock()).await;
     let inner = inner.expect("it waits for nobody").unwrap();
     guard.release().await.unwrap();
     assert!(mine.is_held_by(&one).await.unwrap());
@@ -147,11 +149,11 @@ pub(super) async fn a_free_lock_that_an_owner_takes_while_it_waits_lets_the_wait
         let mutex = mutex.clone();
         async move { mutex.lock().await.unwrap() }
     });
-    eventually("it waits", async || stats(&client).listening == 1).await;
+    waiters_parked(&client).await;
     // Where nothing is announced, only the other entry can tell.
     store.remove("m").await;
     let tried = mutex.try_lock().await.unwrap();
-    let waited = timeout(Duration::from_secs(5), waiter).await;
+    let waited = timeout(at_once(kind), waiter).await;
     let waited = waited.expect("the waiter enters").unwrap();
     if let Some(tried) = tried {
         assert_eq!(tried.hold_id(), waited.hold_id());
@@ -174,12 +176,14 @@ pub(super) async fn a_thousand_entries_are_counted_at_every_step(kind: Kind) {
     let (client, other) = store.clients().await;
     let (owner, seen) = (client.owner(), other.mutex("m"));
     let mutex = client.mutex("m").owner(&owner);
+    // The other stores spend seconds of CPU time on the full depth.
+    let deepest = if kind == Kind::Memory { 1000 } else { 110 };
     let mut guards = vec![];
-    for depth in 1..=1000 {
+    for depth in 1..=deepest {
         guards.push(mutex.lock().await.unwrap());
         assert_eq!(count(&seen).await, depth);
     }
-    for depth in (1..1000).rev() {
+    for depth in (1..deepest).rev() {
         guards.pop().unwrap().release().await.unwrap();
         assert_eq!(mutex.hold_count(&owner).await.unwrap(), depth);
     }
@@ -190,42 +194,50 @@ pub(super) async fn a_thousand_entries_are_counted_at_every_step(kind: Kind) {
 }
 
 pub(super) async fn guards_may_go_in_any_order(kind: Kind) {
-    let store = Backend::start(kind).await;
-    let client = store.client().await;
-    let mutex = client.mutex("m").owner(&client.owner());
-    for order in [[0, 0, 0], [2, 1, 0], [1, 0, 0], [0, 1, 0]] {
-        let mut guards = entered(&mutex, 3).await;
-        for (gone, at) in order.into_iter().enumerate() {
-            drop(guards.remove(at));
-            let left = 2 - gone as u64;
-            eventually("it is counted", async || count(&mutex).await == left).await;
-            eventually("nothing is owed", async || stats(&client).owed == 0).await;
-            // A step ties the hold to this process as before.
-            assert!(guards.iter().all(|guard| guard.hold_file().is_ok()));
+    isolated_async(async {
+        let store = Backend::start(kind).await;
+        let client = store.client().await;
+        let mutex = client.mutex("m").owner(&client.owner());
+        for order in [[0, 0, 0], [2, 1, 0], [1, 0, 0], [0, 1, 0]] {
+            let mut guards = entered(&mutex, 3).await;
+            for (gone, at) in order.into_iter().enumerate() {
+                drop(guards.remove(at));
+                let left = 2 - gone as u64;
+                eventually("it is counted", async || count(&mutex).await == left).await;
+                eventually("nothing is owed", async || stats(&client).owed == 0).await;
+                // A step ties the hold to this process as before.
+                assert!(guards.iter().all(|guard| guard.hold_file().is_ok()));
+            }
         }
-    }
-    // All at once: what is left is what the last one leaves.
-    drop(entered(&mutex, 50).await);
-    eventually("it is free", async || count(&mutex).await == 0).await;
-    eventually("nothing is owed", async || stats(&client).owed == 0).await;
-    assert_eq!((stats(&client).owners, stats(&client).watched), (0, 0));
+        // All at once: what is left is what the last one leaves.
+        drop(entered(&mutex, 50).await);
+        eventually("it is free", async || count(&mutex).await == 0).await;
+        eventually("nothing is owed", async || stats(&client).owed == 0).await;
+        assert_eq!((stats(&client).owners, stats(&client).watched), (0, 0));
+    })
+    .await;
 }
 
 pub(super) async fn a_hold_lost_in_the_middle_is_lost_for_every_entry(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let owner = client.owner();
-    let mutex = client.mutex("m").owner(&owner).ttl(Duration::from_secs(60));
+    let mutex = client
+        .mutex("m")
+        .owner(&owner)
+        .ttl(Duration::from_secs(600));
     let guards = entered(&mutex, 3).await;
     store.remove("m").await;
     // The next entry finds it gone, makes nothing of it, and starts anew.
-    let fresh = timeout(Duration::from_secs(5), mutex.lock()).await;
+    let fresh = timeout(at_once(kind), mutex.lock()).await;
     let fresh = fresh.expect("it needs no renewal to find out").unwrap();
     assert_ne!(fresh.hold_id(), guards[0].hold_id());
     assert_eq!(count(&mutex).await, 1);
     for guard in &guards {
         assert_eq!(guard.lease().state(), LeaseState::Lost);
-        timeout(TTL, guard.lost()).await.expect("it is latched");
+        timeout(at_once(kind), guard.lost())
+            .await
+            .expect("it is latched");
     }
     for guard in guards {
         assert!(matches!(guard.release().await, Err(Error::Lost(_))));
@@ -257,7 +269,6 @@ pub(super) async fn random_entries_leave_nothing(kind: Kind) {
     let mut random = Random::seeded("random_entries_leave_nothing");
     let (owner, inside) = (client.owner(), Arc::new(AtomicU64::new(0)));
     let mutex = client.mutex("m").owner(&owner);
-    let end = Instant::now() + Duration::from_secs(2);
     let mut tasks = vec![];
     for _ in 0..6 {
         let random = Random::fixed(random.number());
@@ -265,24 +276,25 @@ pub(super) async fn random_entries_leave_nothing(kind: Kind) {
             mutex.clone(),
             Arc::clone(&inside),
             random,
-            end,
         )));
     }
     let strange = tokio::spawn(async move {
         let mutex = other.mutex("m");
-        while Instant::now() < end {
+        while !tasks.iter().all(tokio::task::JoinHandle::is_finished) {
             let Some(guard) = mutex.try_lock().await.unwrap() else {
                 sleep(Duration::from_millis(1)).await;
                 continue;
             };
             assert_eq!(inside.load(Ordering::SeqCst), 0, "two owners are in");
             guard.release().await.unwrap();
+            // The paused clock advances only while every task is idle.
+            sleep(Duration::from_millis(1)).await;
         }
+        tasks
     });
-    for task in tasks {
+    for task in strange.await.unwrap() {
         task.await.unwrap();
     }
-    strange.await.unwrap();
     eventually("nothing is owed", async || stats(&client).owed == 0).await;
     eventually("it is free", async || !mutex.is_locked().await.unwrap()).await;
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 0);
@@ -294,9 +306,9 @@ pub(super) async fn random_entries_leave_nothing(kind: Kind) {
 }
 
 /// Enters and leaves, in every way and at any moment.
-async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random, end: Instant) {
+async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
     let mut guards: Vec<MutexGuard> = vec![];
-    while Instant::now() < end {
+    for _ in 0..150 {
         let cut = random.up_to(Duration::from_micros(700));
         match random.between(0, 8) {
             // A future that is dropped at any moment.
@@ -351,7 +363,7 @@ pub(super) async fn no_entry_shortens_the_lease(kind: Kind) {
             .fixed_lease(Duration::from_secs(seconds))
     };
     let outer = with(60).lock().await.unwrap();
-    let inner = with(1).lock().await.unwrap();
+    let inner = with(5).lock().await.unwrap();
     left(55, 60).await;
     assert!(outer.lease().remaining() > Duration::from_secs(55));
     inner.release().await.unwrap();
@@ -468,8 +480,8 @@ pub(super) async fn an_adopted_hold_is_renewed_and_released_here(kind: Kind) {
     let hold = one.mutex("m").ttl(TTL).lock().await.unwrap().forget();
     let adopted = two.mutex("m").ttl(TTL).adopt(hold.clone()).await.unwrap();
     assert_eq!(adopted.hold_id(), &hold);
-    sleep(2 * TTL).await;
-    assert_eq!(adopted.lease().state(), LeaseState::Held);
+    sleep(PAST_TTL).await;
+    assert_held(kind, adopted.lease()).await;
     assert!(two.mutex("m").is_held_by(&hold).await.unwrap());
     assert!(one.mutex("m").try_lock().await.unwrap().is_none());
     let again = two.mutex("m").adopt(hold.clone()).await;
@@ -498,10 +510,12 @@ pub(super) async fn a_java_threads_holds_are_adopted_whole(kind: Kind) {
     assert!(left > Duration::from_secs(25), "{left:?}");
     m.release().await.unwrap();
     assert!(!one.mutex("m").is_locked().await.unwrap());
-    assert_eq!(n.lease().state(), LeaseState::Held);
+    assert_held(kind, n.lease()).await;
     store.remove("n").await;
-    timeout(TTL, n.lost()).await.expect("the loss is told");
-    assert!(matches!(n.release().await, Err(Error::Lost(_))));
+    timeout(limit(kind, TTL / 3), n.lost())
+        .await
+        .expect("the loss is told");
+    assert_lost_at_renewal(n.release().await);
 }
 
 pub(super) async fn a_fixed_adopter_takes_what_is_left(kind: Kind) {

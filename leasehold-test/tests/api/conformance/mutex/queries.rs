@@ -5,6 +5,8 @@ use std::time::Duration;
 use leasehold::{Client, Error};
 use leasehold_test::{Backend, Kind};
 
+use crate::timing::{PAST_TTL, TTL, assert_lost_at_renewal, limit};
+
 pub(super) async fn a_status_tells_hold_count_and_time_left(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -106,13 +108,12 @@ pub(super) async fn a_list_passes_over_other_keys(kind: Kind) {
 pub(super) async fn a_key_that_became_another_type_is_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let ttl = Duration::from_millis(900);
-    let odd = client.mutex("odd").ttl(ttl).lock().await.unwrap();
-    let sound = client.mutex("sound").ttl(ttl).lock().await.unwrap();
+    let odd = client.mutex("odd").ttl(TTL).lock().await.unwrap();
+    let sound = client.mutex("sound").ttl(TTL).lock().await.unwrap();
     store.plant("odd", "text").await;
-    let lost = tokio::time::timeout(ttl / 3 + store.slack(), odd.lost()).await;
+    let lost = tokio::time::timeout(limit(kind, TTL / 3), odd.lost()).await;
     lost.expect("the next renewal tells");
-    tokio::time::sleep(2 * ttl).await;
+    tokio::time::sleep(PAST_TTL).await;
     sound.release().await.unwrap();
-    assert!(matches!(odd.release().await, Err(Error::Lost(_))));
+    assert_lost_at_renewal(odd.release().await);
 }

@@ -1,10 +1,12 @@
 //! Guards and clients away from their runtime, and runtimes that stall.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, MutexGuard};
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, HANG, Kind};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
@@ -26,7 +28,7 @@ fn held(runtime: &Runtime, kind: Kind) -> (Backend, Client, MutexGuard) {
 
 fn takes_over(runtime: &Runtime, client: &Client) {
     let mutex = client.mutex("m");
-    let next = runtime.block_on(mutex.try_lock_for(Duration::from_secs(10)));
+    let next = runtime.block_on(mutex.try_lock_for(HANG));
     runtime.block_on(next.unwrap().unwrap().release()).unwrap();
 }
 
@@ -96,7 +98,7 @@ pub(super) fn a_client_of_an_ended_runtime_says_closed(kind: Kind) {
             );
         }
         client.close().await;
-        assert!(begun.elapsed() < Duration::from_secs(10));
+        assert!(begun.elapsed() < HANG);
     });
 }
 
@@ -104,20 +106,26 @@ pub(super) async fn a_blocked_thread_makes_holds_uncertain_and_then_lost(kind: K
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let ttl = Duration::from_millis(3_000);
-    let begun = Instant::now();
     let guard = client.mutex("m").ttl(ttl).lock().await.unwrap();
+    let begun = Instant::now();
     let lease = guard.lease();
     assert_eq!(lease.state(), LeaseState::Held);
     // This thread is the whole runtime: nothing renews while it is blocked.
-    block_until(begun + ttl * 6 / 10);
+    block_until(kind, begun + ttl * 6 / 10);
     assert_eq!(lease.state(), LeaseState::Uncertain);
-    block_until(begun + ttl);
+    block_until(kind, begun + ttl);
     assert_eq!(lease.state(), LeaseState::Lost);
     guard.lost().await;
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 }
 
-fn block_until(moment: Instant) {
+/// Lets the clock reach `moment` without running any other task.
+fn block_until(kind: Kind, moment: Instant) {
+    if kind == Kind::Memory {
+        // The first poll moves the paused clock. Awaiting would also yield to the watchdog.
+        let advance = pin!(tokio::time::advance(moment - Instant::now()));
+        let _ = advance.poll(&mut Context::from_waker(Waker::noop()));
+    }
     while Instant::now() < moment {
         std::thread::park_timeout(moment - Instant::now());
     }

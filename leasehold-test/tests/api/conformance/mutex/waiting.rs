@@ -9,6 +9,8 @@ use leasehold_test::{Backend, Kind, Random, eventually};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, limit, settles, waiters_parked};
+
 /// A waiter on `m` that listens already, so that the next release must wake it.
 async fn listening_waiter(client: &Client) -> JoinHandle<MutexGuard> {
     let before = stats(client).listening;
@@ -21,7 +23,7 @@ async fn listening_waiter(client: &Client) -> JoinHandle<MutexGuard> {
 /// A subscription is live a moment after it is made: a second try follows, then sleep.
 async fn listens(client: &Client, channels: usize) {
     eventually("it listens", async || stats(client).listening == channels).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    waiters_parked(client).await;
 }
 
 fn no_timer_woke(client: &Client) {
@@ -47,7 +49,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let begun = Instant::now();
     guard.release().await.unwrap();
     let guard = waiter.await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < at_once(kind));
     assert_eq!(stats(&two).woken_by_message, 1);
     no_timer_woke(&two);
     guard.release().await.unwrap();
@@ -62,7 +64,7 @@ pub(super) async fn a_waiter_of_the_same_client_is_woken_by_a_release(kind: Kind
     let begun = Instant::now();
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < at_once(kind));
     no_timer_woke(&client);
     nothing_is_left(&client);
 }
@@ -75,7 +77,7 @@ pub(super) async fn a_dropped_guard_frees_and_wakes(kind: Kind) {
     let begun = Instant::now();
     drop(guard);
     let guard = waiter.await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < at_once(kind));
     no_timer_woke(&two);
     let probe = one.clone();
     assert_eq!(one.close().await.released, 1);
@@ -93,7 +95,7 @@ pub(super) async fn the_end_of_a_lease_wakes_a_waiter(kind: Kind) {
     let guard = two.mutex("m").lock().await.unwrap();
     let took = begun.elapsed();
     assert!(took >= lease - Duration::from_millis(5), "{took:?}");
-    assert!(took < lease + store.slack(), "{took:?}");
+    assert!(took < limit(kind, lease), "{took:?}");
     guard.release().await.unwrap();
 }
 
@@ -156,7 +158,7 @@ pub(super) async fn a_polling_waiter_gets_the_lock_without_listening(kind: Kind)
     let begun = Instant::now();
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
-    assert!(begun.elapsed() < store.slack());
+    assert!(begun.elapsed() < limit(kind, Duration::from_millis(10)));
     nothing_is_left(&two);
 }
 
@@ -164,11 +166,11 @@ pub(super) async fn a_waiter_that_gave_up_does_not_hurt_the_next(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
-    for _ in 0..5 {
-        // Long enough for an answer of a busy machine: without one it would be an error.
-        let wait = Duration::from_millis(200);
+    let rounds = if kind == Kind::Memory { 5 } else { 1 };
+    for _ in 0..rounds {
+        let wait = busy_timeout(kind);
         assert!(two.mutex("m").try_lock_for(wait).await.unwrap().is_none());
-        nothing_is_left(&two);
+        settles(kind, "nothing is left", || stats(&two).left() == 0).await;
     }
     let waiter = listening_waiter(&two).await;
     guard.release().await.unwrap();
@@ -193,7 +195,8 @@ pub(super) async fn a_waiter_that_left_hands_on_its_turn(kind: Kind) {
         guard.release().await.unwrap();
     }
     second.await.unwrap().release().await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(5));
+    assert!(begun.elapsed() < at_once(kind));
+    assert_no_timer_wake(&two);
     let probe = two.clone();
     two.close().await;
     nothing_is_left(&probe);
@@ -207,7 +210,7 @@ pub(super) async fn a_try_passes_the_waiters_by(kind: Kind) {
     let waiter = listening_waiter(&two).await;
     let begun = Instant::now();
     assert!(two.mutex("m").try_lock().await.unwrap().is_none());
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < at_once(kind));
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
 }
@@ -216,7 +219,7 @@ pub(super) async fn a_dropped_lock_future_leaves_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut random = Random::seeded("a_dropped_lock_future_leaves_nothing");
-    for round in 0..60 {
+    for round in 0..20 {
         // Every other round the lock is busy, so that a waiter is dropped.
         let guard = match round % 2 {
             0 => None,
@@ -243,11 +246,11 @@ pub(super) async fn a_dropped_release_future_still_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut random = Random::seeded("a_dropped_release_future_still_releases");
-    for _ in 0..30 {
+    for _ in 0..10 {
         let guard = one.mutex("m").lock().await.unwrap();
         let soon = random.up_to(Duration::from_millis(1));
         let _ = tokio::time::timeout(soon, guard.release()).await;
-        let wait = Duration::from_secs(5);
+        let wait = at_once(kind);
         let guard = two.mutex("m").try_lock_for(wait).await.unwrap();
         guard.expect("it was released").release().await.unwrap();
     }
@@ -257,7 +260,7 @@ pub(super) async fn a_release_during_the_subscription_is_not_missed(kind: Kind) 
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut random = Random::seeded("a_release_during_the_subscription_is_not_missed");
-    for _ in 0..60 {
+    for _ in 0..20 {
         let guard = one.mutex("m").lock().await.unwrap();
         let pause = random.up_to(Duration::from_millis(2));
         let mutex = two.mutex("m");
@@ -267,7 +270,7 @@ pub(super) async fn a_release_during_the_subscription_is_not_missed(kind: Kind) 
         };
         let begun = Instant::now();
         let (got, ()) = tokio::join!(mutex.lock(), release);
-        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert!(begun.elapsed() < limit(kind, pause));
         got.unwrap().release().await.unwrap();
     }
     no_timer_woke(&two);

@@ -7,12 +7,13 @@ use leasehold_test::{Kind, eventually};
 use tokio::time::sleep;
 
 use super::{of, semaphore};
+use crate::timing::{LEASE, PAST_TTL, TTL};
 
 const MILLI: Duration = Duration::from_millis(1);
 
 pub(super) async fn a_fixed_lease_ends_and_the_permit_comes_back(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
-    let held = of(&one).fixed_lease(500 * MILLI).acquire().await.unwrap();
+    let held = of(&one).fixed_lease(LEASE).acquire().await.unwrap();
     let kept = of(&one).acquire().await.unwrap();
     assert!(of(&two).try_acquire().await.unwrap().is_none());
     held.lost().await;
@@ -41,12 +42,12 @@ pub(super) async fn a_late_release_says_lost_and_gives_nothing_back_twice(kind: 
 
 pub(super) async fn a_renewed_permit_outlives_its_ttl(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 3).await;
-    let semaphore = of(&one).ttl(600 * MILLI);
+    let semaphore = of(&one).ttl(TTL);
     let (held, two_more) = (
         semaphore.acquire().await.unwrap(),
         semaphore.acquire_many(2).await.unwrap(),
     );
-    sleep(1500 * MILLI).await;
+    sleep(PAST_TTL).await;
     assert!(held.is_held() && two_more.is_held());
     assert!(of(&two).try_acquire().await.unwrap().is_none());
     held.release().await.unwrap();
@@ -55,7 +56,7 @@ pub(super) async fn a_renewed_permit_outlives_its_ttl(kind: Kind) {
 
 pub(super) async fn an_extension_prolongs_one_permit_alone(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
-    let short = of(&one).fixed_lease(400 * MILLI);
+    let short = of(&one).fixed_lease(LEASE);
     let (kept, left) = (
         short.acquire().await.unwrap(),
         short.acquire().await.unwrap(),

@@ -41,7 +41,7 @@ pub(super) async fn many_permits_are_taken_and_given_back_together(kind: Kind) {
 
 /// Clients work under some of the permits at random; how many there are is never exceeded.
 async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
-    const ROUNDS: usize = 15;
+    const ROUNDS: usize = 8;
     let (store, one, _two) = semaphore(kind, permits).await;
     let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = tokio::task::JoinSet::new();

@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Permit};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, eventually};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{of, semaphore};
+use crate::timing::{
+    assert_no_timer_wake, assert_timed_out, at_once, busy_timeout, limit, waiters_parked,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,8 +21,7 @@ async fn waiter(client: &Client, permits: u16) -> JoinHandle<Permit> {
     let waiter = tokio::spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
     let waits = async || stats(client).lines > before && stats(client).listening > 0;
     eventually("it listens", waits).await;
-    // A subscription is live a moment after it is made: a second try follows, then sleep.
-    sleep(Duration::from_millis(100)).await;
+    waiters_parked(client).await;
     waiter
 }
 
@@ -31,30 +33,29 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
         let begun = Instant::now();
         held.release().await.unwrap();
         waiter.await.unwrap().release().await.unwrap();
-        assert!(begun.elapsed() < SECOND);
+        assert!(begun.elapsed() < at_once(kind));
         assert_eq!(stats(waiting).woken_by_timer, 0);
         assert_eq!(stats(waiting).left(), 0);
     }
 }
 
 pub(super) async fn a_waiter_gets_a_permit_when_a_lease_ends(kind: Kind) {
-    let (store, one, two) = semaphore(kind, 2).await;
+    let (_store, one, two) = semaphore(kind, 2).await;
     let _long = of(&one).acquire().await.unwrap();
     let begun = Instant::now();
     let _short = of(&one).fixed_lease(SECOND).acquire().await.unwrap();
     let next = of(&two).acquire().await.unwrap();
     let took = begun.elapsed();
-    assert!(took >= SECOND && took < SECOND + store.slack(), "{took:?}");
+    assert!(took >= SECOND && took < limit(kind, SECOND), "{took:?}");
     next.release().await.unwrap();
 }
 
 pub(super) async fn a_bounded_wait_ends_in_its_time(kind: Kind) {
-    let (store, one, two) = semaphore(kind, 1).await;
+    let (_store, one, two) = semaphore(kind, 1).await;
     let held = of(&one).acquire().await.unwrap();
-    let (begun, wait) = (Instant::now(), Duration::from_millis(300));
+    let (begun, wait) = (Instant::now(), busy_timeout(kind));
     assert!(of(&two).try_acquire_for(wait).await.unwrap().is_none());
-    let took = begun.elapsed();
-    assert!(took >= wait && took < wait + store.slack(), "{took:?}");
+    assert_timed_out(kind, begun, wait);
     let none = of(&two).try_acquire_for(Duration::ZERO).await.unwrap();
     assert!(none.is_none());
     held.release().await.unwrap();
@@ -64,8 +65,8 @@ pub(super) async fn a_bounded_wait_gets_a_permit_that_is_released_in_its_time(ki
     let (_store, one, two) = semaphore(kind, 1).await;
     let held = of(&one).acquire().await.unwrap();
     let semaphore = of(&two);
-    let (got, ()) = tokio::join!(semaphore.try_acquire_for(5 * SECOND), async {
-        sleep(Duration::from_millis(200)).await;
+    let (got, ()) = tokio::join!(semaphore.try_acquire_for(HANG), async {
+        waiters_parked(&two).await;
         held.release().await.unwrap();
     });
     got.unwrap().unwrap().release().await.unwrap();
@@ -74,7 +75,6 @@ pub(super) async fn a_bounded_wait_gets_a_permit_that_is_released_in_its_time(ki
 pub(super) async fn who_waits_for_the_number_is_woken_when_it_is_set(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let begun = Instant::now();
     let first = waiter(&one, 1).await;
     assert!(of(&two).try_set_permits(1).await.unwrap());
     let first = first.await.unwrap();
@@ -84,7 +84,7 @@ pub(super) async fn who_waits_for_the_number_is_woken_when_it_is_set(kind: Kind)
     let third = waiter(&one, 1).await;
     of(&two).set_permits(3).await.unwrap();
     let third = third.await.unwrap();
-    assert!(begun.elapsed() < 5 * SECOND);
+    assert_no_timer_wake(&one);
     for permit in [first, second, third] {
         permit.release().await.unwrap();
     }
@@ -99,16 +99,15 @@ pub(super) async fn one_release_of_many_lets_many_in(kind: Kind) {
             tokio::spawn(async move { semaphore.acquire_many(want).await.unwrap() })
         });
         let tasks: Vec<_> = tasks.collect();
-        let waits = async || stats(&two).listening > 0;
-        eventually("somebody listens", waits).await;
-        sleep(Duration::from_millis(100)).await;
+        waiters_parked(&two).await;
         let begun = Instant::now();
         held.release().await.unwrap();
         let mut permits = vec![];
         for task in tasks {
             permits.push(task.await.unwrap());
         }
-        assert!(begun.elapsed() < SECOND, "{wants:?}");
+        assert!(begun.elapsed() < at_once(kind), "{wants:?}");
+        assert_no_timer_wake(&two);
         assert_eq!(of(&one).available_permits().await.unwrap(), 0);
         for permit in permits {
             permit.release().await.unwrap();
@@ -126,12 +125,13 @@ pub(super) async fn who_wants_one_passes_by_who_wants_many(kind: Kind) {
     let begun = Instant::now();
     x.unwrap().release().await.unwrap();
     let single = single.await.unwrap();
-    assert!(begun.elapsed() < SECOND);
+    assert!(begun.elapsed() < at_once(kind));
+    assert_no_timer_wake(&two);
     single.release().await.unwrap();
     y.unwrap().release().await.unwrap();
     // The last of the three comes back by the end of its lease.
     many.await.unwrap().release().await.unwrap();
-    assert!(begun.elapsed() < 4 * SECOND);
+    assert!(begun.elapsed() < limit(kind, 2 * SECOND));
     assert!(z.release().await.is_err());
 }
 

@@ -6,11 +6,14 @@ use leasehold::{Error, RwLock};
 use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::{Instant, sleep};
 
+use crate::timing::{PAST_TTL, TTL, limit};
+
 const SECOND: Duration = Duration::from_secs(1);
 
-async fn lasts(lock: &RwLock, longest: Duration) {
+/// Asserts that the lock expires with a lease of `longest` that was acquired after `begun`.
+async fn lasts(lock: &RwLock, begun: Instant, longest: Duration) {
     let left = lock.remaining().await.unwrap().unwrap();
-    let about = longest.saturating_sub(SECOND)..=longest + SECOND / 2;
+    let about = longest.saturating_sub(begun.elapsed() + SECOND / 100)..=longest + SECOND / 2;
     assert!(about.contains(&left), "{left:?} is not about {longest:?}");
 }
 
@@ -19,14 +22,16 @@ pub(super) async fn no_lease_cuts_another_short(kind: Kind) {
     let (one, two) = store.clients().await;
     let long = one.rw_lock("m").fixed_lease(SECOND * 20);
     let short = two.rw_lock("m").fixed_lease(SECOND / 2);
+    let begun = Instant::now();
     let reader = long.read().await.unwrap();
     let _ = short.read().await.unwrap().forget();
-    lasts(&long, SECOND * 20).await;
+    lasts(&long, begun, SECOND * 20).await;
     // One ends by itself, one gives back before its end.
-    sleep(SECOND / 2 + store.slack()).await;
+    sleep(SECOND * 3 / 5).await;
+    let short = short.fixed_lease(SECOND * 5);
     short.read().await.unwrap().release().await.unwrap();
     assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
-    lasts(&long, SECOND * 19).await;
+    lasts(&long, begun, SECOND * 20).await;
     reader.release().await.unwrap();
     assert_eq!(long.status().await.unwrap(), None);
 }
@@ -36,13 +41,13 @@ pub(super) async fn the_longest_that_stays_decides_how_long_the_lock_lasts(kind:
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m");
     let lease = |seconds| lock.clone().fixed_lease(SECOND * seconds);
-    let longest = lease(60).read().await.unwrap();
     let begun = Instant::now();
+    let longest = lease(60).read().await.unwrap();
     let _ = lease(1).read().await.unwrap().forget();
     let _ = lease(3).read().await.unwrap().forget();
-    lasts(&lock, SECOND * 60).await;
+    lasts(&lock, begun, SECOND * 60).await;
     longest.release().await.unwrap();
-    lasts(&lock, SECOND * 3).await;
+    lasts(&lock, begun, SECOND * 3).await;
     two.rw_lock("m")
         .write()
         .await
@@ -51,19 +56,18 @@ pub(super) async fn the_longest_that_stays_decides_how_long_the_lock_lasts(kind:
         .await
         .unwrap();
     let waited = begun.elapsed();
-    assert!(waited >= SECOND * 3 && waited < SECOND * 3 + store.slack());
+    assert!(waited >= SECOND * 3 && waited < limit(kind, SECOND * 3));
 }
 
 pub(super) async fn renewed_readers_outlive_their_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let ttl = Duration::from_millis(600);
     let readers = [
-        one.rw_lock("m").ttl(ttl).read().await.unwrap(),
-        two.rw_lock("m").ttl(ttl).read().await.unwrap(),
+        one.rw_lock("m").ttl(TTL).read().await.unwrap(),
+        two.rw_lock("m").ttl(TTL).read().await.unwrap(),
     ];
     for _ in 0..4 {
-        sleep(ttl / 2).await;
+        sleep(PAST_TTL / 4).await;
         assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
     }
     for reader in readers {
@@ -83,10 +87,11 @@ pub(super) async fn a_reader_goes_without_harm_to_its_own_write_hold(kind: Kind)
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
+    let begun = Instant::now();
     let writer = lock.clone().fixed_lease(SECOND * 20).write().await.unwrap();
     let short = lock.clone().fixed_lease(SECOND * 2);
     short.read().await.unwrap().release().await.unwrap();
-    lasts(&lock, SECOND * 20).await;
+    lasts(&lock, begun, SECOND * 20).await;
     assert!(two.rw_lock("m").try_read().await.unwrap().is_none());
     writer.release().await.unwrap();
     assert_eq!(lock.status().await.unwrap(), None);
@@ -107,13 +112,13 @@ pub(super) async fn after_a_downgrade_the_readers_lease_counts(kind: Kind) {
         .release()
         .await
         .unwrap();
-    assert!(begun.elapsed() < SECOND + store.slack());
+    assert!(begun.elapsed() < limit(kind, SECOND));
 }
 
 pub(super) async fn a_broken_lock_is_lost_on_both_sides(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let lock = one.rw_lock("m").ttl(SECOND * 3 / 2);
+    let lock = one.rw_lock("m").ttl(TTL);
     let reader = lock.read().await.unwrap();
     assert!(two.rw_lock("m").force_unlock().await.unwrap());
     reader.lost().await;

@@ -1,11 +1,11 @@
 //! Owners on both sides.
 
-use std::time::Duration;
-
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, eventually};
 use tokio::time::sleep;
+
+use crate::timing::{PAST_TTL, TTL, at_once, busy_timeout};
 
 pub(super) async fn an_owner_reads_where_it_writes(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -30,14 +30,15 @@ pub(super) async fn an_owner_that_comes_to_write_lets_its_waiting_readers_in(kin
     let lock = one.rw_lock("m").owner(&one.owner());
     let foreign = two.rw_lock("m").write().await.unwrap();
     // It looks so seldom that the writer comes first.
-    let seldom = Wait::Poll(Backoff::constant(Duration::from_secs(20)));
+    let seldom = Wait::Poll(Backoff::constant(30 * HANG));
     let reads = lock.clone().wait(seldom);
     let reader = tokio::spawn(async move { reads.read().await.unwrap() });
     eventually("it waits", async || stats(&one).owners > 0).await;
-    sleep(Duration::from_millis(100)).await;
+    // This query follows the reader's first request on the same connection.
+    assert!(lock.is_write_locked().await.unwrap());
     foreign.release().await.unwrap();
     let writer = lock.write().await.unwrap();
-    let reader = tokio::time::timeout(store.slack(), reader).await;
+    let reader = tokio::time::timeout(at_once(kind), reader).await;
     reader.unwrap().unwrap().release().await.unwrap();
     assert!(writer.is_held());
     writer.release().await.unwrap();
@@ -51,7 +52,7 @@ pub(super) async fn an_owner_that_reads_is_not_let_in_to_write(kind: Kind) {
     let reader = lock.read().await.unwrap();
     assert!(matches!(lock.write().await, Err(Error::Config(_))));
     assert!(lock.try_write().await.unwrap().is_none());
-    let wait = Duration::from_millis(400);
+    let wait = busy_timeout(kind);
     assert!(lock.try_write_for(wait).await.unwrap().is_none());
     assert_eq!(lock.read_hold_count(&owner).await.unwrap(), 1);
     reader.release().await.unwrap();
@@ -97,13 +98,12 @@ pub(super) async fn entries_of_a_reader_are_counted_and_leave_nothing(kind: Kind
 pub(super) async fn a_read_hold_outlives_the_write_hold_that_let_it_in(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let ttl = Duration::from_millis(600);
-    let lock = one.rw_lock("m").owner(&one.owner()).ttl(ttl);
+    let lock = one.rw_lock("m").owner(&one.owner()).ttl(TTL);
     let writer = lock.write().await.unwrap();
     let reader = lock.read().await.unwrap();
     writer.release().await.unwrap();
     for _ in 0..4 {
-        sleep(ttl / 2).await;
+        sleep(PAST_TTL / 4).await;
         assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
     }
     reader.release().await.unwrap();

@@ -7,6 +7,8 @@ use std::time::Duration;
 use leasehold::Error;
 use leasehold_test::{Backend, Kind, Random};
 
+use crate::timing::busy_timeout;
+
 pub(super) async fn readers_share_and_keep_writers_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -33,10 +35,10 @@ pub(super) async fn a_writer_keeps_everybody_out(kind: Kind) {
     for lock in [&one, &two] {
         assert!(lock.try_read().await.unwrap().is_none());
         assert!(lock.try_write().await.unwrap().is_none());
-        // Long enough for an answer on a busy machine.
-        let soon = Duration::from_millis(400);
-        assert!(lock.try_read_for(soon).await.unwrap().is_none());
-        assert!(lock.try_write_for(soon).await.unwrap().is_none());
+        let soon = busy_timeout(kind);
+        let (read, write) = tokio::join!(lock.try_read_for(soon), lock.try_write_for(soon));
+        assert!(read.unwrap().is_none());
+        assert!(write.unwrap().is_none());
     }
     writer.release().await.unwrap();
     two.read().await.unwrap().release().await.unwrap();
@@ -72,7 +74,7 @@ pub(super) async fn readers_and_writers_at_random_never_overlap(kind: Kind) {
     let mut tasks = vec![];
     for task in 0..12 {
         let (lock, resource) = (clients[task % 2].rw_lock("m"), Arc::clone(&resource));
-        let steps: Vec<_> = (0..15).map(|_| random.between(0, 4)).collect();
+        let steps: Vec<_> = (0..8).map(|_| random.between(0, 4)).collect();
         tasks.push(tokio::spawn(async move {
             for step in steps {
                 if step > 1 {

@@ -9,11 +9,7 @@ use leasehold_test::{Backend, Kind, eventually};
 use tokio::sync::Barrier;
 use tokio::time::Instant;
 
-/// A subscription is live a moment after it is made: a second try follows, then sleep.
-async fn listens(client: &Client) {
-    eventually("it listens", async || stats(client).listening > 0).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
-}
+use crate::timing::{limit, waiters_parked};
 
 fn woken_by_messages_alone(client: &Client) {
     let seen = stats(client);
@@ -42,7 +38,7 @@ pub(super) async fn a_writer_is_woken_by_the_last_reader(kind: Kind) {
     let (first, last) = (one.rw_lock("m").read().await, one.rw_lock("m").read().await);
     let lock = two.rw_lock("m");
     let writer = tokio::spawn(async move { lock.write().await.unwrap() });
-    listens(&two).await;
+    waiters_parked(&two).await;
     first.unwrap().release().await.unwrap();
     assert!(!writer.is_finished());
     last.unwrap().release().await.unwrap();
@@ -57,8 +53,8 @@ pub(super) async fn all_who_want_to_read_come_in_together(kind: Kind) {
     let meet = Arc::new(Barrier::new(40));
     let mut readers = readers_that_meet(&one.rw_lock("m"), &meet, 20);
     readers.extend(readers_that_meet(&two.rw_lock("m"), &meet, 20));
-    listens(&one).await;
-    listens(&two).await;
+    waiters_parked(&one).await;
+    waiters_parked(&two).await;
     writer.release().await.unwrap();
     for reader in readers {
         reader.await.unwrap();
@@ -73,7 +69,7 @@ pub(super) async fn a_downgrade_lets_the_waiting_readers_in(kind: Kind) {
     let writer = one.rw_lock("m").write().await.unwrap();
     let meet = Arc::new(Barrier::new(4));
     let readers = readers_that_meet(&two.rw_lock("m"), &meet, 3);
-    listens(&two).await;
+    waiters_parked(&two).await;
     let reader = writer.downgrade().await.unwrap();
     meet.wait().await;
     for reader in readers {
@@ -94,7 +90,7 @@ pub(super) async fn writers_of_one_client_go_one_by_one(kind: Kind) {
             tokio::spawn(async move { lock.write().await.unwrap().release().await.unwrap() })
         })
         .collect();
-    listens(&two).await;
+    waiters_parked(&two).await;
     assert_eq!(stats(&two).lines, 1);
     reader.release().await.unwrap();
     for writer in writers {
@@ -113,11 +109,11 @@ pub(super) async fn a_writer_learns_that_the_longest_reader_left(kind: Kind) {
     let begun = Instant::now();
     let lock = two.rw_lock("m");
     let writer = tokio::spawn(async move { lock.write().await.unwrap() });
-    listens(&two).await;
+    waiters_parked(&two).await;
     long.release().await.unwrap();
     writer.await.unwrap().release().await.unwrap();
     // Not at the end of the lease of which it was told at first.
-    assert!(begun.elapsed() < lease + store.slack());
+    assert!(begun.elapsed() < limit(kind, lease));
 }
 
 pub(super) async fn whoever_gives_up_leaves_nothing(kind: Kind) {

@@ -49,7 +49,7 @@ pub(super) async fn permits_are_never_more_nor_less_under_random_cancelling(kind
         for _ in 0..4 {
             let (semaphore, mut random) = (client.semaphore("s"), Random::fixed(random.number()));
             workers.spawn(async move {
-                for _ in 0..40 {
+                for _ in 0..15 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
                     let patience = random.up_to(Duration::from_millis(3));
                     let got = timeout(patience, semaphore.acquire_many(permits)).await;

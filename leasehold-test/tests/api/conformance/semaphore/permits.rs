@@ -5,6 +5,8 @@ use std::time::Duration;
 use leasehold::{Error, Semaphore, testing};
 use leasehold_test::{Backend, Kind, eventually};
 
+use crate::timing::LEASE;
+
 /// What Redisson's clients can read.
 const MOST: u32 = i32::MAX.unsigned_abs();
 
@@ -29,8 +31,7 @@ pub(super) async fn permits_are_set_once(kind: Kind) {
 pub(super) async fn a_semaphore_with_a_ttl_ends(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
-    let ttl = Duration::from_millis(300);
-    assert!(semaphore.try_set_permits_with_ttl(3, ttl).await.unwrap());
+    assert!(semaphore.try_set_permits_with_ttl(3, LEASE).await.unwrap());
     assert_eq!(free(&semaphore).await, 3);
     eventually("it ends", async || free(&semaphore).await == 0).await;
     assert!(semaphore.try_set_permits(1).await.unwrap());

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, eventually};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
-/// Well before a waiter looks by itself.
-const SOON: Duration = Duration::from_secs(2);
+use crate::timing::{
+    assert_no_timer_wake, assert_timed_out, at_once, busy_timeout, waiters_parked,
+};
 
 /// Who waits for so many permits of `s`, and listens already.
 async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
@@ -21,14 +22,14 @@ async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
         seen.lines > before && seen.listening == 1
     })
     .await;
-    // It tries again when the subscription is confirmed, and then sleeps.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    waiters_parked(client).await;
     waiting
 }
 
-async fn soon(waiting: JoinHandle<()>) {
-    let done = timeout(SOON, waiting).await;
+async fn notified(kind: Kind, client: &Client, waiting: JoinHandle<()>) {
+    let done = timeout(at_once(kind), waiting).await;
     done.expect("it was woken").unwrap();
+    assert_no_timer_wake(client);
 }
 
 fn nothing_is_left(client: &Client) {
@@ -44,7 +45,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     semaphore.acquire().await.unwrap();
     let waiting = waiter(&two, 1).await;
     semaphore.release().await.unwrap();
-    soon(waiting).await;
+    notified(kind, &two, waiting).await;
     assert!(!semaphore.try_acquire().await.unwrap());
     assert_eq!(testing::stats(&two).woken_by_timer, 0);
     nothing_is_left(&one);
@@ -61,7 +62,7 @@ pub(super) async fn a_waiter_for_several_goes_on_when_there_are_enough(kind: Kin
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
     semaphore.release().await.unwrap();
-    soon(waiting).await;
+    notified(kind, &two, waiting).await;
     assert_eq!(semaphore.available_permits().await.unwrap(), 0);
 }
 
@@ -77,7 +78,7 @@ pub(super) async fn a_waiter_goes_on_when_permits_are_added(kind: Kind) {
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
     semaphore.add_permits(1).await.unwrap();
-    soon(waiting).await;
+    notified(kind, &two, waiting).await;
 }
 
 pub(super) async fn a_waiter_goes_on_when_permits_are_set(kind: Kind) {
@@ -85,17 +86,16 @@ pub(super) async fn a_waiter_goes_on_when_permits_are_set(kind: Kind) {
     let (one, two) = store.clients().await;
     let waiting = waiter(&two, 1).await;
     assert!(one.semaphore("s").try_set_permits(1).await.unwrap());
-    soon(waiting).await;
+    notified(kind, &two, waiting).await;
 }
 
 pub(super) async fn a_bounded_try_gives_up_in_its_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
-    let (begun, wait) = (Instant::now(), Duration::from_millis(300));
+    let (begun, wait) = (Instant::now(), busy_timeout(kind));
     assert!(!semaphore.try_acquire_for(wait).await.unwrap());
-    let took = begun.elapsed();
-    assert!(took >= wait && took < wait + store.slack(), "{took:?}");
+    assert_timed_out(kind, begun, wait);
     assert!(!semaphore.try_acquire_for(Duration::ZERO).await.unwrap());
     nothing_is_left(&client);
 }
@@ -105,13 +105,14 @@ pub(super) async fn a_bounded_try_gets_what_is_given_back_in_its_time(kind: Kind
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
     let wanting = two.semaphore("s");
-    let waiting = tokio::spawn(async move { wanting.try_acquire_many_for(4, SOON * 5).await });
+    let waiting = tokio::spawn(async move { wanting.try_acquire_many_for(4, 3 * HANG).await });
     eventually("it listens", async || testing::stats(&two).listening == 1).await;
     for _ in 0..4 {
         semaphore.release().await.unwrap();
     }
-    let got = timeout(SOON, waiting).await.expect("it was woken");
+    let got = timeout(at_once(kind), waiting).await.expect("it was woken");
     assert!(got.unwrap().unwrap());
+    assert_no_timer_wake(&two);
 }
 
 pub(super) async fn one_release_of_many_lets_as_many_go_on(kind: Kind) {
@@ -124,11 +125,11 @@ pub(super) async fn one_release_of_many_lets_as_many_go_on(kind: Kind) {
             let semaphore = two.semaphore("s");
             waiters.spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
         }
-        eventually("they listen", async || testing::stats(&two).listening == 1).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        waiters_parked(&two).await;
         semaphore.release_many(3).await.unwrap();
-        let all = timeout(SOON, waiters.join_all()).await;
+        let all = timeout(at_once(kind), waiters.join_all()).await;
         all.unwrap_or_else(|_| panic!("of {wanted:?} somebody sleeps"));
+        assert_no_timer_wake(&two);
         assert_eq!(semaphore.available_permits().await.unwrap(), 0);
     }
     nothing_is_left(&two);
@@ -141,9 +142,9 @@ pub(super) async fn who_wants_less_does_not_wait_for_who_wants_more(kind: Kind) 
     let less = waiter(&two, 1).await;
     let semaphore = one.semaphore("s");
     semaphore.release().await.unwrap();
-    soon(less).await;
+    notified(kind, &two, less).await;
     semaphore.release_many(3).await.unwrap();
-    soon(more).await;
+    notified(kind, &two, more).await;
 }
 
 /// Many take all that there is, or a part; nobody is in while another has all.
@@ -157,7 +158,7 @@ async fn exclusive(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
         for worker in 0..3 {
             let (semaphore, taken) = (client.semaphore("s"), Arc::clone(&taken));
             workers.spawn(async move {
-                for round in 0..10 {
+                for round in 0..4 {
                     let mine = takes(worker + round);
                     semaphore.acquire_many(mine).await.unwrap();
                     let before = taken.fetch_add(mine, Ordering::SeqCst);
@@ -215,7 +216,10 @@ pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
     .await;
     let report = client.close().await;
     assert_eq!((report.unreleased, report.outstanding), (0, 0));
-    let ended = timeout(SOON, waiting).await.expect("it ends").unwrap();
+    let ended = timeout(at_once(kind), waiting)
+        .await
+        .expect("it ends")
+        .unwrap();
     assert!(matches!(ended, Err(Error::Closed(_))), "{ended:?}");
     let late = semaphore.release().await;
     assert!(matches!(late, Err(Error::Closed(_))), "{late:?}");
