@@ -1,13 +1,10 @@
 //! Ways to a server: Unix sockets, labels, prefixes. Against real servers.
 
-use std::time::Duration;
-
 use leasehold::{Client, Error, Refusal};
-use leasehold_test::{Server, eventually};
+use leasehold_test::{HANG, Server, eventually};
 use tokio::time::timeout;
 
-/// Long enough for everything that must happen, short of any TTL in these tests.
-const SOON: Duration = Duration::from_secs(8);
+use crate::support::TTL;
 
 #[tokio::test]
 async fn a_unix_socket_is_used_with_database_user_and_password() {
@@ -47,7 +44,7 @@ async fn a_unix_socket_is_used_with_database_user_and_password() {
     })
     .await;
     guard.release().await.unwrap();
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     // Connections that follow lost ones use all of it, too.
     server
         .query::<u64>(&["CLIENT", "KILL", "USER", "ann"])
@@ -85,7 +82,7 @@ async fn connections_are_called_by_the_label() {
     })
     .await;
     guard.release().await.unwrap();
-    drop(timeout(SOON, waiting).await.unwrap().unwrap());
+    drop(timeout(HANG, waiting).await.unwrap().unwrap());
     for bad in ["a\nb", &"x".repeat(101)] {
         let error = Client::builder().label(bad).connect(&server.url()).await;
         assert!(matches!(error, Err(Error::Config(_))), "{error:?}");
@@ -104,15 +101,16 @@ async fn kn_07_each_key_and_channel_has_the_prefix_once() {
     let stream = tokio::net::TcpStream::connect(("127.0.0.1", server.port())).await;
     let mut monitor = BufReader::new(stream.unwrap());
     monitor.write_all(b"MONITOR\r\n").await.unwrap();
+    monitor.read_line(&mut String::new()).await.unwrap();
     let guard = one.mutex("m").lock().await.unwrap();
-    let mutex = two.mutex("m").ttl(Duration::from_millis(300));
+    let mutex = two.mutex("m").ttl(TTL);
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
     eventually("it listens", async || {
         leasehold::testing::stats(&two).listening == 1
     })
     .await;
     guard.release().await.unwrap();
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     eventually("it is renewed", async || {
         leasehold::testing::stats(&two).renewal_batches > 0
     })

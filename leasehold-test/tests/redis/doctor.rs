@@ -6,7 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use leasehold::{Client, Error, Examined, Finding, Refusal, Severity, Topic};
 use leasehold_test::server::ask;
-use leasehold_test::{Cluster, Group, Server, eventually};
+use leasehold_test::{Cluster, Group, Port, Server, eventually};
+
+use crate::support::{NO_SYNC_DELAY, WAIT};
 
 /// Keeps all that it is told.
 const SOUND: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
@@ -130,13 +132,14 @@ async fn a_server_that_takes_no_writes_or_soon_no_more_is_found() {
 
 #[tokio::test]
 async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
-    let master = Server::start_with(&SOUND).await;
+    let master = Server::start_with(&[&SOUND[..], &NO_SYNC_DELAY].concat()).await;
     let port = master.port().to_string();
     let of = ["--replicaof", "127.0.0.1", &port];
     let replica = Server::start_with(&[&SOUND[..], &of].concat()).await;
     eventually("the replica follows", async || {
         let info: String = master.query(&["INFO", "replication"]).await;
-        info.contains("state=online")
+        let link: String = replica.query(&["INFO", "replication"]).await;
+        info.contains("state=online") && link.contains("master_link_status:up")
     })
     .await;
 
@@ -163,7 +166,7 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
     assert_eq!(severity(&examine(&both).await, &replica, Topic::Role), None);
 
     replica.pause();
-    let both = Client::builder().connect_timeout(std::time::Duration::from_millis(500));
+    let both = Client::builder().connect_timeout(WAIT);
     let all = both.examine(&master.url()).await.unwrap();
     assert_eq!(severity(&all, &replica, Topic::Reach), Some(Severity::Note));
     replica.resume();
@@ -247,8 +250,7 @@ async fn each_right_that_is_missing_is_named() {
 
 #[tokio::test]
 async fn sentinels_that_are_too_few_are_found() {
-    let settings = [("down-after-milliseconds", "500")];
-    let mut group = Group::start_with(&SOUND, &settings).await;
+    let mut group = Group::start_with(&SOUND, &[]).await;
     let all = examine(&group.url()).await;
     assert_eq!(all.len(), 4, "the sentinels, and three servers: {all:#?}");
     assert_eq!(all[0].findings, vec![]);
@@ -256,13 +258,18 @@ async fn sentinels_that_are_too_few_are_found() {
         severity(&all, &group.servers[0], Topic::Failover),
         Some(Severity::Warning)
     );
-    let one = group
-        .url()
-        .replace(&format!(":{},", group.sentinels[0].port()), ":1,");
+    let closed = Port::reserve();
+    let one = group.url().replace(
+        &format!(":{},", group.sentinels[0].port()),
+        &format!(":{},", closed.number()),
+    );
     assert_eq!(examine(&one).await[0].worst(), Some(Severity::Warning));
 
     group.sentinels[1].kill();
     group.sentinels[2].kill();
+    // Only now, so that the sentinel does not report a slow peer as down in the checks above.
+    let detect = ["SENTINEL", "SET", "locks", "down-after-milliseconds", "500"];
+    group.sentinels[0].query::<()>(&detect).await;
     eventually("nobody could choose another master", async || {
         let all = examine(&group.url()).await;
         let findings = all[0].findings.iter();
@@ -319,7 +326,9 @@ async fn a_server_that_cannot_be_looked_at_is_an_error() {
     let known = format!("redis://:hunter2@127.0.0.1:{}/", server.port());
     let all = examine(&known).await.unwrap();
     assert!(!format!("{all:?}").contains("hunter2"));
-    let error = examine("redis://127.0.0.1:1/").await.unwrap_err();
+    let closed = Port::reserve();
+    let url = format!("redis://127.0.0.1:{}/", closed.number());
+    let error = examine(&url).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(matches!(examine("http://a").await, Err(Error::Config(_))));
 }

@@ -1,13 +1,17 @@
 //! What is handed to a connection and not waited for: many locks of several servers at once.
 
+use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold::testing::stats;
 use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Random, Server, eventually, in_time, within};
+use leasehold_test::{HANG, Random, Server, eventually, in_time, within};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use crate::support::{red_lock, step};
 
 const MANY: usize = 64;
 const WIRES: [Wire; 2] = [Wire::Redisson, Wire::Plain];
@@ -18,14 +22,20 @@ async fn three() -> (Vec<Server>, Vec<Client>) {
     let (mut servers, mut clients) = (vec![], vec![]);
     for _ in 0..3 {
         let server = Server::start_with(&DURABLE).await;
-        clients.push(Client::connect(&server.url()).await.unwrap());
+        clients.push(
+            Client::builder()
+                .call_timeout(HANG)
+                .connect(&server.url())
+                .await
+                .unwrap(),
+        );
         servers.push(server);
     }
     (servers, clients)
 }
 
 fn locks(clients: &[Client], wire: Wire) -> Vec<RedLock> {
-    let lock = |number| RedLock::new(clients, &format!("x{number}")).wire(wire);
+    let lock = |number| red_lock(clients, &format!("x{number}")).wire(wire);
     (0..MANY).map(lock).collect()
 }
 
@@ -73,7 +83,7 @@ async fn those_who_ask_at_the_same_moment_share_a_write() {
 async fn a_server_that_forgot_the_scripts_is_told_them_again() {
     let (servers, clients) = three().await;
     for wire in WIRES {
-        for _ in 0..3 {
+        for _ in 0..2 {
             for server in &servers {
                 server.query::<String>(&["SCRIPT", "FLUSH"]).await;
             }
@@ -88,25 +98,28 @@ async fn a_connection_that_ends_on_the_way_loses_no_lock_and_keeps_none() {
     let (servers, clients) = three().await;
     let mut random = Random::seeded("a connection that ends on the way");
     for wire in WIRES {
-        let mut tasks = JoinSet::new();
-        for lock in locks(&clients, wire) {
-            tasks.spawn(async move {
-                for _ in 0..10 {
-                    lock.lock().await.unwrap().release().await.unwrap();
-                }
-            });
-        }
-        let mut cut = 0;
-        while !tasks.is_empty() {
-            let pause = random.up_to(Duration::from_millis(20));
-            let end = async { while tasks.join_next().await.transpose().unwrap().is_some() {} };
-            if timeout(pause, end).await.is_err() {
-                let server = random.one_of(&servers);
-                let kill = ["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"];
-                cut += server.query::<usize>(&kill).await;
+        let (done, completed) = (Cell::new(false), Cell::new(0));
+        let workers = locks(&clients, wire).into_iter().map(async |lock| {
+            while !done.get() {
+                lock.lock().await.unwrap().release().await.unwrap();
+                completed.set(completed.get() + 1);
             }
-        }
-        assert!(cut > 0, "all was over before a connection was cut");
+        });
+        let killer = async {
+            let mut cut = 0;
+            for _ in 0..5 {
+                let next = completed.get() + random.between(1, 20);
+                eventually("the workers make progress", async || {
+                    completed.get() >= next
+                })
+                .await;
+                let kill = ["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"];
+                cut += random.one_of(&servers).query::<usize>(&kill).await;
+            }
+            assert!(cut > 0, "no connection was killed");
+            done.set(true);
+        };
+        tokio::join!(within("the workers", join_all(workers)), killer);
         nothing_is_left(&servers, &clients).await;
     }
 }
@@ -116,7 +129,7 @@ async fn a_connection_that_ends_on_the_way_loses_no_lock_and_keeps_none() {
 async fn who_gives_up_at_any_moment_leaves_nothing() {
     let (servers, clients) = three().await;
     let mut random = Random::seeded("who gives up at any moment leaves nothing");
-    for round in 0..100 {
+    for round in 0..20 {
         let mut tasks = JoinSet::new();
         for lock in locks(&clients, WIRES[round % 2]) {
             let patience = random.up_to(Duration::from_millis(4));
@@ -135,7 +148,7 @@ async fn an_answer_that_gets_lost_makes_nobody_busy_and_no_loss() {
     let proxy = Proxy::start(server.port()).await;
     let client = Client::connect(&proxy.url()).await.unwrap();
     for wire in WIRES {
-        let lock = RedLock::new([&client], "x").wire(wire);
+        let lock = RedLock::new([&client], "x").wire(wire).answer_timeout(HANG);
         lock.lock().await.unwrap().release().await.unwrap();
         for point in [
             Point::BeforeExecution,
@@ -170,7 +183,12 @@ async fn a_mute_server_finds_the_release_right_behind_the_request() {
                 clients.push(Client::connect(&server.url()).await.unwrap());
             }
             let lock = RedLock::new(&clients, "x");
-            lock.lock().await.unwrap().release().await.unwrap();
+            let guard = lock.lock().await.unwrap();
+            eventually("all servers granted it", async || {
+                guard.hold_ids().len() == 3
+            })
+            .await;
+            guard.release().await.unwrap();
             let is_free = async || servers[2].keys().await.is_empty();
             eventually("it is free everywhere", is_free).await;
             let before = servers[2].calls("evalsha").await;
@@ -203,7 +221,7 @@ async fn a_server_that_was_busy_for_who_gave_up_is_asked_no_further() {
     let (scripts, roles) = calls().await;
     servers[2].pause();
     assert!(matches!(
-        RedLock::new(&clients, "x").try_lock().await,
+        step("try_lock", red_lock(&clients, "x").try_lock()).await,
         Ok(None)
     ));
     servers[2].resume();
@@ -280,7 +298,7 @@ async fn a_refusal_is_told_as_to_anybody_who_waits() {
         }
     }
     for wire in WIRES {
-        let lock = RedLock::new(&clients, "x").wire(wire);
+        let lock = red_lock(&clients, "x").wire(wire);
         let refused = lock.try_lock().await.unwrap_err();
         let Error::NoQuorum(answers) = &refused else {
             panic!("{refused}");

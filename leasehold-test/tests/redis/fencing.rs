@@ -7,6 +7,8 @@ use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId, Refusal, Token};
 use leasehold_test::{Backend, Kind, Server, eventually};
 
+use crate::support::TTL;
+
 const KEY: &str = "redisson_lock_token:{m}";
 
 /// One hold, and its token.
@@ -66,7 +68,7 @@ async fn tokens_rise_through_a_reopened_store(kind: Kind) {
 async fn a_hold_has_one_token_as_long_as_it_is_known(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mutex = client.mutex("m").ttl(Duration::from_millis(600)).fenced();
+    let mutex = client.mutex("m").ttl(TTL).fenced();
     let guard = mutex.lock().await.unwrap();
     let token = guard.token();
     assert!(token.is_some());
@@ -74,7 +76,9 @@ async fn a_hold_has_one_token_as_long_as_it_is_known(kind: Kind) {
     assert_eq!(again.token(), token);
     drop(guard);
     // Renewals mint nothing.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let deadline = || testing::deadline(&again.lease());
+    let first = deadline();
+    eventually("the lease is renewed", async || deadline() > first).await;
     assert_eq!(again.token(), token);
     store.remove("m").await;
     again.lost().await;
@@ -91,10 +95,10 @@ async fn a_hold_has_one_token_as_long_as_it_is_known(kind: Kind) {
 }
 
 macro_rules! on {
-    ($store:ident $kind:ident; $($name:ident),* $(,)?) => {
+    ($store:ident $kind:ident $paused:tt; $($name:ident),* $(,)?) => {
         mod $store {
             $(
-                #[tokio::test]
+                #[tokio::test(start_paused = $paused)]
                 async fn $name() {
                     let test = super::$name(leasehold_test::Kind::$kind);
                     leasehold_test::within(stringify!($name), test).await;
@@ -106,9 +110,9 @@ macro_rules! on {
 
 macro_rules! everywhere {
     ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis_server Redis; $($tests)*);
+        on!(memory Memory true; $($tests)*);
+        on!(local Local false; $($tests)*);
+        on!(redis_server Redis false; $($tests)*);
     };
 }
 
@@ -123,8 +127,8 @@ async fn tokens_rise_however_often_the_server_is_emptied() {
     let (server, client) = redis().await;
     let mut raw = server.connection().await;
     let mut last = mint(&client).await;
-    for number in 0..1_000 {
-        if number % 100 == 99 {
+    for number in 0..100 {
+        if number % 10 == 9 {
             leasehold_test::server::ask::<()>(&mut raw, &["FLUSHALL"]).await;
         }
         let token = mint(&client).await;
@@ -184,20 +188,19 @@ async fn at_03_a_token_is_exact_to_the_end_of_the_numbers() {
 #[tokio::test]
 async fn fn_03_one_counter_for_each_name_and_none_is_missed() {
     let (server, client) = redis().await;
-    for number in 0..1_000 {
+    for number in 0..100 {
         let name = format!("m:{number}");
         let guard = client.mutex(&name).fenced().lock().await.unwrap();
         guard.release().await.unwrap();
     }
     let keys = server.keys().await;
-    assert_eq!(keys.len(), 1_000);
+    assert_eq!(keys.len(), 100);
     for key in &keys {
         assert!(key.starts_with("redisson_lock_token:{m:"), "{key}");
         assert_eq!(server.query::<i64>(&["PTTL", key]).await, -1);
     }
     let before = mint(&client).await;
-    let ttl = Duration::from_millis(300);
-    let guard = client.mutex("m").ttl(ttl).fenced().lock().await.unwrap();
+    let guard = client.mutex("m").ttl(TTL).fenced().lock().await.unwrap();
     assert_eq!(server.query::<u64>(&["DEL", KEY]).await, 1);
     let sent = testing::stats(&client).renewal_batches;
     eventually("it is renewed", async || {

@@ -22,4 +22,6 @@ mod redis_store;
 mod rights;
 mod rw_wire;
 mod scripts;
+mod smoke;
+mod support;
 mod tls;

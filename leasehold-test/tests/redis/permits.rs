@@ -19,10 +19,15 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, PermitCall};
 use leasehold::{Client, Error, PermitSemaphore, Refusal};
 use leasehold_test::proxy::{Aim, Point, Then};
-use leasehold_test::{Proxy, Random, Server, eventually, soak, within};
+use leasehold_test::time::TEST_TIMEOUT;
+use leasehold_test::{HANG, Proxy, Random, Server, eventually, soak, within};
 use redis::RedisResult;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::support::{
+    LONG, NO_SYNC_DELAY, TTL, WAIT, flush_retries, long_timeouts, raw_connection, step,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The end that Redisson gives to a permit without a lease.
@@ -95,7 +100,10 @@ async fn the_states_are_those_that_redisson_sees() {
         unreachable!("one permit is out");
     };
     assert_eq!(id, permit.hold_id().as_str());
-    assert!((begun + 30_000..begun + 35_000).contains(end), "{end}");
+    assert!(
+        (begun + 30_000..=now(&server).await + 30_000).contains(end),
+        "{end}"
+    );
     semaphore.set_permits(5).await.unwrap();
     assert_eq!(
         (number(&server).await, told.next().await),
@@ -147,11 +155,9 @@ async fn several_permits_are_as_many_entries() {
 async fn permits_of_redisson_count_and_come_back_with_their_leases() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(1).await.unwrap();
-    redisson_takes(&server, ONE, now(&server).await + 1_000).await;
+    redisson_takes(&server, ONE, now(&server).await + 1_500).await;
     assert!(semaphore.try_acquire().await.unwrap().is_none());
-    let begun = Instant::now();
-    let permit = within("the permit", semaphore.acquire()).await.unwrap();
-    assert!(begun.elapsed() < 2 * SECOND);
+    let permit = step("the permit", semaphore.acquire()).await.unwrap();
     assert_eq!(
         (out(&server).await.len(), number(&server).await),
         (1, Some(0))
@@ -187,7 +193,7 @@ async fn ten_thousand_expired_permits_are_free_and_no_call_does_much() {
     leave_expired(&server, 20_000).await;
     assert_eq!(number(&server).await, Some(0));
     assert_eq!(semaphore.available_permits().await.unwrap(), ALL);
-    let left = async || out(&server).await.len();
+    let left = async || server.query::<usize>(&["ZCARD", OUT]).await;
     assert_eq!(left().await, 20_000);
     let mut before = 20_000;
     for permits in [1, 1000, 7] {
@@ -210,7 +216,7 @@ async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
     semaphore.set_permits(1).await.unwrap();
     redisson_takes(&server, ONE, NEVER).await;
     let before = server.calls("evalsha").await;
-    let (begun, wait) = (Instant::now(), 2 * SECOND);
+    let (begun, wait) = (Instant::now(), WAIT);
     assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
     assert!(begun.elapsed() >= wait);
     let asked = server.calls("evalsha").await - before;
@@ -247,12 +253,12 @@ async fn permits_that_ran_out_are_free_also_where_fewer_were_set() {
 async fn a_semaphore_with_an_end_leaves_no_key() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(2).await.unwrap();
-    assert_eq!(server.query::<u64>(&["PEXPIRE", "s", "1500"]).await, 1);
+    assert_eq!(server.query::<u64>(&["PEXPIRE", "s", "2000"]).await, 1);
     semaphore.add_permits(1).await.unwrap();
     let permit = semaphore.acquire().await.unwrap();
     for key in ["s", OUT] {
         let left: i64 = server.query(&["PTTL", key]).await;
-        assert!((1..=1500).contains(&left), "{key} {left}");
+        assert!((1..=2000).contains(&left), "{key} {left}");
     }
     eventually("no key is left", async || server.keys().await.is_empty()).await;
     assert!(matches!(permit.release().await, Err(Error::Lost(_))));
@@ -350,7 +356,10 @@ fn scripts() -> impl Iterator<Item = &'static str> {
 
 #[tokio::test]
 async fn a_replica_answers_no_script_whatever_stands_there() {
-    let (master, replica) = (Server::start().await, Server::start().await);
+    let (master, replica) = (
+        Server::start_with(&NO_SYNC_DELAY).await,
+        Server::start().await,
+    );
     let port = master.port().to_string();
     replica
         .query::<()>(&["REPLICAOF", "127.0.0.1", &port])
@@ -393,8 +402,7 @@ async fn a_missing_right_leaves_no_permit_half_taken_or_half_returned() {
         ];
         server.query::<()>(&user).await;
         let url = format!("redis://{right}:any@127.0.0.1:{}/", server.port());
-        let user = redis::Client::open(url).unwrap();
-        let mut connection = user.get_multiplexed_async_connection().await.unwrap();
+        let mut connection = raw_connection(&url).await;
         for name in ["permit_acquire", "permit_release"] {
             server.query::<()>(&["DEL", OUT]).await;
             server.query::<()>(&["SET", "s", "3"]).await;
@@ -477,9 +485,13 @@ async fn struck(server: &Server, script: &str, point: Point, then: Then, stays: 
     let what = format!("{script} {point:?} {then:?} {stays}");
     let proxy = Proxy::start(server.port()).await;
     let hasty = Client::builder().response_timeout(SECOND / 2);
-    let subject = hasty.call_timeout(20 * SECOND).connect(&proxy.url()).await;
+    let subject = hasty
+        .connect_timeout(HANG)
+        .call_timeout(HANG)
+        .connect(&proxy.url())
+        .await;
     let subject = subject.unwrap();
-    let others = Client::connect(&server.url()).await.unwrap();
+    let others = long_timeouts().connect(&server.url()).await.unwrap();
     let others = others.permit_semaphore(&what);
     others.set_permits(3).await.unwrap();
     let semaphore = subject.permit_semaphore(&what).fixed_lease(60 * SECOND);
@@ -547,7 +559,7 @@ async fn a_request_for_permits_may_fail_anywhere() {
 async fn a_hold_that_lost_one_of_its_permits_is_lost() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(5).await.unwrap();
-    let three = semaphore.ttl(SECOND).acquire_many(3).await.unwrap();
+    let three = semaphore.ttl(TTL).acquire_many(3).await.unwrap();
     // Somebody gives one of them back, as a Java program can.
     let ids: Vec<Vec<u8>> = server.query(&["ZRANGE", OUT, "1", "1"]).await;
     let mut connection = server.connection().await;
@@ -569,17 +581,23 @@ async fn everything(url: &str) -> leasehold::Result<bool> {
     let (one, two) = (connect().await?, connect().await?);
     let (ours, theirs) = (one.permit_semaphore("s"), two.permit_semaphore("s"));
     ours.set_permits(1).await?;
-    let held = ours.fixed_lease(SECOND).acquire().await?;
+    let held = ours.fixed_lease(LONG).acquire().await?;
     let waiter = tokio::spawn(async move {
         let permit = theirs.acquire().await?;
         theirs.available_permits().await?;
         permit.release().await?;
         theirs.delete().await
     });
-    let waits = async || testing::stats(&two).listening == 1 || waiter.is_finished();
-    eventually("it waits", waits).await;
-    sleep(SECOND / 10).await;
-    held.extend(2 * SECOND).await?;
+    eventually(
+        "the waiter is subscribed, polls or has failed",
+        async || {
+            let stats = testing::stats(&two);
+            stats.live == 1 || stats.woken_by_timer > 1 || waiter.is_finished()
+        },
+    )
+    .await;
+    flush_retries(&two).await;
+    held.extend(2 * LONG).await?;
     held.release().await?;
     waiter.await.unwrap()?;
     Ok(testing::stats(&two).woken_by_message > 0)
@@ -631,10 +649,10 @@ async fn the_user_of_the_manual_takes_permits_and_misses_each_right() {
 }
 
 /// So many rounds prove something.
-const ROUNDS: usize = 50;
+const ROUNDS: usize = 100;
 
 /// One worker behind connections that are cut at random, which also gives up at random. It goes on
-/// for a while if chance has left all of them with few rounds.
+/// until the workers have together completed more than [`ROUNDS`] rounds.
 async fn works(
     client: Client,
     inside: Arc<AtomicU16>,
@@ -642,10 +660,8 @@ async fn works(
     mut random: Random,
 ) -> Client {
     let semaphore = client.permit_semaphore("s");
-    let end = Instant::now() + soak(5 * SECOND);
-    let last = end + 20 * SECOND;
-    let is_enough = || rounds.load(Ordering::SeqCst) > ROUNDS || Instant::now() >= last;
-    while Instant::now() < end || !is_enough() {
+    let end = Instant::now() + soak(Duration::ZERO);
+    while Instant::now() < end || rounds.load(Ordering::SeqCst) <= ROUNDS {
         let want = if random.between(0, 3) == 0 { 2 } else { 1 };
         let patience = SECOND / 100 + random.up_to(SECOND);
         let Ok(Ok(held)) = timeout(patience, semaphore.acquire_many(want)).await else {
@@ -682,7 +698,9 @@ async fn connections_that_fail_at_random_neither_add_nor_lose_a_permit() {
         proxy.disturb(random.between(0, u64::MAX), 30);
         proxies.push(proxy);
     }
-    let clients = workers.join_all().await;
+    let clients = timeout(TEST_TIMEOUT + soak(Duration::ZERO), workers.join_all())
+        .await
+        .expect("the workers hang");
     // Who closes while nothing gets through leaves permits to their leases.
     proxies.iter().for_each(Proxy::calm);
     for client in clients {
@@ -690,8 +708,6 @@ async fn connections_that_fail_at_random_neither_add_nor_lose_a_permit() {
         eventually("a client owes nothing", owes_nothing).await;
         assert_eq!(client.close().await.unreleased, 0);
     }
-    let rounds = rounds.load(Ordering::SeqCst);
-    assert!(rounds > ROUNDS, "only {rounds} rounds");
     let permits = (
         semaphore.permits().await.unwrap(),
         inside.load(Ordering::SeqCst),

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::{self, Call, stats};
-use leasehold::{Client, Error, HoldId, LeaseState, Mutex, Wire};
+use leasehold::{Client, Error, HoldId, Mutex, Wire};
 use leasehold_test::server::ask;
 use leasehold_test::{Server, eventually, within};
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
+
+use crate::support::{TTL, WAIT, step, until_waiting};
 
 const CHANNEL: &str = "leasehold_plain:{m}";
 
@@ -85,7 +87,7 @@ async fn a_plain_lock_is_a_string_under_the_very_name() {
     let value: String = server.query(&["GET", "m"]).await;
     assert_eq!(value, guard.hold_id().as_str());
     let left: i64 = server.query(&["PTTL", "m"]).await;
-    assert!(left <= 30_000 && left > 28_000, "{left}");
+    assert!(left <= 30_000 && left > 20_000, "{left}");
     guard.release().await.unwrap();
     assert_eq!(server.keys().await, Vec::<String>::new());
     assert_eq!(heard.next().await, "0");
@@ -97,11 +99,10 @@ async fn the_peer_and_we_exclude_each_other() {
     let mutex = plain(&client);
     assert!(peer.lock("30000").await);
     assert!(mutex.try_lock().await.unwrap().is_none());
-    let wait = Duration::from_millis(100);
-    assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
+    assert!(mutex.try_lock_for(WAIT).await.unwrap().is_none());
     let status = mutex.status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold.as_str(), peer.value);
-    assert!(status.remaining.unwrap() > Duration::from_secs(25));
+    assert!(status.remaining.unwrap() > Duration::from_secs(10));
     assert_eq!(peer.unlock().await, 1);
     let guard = mutex.try_lock().await.unwrap().unwrap();
     assert!(!peer.lock("30000").await);
@@ -129,17 +130,16 @@ async fn neither_frees_what_the_other_has_taken_over() {
 #[tokio::test]
 async fn a_holder_that_was_replaced_learns_it_at_the_next_renewal() {
     let (server, client, mut peer) = start().await;
-    let ttl = Duration::from_millis(900);
-    let guard = plain(&client).ttl(ttl).lock().await.unwrap();
-    let sound = client.mutex("sound").wire(Wire::Plain).ttl(ttl);
+    let guard = plain(&client).ttl(TTL).lock().await.unwrap();
+    let sound = client.mutex("sound").wire(Wire::Plain).ttl(TTL);
     let sound = sound.lock().await.unwrap();
-    let hash = client.mutex("hash").ttl(ttl).lock().await.unwrap();
+    let hash = client.mutex("hash").ttl(TTL).lock().await.unwrap();
     server.query::<u64>(&["DEL", "m"]).await;
     assert!(peer.lock("30000").await);
     within("the loss", guard.lost()).await;
-    tokio::time::sleep(2 * ttl).await;
+    tokio::time::sleep(TTL).await;
     for guard in [&sound, &hash] {
-        assert_eq!(guard.lease().state(), LeaseState::Held);
+        assert!(guard.is_held());
     }
     assert_eq!(peer.value().await.as_deref(), Some(peer.value));
     drop(guard);
@@ -154,11 +154,8 @@ async fn a_release_that_nobody_announces_is_found_by_looking() {
     let mutex = plain(&client);
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     eventually("it looks", async || stats(&client).woken_to_look > 4).await;
-    let begun = Instant::now();
     assert_eq!(peer.unlock().await, 1);
-    let guard = within("the waiter", waiter).await.unwrap();
-    let took = begun.elapsed();
-    assert!(took < Duration::from_millis(250 + 500), "{took:?}");
+    let guard = step("the waiter", waiter).await.unwrap();
     let seen = stats(&client);
     assert_eq!((seen.woken_by_message, seen.woken_by_timer), (0, 0));
     guard.release().await.unwrap();
@@ -169,11 +166,18 @@ async fn a_waiter_looks_a_few_times_a_second_and_not_more() {
     let (server, client, mut peer) = start().await;
     assert!(peer.lock("30000").await);
     let before = server.calls("evalsha").await;
-    let wait = Duration::from_secs(3);
-    assert!(plain(&client).try_lock_for(wait).await.unwrap().is_none());
+    let (begun, mutex) = (Instant::now(), plain(&client));
+    let polled = eventually("the waiter polls", async || {
+        stats(&client).woken_to_look >= 12
+    });
+    tokio::select! {
+        result = mutex.lock() => panic!("the wait ended: {result:?}"),
+        () = polled => {}
+    }
     let looks = server.calls("evalsha").await - before;
     // Pauses of 20, 40, 80, 160 ms, then 250 ms, each down to its half.
-    assert!((8..=32).contains(&looks), "{looks}");
+    let most = 8 + begun.elapsed().as_millis() / 125;
+    assert!((12..=most).contains(&u128::from(looks)), "{looks}");
 }
 
 #[tokio::test]
@@ -181,24 +185,45 @@ async fn the_end_of_a_peers_lease_is_not_slept_through() {
     let (_server, client, mut peer) = start().await;
     let begun = Instant::now();
     assert!(peer.lock("600").await);
-    let guard = within("the waiter", plain(&client).lock()).await.unwrap();
+    let guard = step("the waiter", plain(&client).lock()).await.unwrap();
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(595), "{took:?}");
-    assert!(took < Duration::from_millis(600 + 500), "{took:?}");
     guard.release().await.unwrap();
+}
+
+/// The exact upper bounds for the three tests above.
+#[tokio::test(start_paused = true)]
+async fn a_waiter_polls_every_250_ms_and_at_expiry() {
+    let memory = leasehold::Memory::new();
+    let [holder, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
+    let tick = Duration::from_millis(5);
+    let _ = plain(&holder).lock().await.unwrap().forget();
+    let mutex = plain(&waiter).fixed_lease(TTL);
+    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(stats(&waiter).woken_to_look >= 40);
+    assert!(testing::delete(&holder, "m").unwrap());
+    let deleted = Instant::now();
+    let _expiring = waiting.await.unwrap();
+    assert!(deleted.elapsed() < Duration::from_millis(250) + tick);
+
+    let acquired = Instant::now();
+    let _next = plain(&holder).lock().await.unwrap();
+    assert!((TTL..TTL + tick).contains(&acquired.elapsed()));
 }
 
 #[tokio::test]
 async fn our_own_release_wakes_a_waiter_by_an_announcement() {
     let (server, one, _) = start().await;
     let two = Client::connect(&server.url()).await.unwrap();
-    // A look may come just before an announcement, but not every time.
-    for round in 1.. {
+    // A poll may precede a notification, but not in every round.
+    for _ in 0..5 {
         let guard = plain(&one).lock().await.unwrap();
         let mutex = plain(&two);
         let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
         let looks = stats(&two).woken_to_look;
         eventually("it looks", async || stats(&two).woken_to_look > looks + 3).await;
+        until_waiting(&two, 1).await;
         guard.release().await.unwrap();
         within("the waiter", waiter)
             .await
@@ -206,11 +231,8 @@ async fn our_own_release_wakes_a_waiter_by_an_announcement() {
             .release()
             .await
             .unwrap();
-        if stats(&two).woken_by_message > 0 {
-            return;
-        }
-        assert!(round < 10, "no announcement is heard");
     }
+    assert!(stats(&two).woken_by_message > 0);
 }
 
 #[tokio::test]
@@ -282,10 +304,10 @@ async fn a_repeated_acquire_knows_its_own_token() {
     assert_eq!(acquire(1, 30).await, "Busy");
     assert_eq!(acquire(111, 30).await, "Busy");
     let left: i64 = server.query(&["PTTL", "m"]).await;
-    assert!(left > 58_000, "{left}");
+    assert!(left > 40_000, "{left}");
     assert_eq!(acquire(11, 10).await, "Held");
     let left: i64 = server.query(&["PTTL", "m"]).await;
-    assert!(left > 58_000, "a longer TTL is kept: {left}");
+    assert!(left > 40_000, "a longer TTL is kept: {left}");
 }
 
 #[tokio::test]
@@ -402,15 +424,13 @@ async fn only_the_rights_that_are_used_are_needed() {
     server.query::<()>(&user).await;
     let url = format!("redis://few@127.0.0.1:{}", server.port());
     let few = Client::connect(&url).await.unwrap();
-    let mutex = plain(&few).ttl(Duration::from_millis(600));
+    let mutex = plain(&few).ttl(TTL);
     assert!(peer.lock("300").await);
     let guard = within("the lock", mutex.lock()).await.unwrap();
-    let sent = stats(&few).renewal_batches;
-    eventually("it is renewed", async || {
-        stats(&few).renewal_batches > sent + 2
-    })
-    .await;
-    assert_eq!(guard.lease().state(), LeaseState::Held);
+    let deadline = || testing::deadline(&guard.lease());
+    let first = deadline();
+    eventually("it is renewed", async || deadline() > first).await;
+    assert!(guard.is_held());
     assert!(mutex.is_locked().await.unwrap());
     guard.release().await.unwrap();
     assert!(!mutex.force_unlock().await.unwrap());

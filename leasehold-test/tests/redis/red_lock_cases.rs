@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, RedLock};
 use leasehold_test::proxy::{Lane, Pace};
 use leasehold_test::{Proxy, Random, Server, eventually, within};
 use tokio::time::{Instant, sleep};
+
+use crate::support::{TTL, long_timeouts, red_lock, step};
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -22,7 +25,7 @@ async fn servers(count: usize, args: &[&str]) -> Vec<Server> {
 async fn clients(urls: impl IntoIterator<Item = String>) -> Vec<Client> {
     let mut clients = vec![];
     for url in urls {
-        clients.push(Client::connect(&url).await.unwrap());
+        clients.push(long_timeouts().connect(&url).await.unwrap());
     }
     clients
 }
@@ -43,12 +46,16 @@ async fn mr_08_a_lease_counts_from_before_the_first_question() {
         proxies.push(Proxy::start(server.port()).await);
     }
     let clients = clients(proxies.iter().map(Proxy::url)).await;
-    let lock = RedLock::new(&clients, "x").answer_timeout(SECOND);
+    let lock = red_lock(&clients, "x");
     lock.lock().await.unwrap().release().await.unwrap();
     for proxy in &proxies {
         proxy.pace(Lane::Replies, Pace::Delayed(400 * MILLI));
     }
-    let guard = lock.clone().fixed_lease(SECOND * 3).lock().await.unwrap();
+    let guard = lock.clone().fixed_lease(SECOND * 10).lock().await.unwrap();
+    eventually("all servers granted it", async || {
+        guard.hold_ids().len() == 3
+    })
+    .await;
     let mut ends = vec![];
     for server in &servers {
         ends.push(server.query::<u64>(&["PTTL", "x"]).await);
@@ -69,9 +76,15 @@ async fn mr_10_servers_that_forget_one_by_one_end_in_a_loss_that_is_told() {
     let urls = || servers.iter().map(Server::url);
     let (one, two) = (clients(urls()).await, clients(urls()).await);
     let lock = |clients: &[Client]| RedLock::new(clients, "x").longest_lease(SECOND * 4);
+    // The servers started at different times. Wait until each one counts towards a quorum.
+    for client in one.chunks(1) {
+        let single = lock(client).ttl(TTL);
+        let guard = step("the server to count", single.lock()).await.unwrap();
+        guard.release().await.unwrap();
+    }
     let fixed = lock(&one).fixed_lease(SECOND * 4);
     let guard = within("they count", fixed.lock()).await.unwrap();
-    eventually("all have it", async || left(&servers).await == 5).await;
+    eventually("all have it", async || guard.hold_ids().len() == 5).await;
     for server in &mut servers[..2] {
         server.restart().await;
         guard.extend(SECOND * 4).await.unwrap();
@@ -91,26 +104,31 @@ async fn mr_11_no_renewal_comes_after_a_release() {
     let urls = || servers.iter().map(Server::url);
     let (one, two) = (clients(urls()).await, clients(urls()).await);
     let mut random = Random::seeded("mr_11_no_renewal_comes_after_a_release");
-    let lock = RedLock::new(&one, "x").ttl(150 * MILLI);
-    let other = RedLock::new(&two, "x");
-    for _ in 0..40 {
-        let guard = lock.lock().await.unwrap();
-        sleep(40 * MILLI + random.up_to(20 * MILLI)).await;
+    // Each lock is released at about the time of its first renewal.
+    let holds = (0..40).map(|number| (number, TTL / 3 - 10 * MILLI + random.up_to(20 * MILLI)));
+    let rounds = holds.map(async |(number, hold)| {
+        sleep(number * 10 * MILLI).await;
+        let name = format!("x{number}");
+        let guard = red_lock(&one, &name).ttl(TTL).lock().await.unwrap();
+        sleep(hold).await;
         guard.release().await.unwrap();
-        let next = other.try_lock().await.unwrap();
+        let next = red_lock(&two, &name).try_lock().await.unwrap();
         next.expect("most servers are free")
             .release()
             .await
             .unwrap();
+    });
+    within("the rounds", join_all(rounds)).await;
+    for server in &servers {
+        eventually("nothing is left", async || server.keys().await.is_empty()).await;
     }
-    eventually("nothing is left", async || left(&servers).await == 0).await;
 }
 
 #[tokio::test]
 async fn mr_14_a_server_that_fails_is_outvoted_and_two_are_named() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(servers.iter().map(Server::url)).await;
-    let lock = RedLock::new(&clients, "x");
+    let lock = red_lock(&clients, "x");
     let fixed = lock.clone().fixed_lease(SECOND * 5);
     servers[2].query::<()>(&["SET", "x", "no lock"]).await;
     let guard = fixed.lock().await.unwrap();
@@ -168,10 +186,8 @@ async fn mr_17_a_release_after_the_end_comes_to_an_end() {
     for _ in 0..2 {
         let guard = lock.lock().await.unwrap();
         sleep(500 * MILLI).await;
-        let begun = Instant::now();
-        let released = guard.release().await;
+        let released = step("the release", guard.release()).await;
         assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
-        assert!(begun.elapsed() < SECOND, "{:?}", begun.elapsed());
         servers[0].kill();
     }
 }

@@ -9,15 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use leasehold::{Client, Error, LeaseState, Refusal, Result, Wire, testing};
-use leasehold_test::Server;
+use leasehold::{Client, Error, Lease, Refusal, Result, Wire, testing};
 use leasehold_test::server::ask;
+use leasehold_test::{HANG, Server};
 use redis::aio::MultiplexedConnection;
 use tokio::time::timeout;
 
-/// No call takes so long, whatever is missing.
-const SOON: Duration = Duration::from_secs(8);
-const LEASE: Duration = Duration::from_millis(1500);
+use crate::support::{LONG, WAIT, flush_retries, long_timeouts};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const LEASE: Duration = Duration::from_secs(3);
 
 /// How something went with a right less.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,8 +47,33 @@ async fn manual_user(server: &mut MultiplexedConnection) -> Vec<&'static str> {
 
 async fn client(server: &Server) -> Result<Client> {
     let url = format!("redis://locks:change-me@127.0.0.1:{}/2", server.port());
-    let builder = Client::builder().prefix("app:").label("all");
+    let builder = long_timeouts().prefix("app:").label("all");
     builder.connect(&url).await
+}
+
+/// Waits for the first renewal of `lease`, and returns whether it succeeded.
+async fn is_renewed(client: &Client, lease: Lease) -> bool {
+    let first = testing::deadline(&lease);
+    // The watchdog sends a second batch only after the reply to the first.
+    while testing::deadline(&lease) == first
+        && lease.is_held()
+        && testing::stats(client).renewal_batches < 2
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    testing::deadline(&lease) > first
+}
+
+/// Waits until the waiter of `client` has subscribed, fallen back to polling, or `failed`.
+async fn until_blocked(client: &Client, failed: impl Fn() -> bool) {
+    loop {
+        let stats = testing::stats(client);
+        // A single poll may only mean that the subscription is slow.
+        if stats.live > 0 || stats.woken_by_timer + stats.woken_to_look > 2 || failed() {
+            return flush_retries(client).await;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Two clients take turns: one holds, is renewed and releases, and wakes the other.
@@ -55,11 +81,9 @@ async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result
     let guard = one.mutex(name).wire(wire).ttl(LEASE).lock().await?;
     let next = two.mutex(name).wire(wire);
     let next = tokio::spawn(async move { next.lock().await });
-    // The second one goes out when the first is answered.
-    while testing::stats(one).renewal_batches < 2 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let (state, waits) = (guard.lease().state(), !next.is_finished());
+    let renewed = is_renewed(one, guard.lease()).await;
+    until_blocked(two, || next.is_finished()).await;
+    let waits = !next.is_finished();
     let released = guard.release().await;
     let next = next.await.unwrap();
     released?;
@@ -67,7 +91,7 @@ async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result
     assert!(waits, "two have the lock");
     // Who waits for a plain lock also looks by itself.
     let woken = wire == Wire::Plain || testing::stats(two).woken_by_message > 0;
-    Ok(match woken && state == LeaseState::Held {
+    Ok(match woken && renewed {
         true => Went::Well,
         false => Went::Poorly,
     })
@@ -103,24 +127,22 @@ async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
             assert!(other.try_lock().await?.is_some());
         }
         "extend" => {
-            let guard = mutex.fixed_lease(LEASE).lock().await?;
-            guard.extend(LEASE * 2).await?;
+            let guard = mutex.fixed_lease(LONG).lock().await?;
+            guard.extend(LONG * 2).await?;
             guard.release().await?;
         }
         "adopt" => {
-            let hold = mutex.fixed_lease(LEASE).lock().await?.forget();
-            let guard = other.fixed_lease(LEASE).adopt(hold).await?;
-            guard.extend(LEASE).await?;
+            let hold = mutex.fixed_lease(LONG).lock().await?.forget();
+            let guard = other.fixed_lease(LONG).adopt(hold).await?;
+            guard.extend(LONG).await?;
             guard.release().await?;
         }
         "read-write" => {
             let (lock, next) = (one.rw_lock(what), two.rw_lock(what));
             let reader = lock.ttl(LEASE).read().await?;
             let next = tokio::spawn(async move { next.write().await });
-            while testing::stats(one).renewal_batches < 2 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            let held = reader.is_held();
+            let held = is_renewed(one, reader.lease()).await;
+            until_blocked(two, || next.is_finished()).await;
             let released = reader.release().await;
             let next = next.await.unwrap();
             released?;
@@ -182,20 +204,13 @@ async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
 
 /// The same of what is counted.
 async fn counts(what: &str, one: &Client, two: &Client) -> Result<Went> {
-    let waits = async || {
-        while testing::stats(two).listening == 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        // Until its subscription is confirmed, and it has looked once more.
-        tokio::time::sleep(Duration::from_millis(700)).await;
-    };
     match what {
         "semaphore" => {
             let (semaphore, other) = (one.semaphore(what), two.semaphore(what));
-            semaphore.try_set_permits_with_ttl(1, LEASE * 6).await?;
+            semaphore.try_set_permits_with_ttl(1, LONG).await?;
             semaphore.acquire().await?;
             let release = async {
-                waits().await;
+                until_blocked(two, || false).await;
                 semaphore.release().await
             };
             tokio::try_join!(other.acquire(), release)?;
@@ -208,10 +223,10 @@ async fn counts(what: &str, one: &Client, two: &Client) -> Result<Went> {
             latch.try_set(2).await?;
             latch.count_down().await?;
             let count_down = async {
-                waits().await;
+                until_blocked(two, || false).await;
                 latch.count_down().await
             };
-            let (open, ()) = tokio::try_join!(other.try_wait_for(SOON), count_down)?;
+            let (open, ()) = tokio::try_join!(other.try_wait_for(HANG), count_down)?;
             assert!(open);
         }
         _ => {
@@ -260,7 +275,7 @@ async fn goes(server: Arc<Server>, what: &'static str, missing: &'static str) ->
         assert!(left == 0 || went.is_err(), "{what} without {missing}");
         went
     };
-    match timeout(SOON, work).await {
+    match timeout(HANG * 2, work).await {
         Err(_) => panic!("{what} hangs without {missing}"),
         Ok(Ok(went)) => went,
         Ok(Err(Error::Refused(Refusal::Permission(why)))) => {
@@ -410,8 +425,7 @@ const FAIR: [&str; 15] = [
 async fn fair_turns(server: &Server) -> Result<()> {
     let (one, two) = (client(server).await?, client(server).await?);
     let guard = one.fair_mutex("fair").ttl(LEASE).lock().await?;
-    let wait = Duration::from_millis(200);
-    let tried = two.fair_mutex("fair").try_lock_for(wait).await;
+    let tried = two.fair_mutex("fair").try_lock_for(WAIT).await;
     let next = two.fair_mutex("fair").ttl(LEASE);
     let next = tokio::spawn(async move { next.lock().await });
     while !next.is_finished() && testing::stats(&two).listening == 0 {
@@ -436,7 +450,7 @@ async fn the_user_of_the_manual_takes_turns_on_a_fair_lock_or_is_told_what_is_mi
             user.retain(|word| word != missing);
             assert!(user.len() < rights || *missing == "nothing", "{missing}");
             ask::<()>(&mut raw, &user).await;
-            let turns = timeout(SOON, fair_turns(&server)).await;
+            let turns = timeout(HANG, fair_turns(&server)).await;
             let turns = turns.unwrap_or_else(|_| panic!("it hangs without {missing}"));
             match turns {
                 // Who is not woken looks by itself, and finds the lock.

@@ -17,8 +17,10 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, RwCall};
 use leasehold::{Client, Error, Memory};
 use leasehold_test::proxy::{Aim, Point, Then};
-use leasehold_test::{Proxy, Server, eventually};
+use leasehold_test::{HANG, Proxy, Server};
 use tokio::time::{Instant, sleep};
+
+use crate::support::{PAST_TTL, TTL, until_waiting};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
@@ -69,10 +71,11 @@ return 1";
 async fn a_downgrade_that_is_answered_after_its_lease_is_a_loss() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let lease = Duration::from_millis(900);
-    let patient = Client::builder().response_timeout(lease * 2);
+    let patient = Client::builder()
+        .call_timeout(HANG)
+        .response_timeout(TTL + TTL / 10);
     let client = patient.connect(&proxy.url()).await.unwrap();
-    let lock = client.rw_lock("rw").fixed_lease(lease);
+    let lock = client.rw_lock("rw").fixed_lease(TTL);
     let writer = lock.write().await.unwrap();
     let release = Aim::script("rw_release");
     proxy.plan(release, Point::AfterExecution, Then::Mute);
@@ -83,13 +86,18 @@ async fn a_downgrade_that_is_answered_after_its_lease_is_a_loss() {
 struct Bench {
     server: Server,
     client: Client,
+    started: Instant,
 }
 
 impl Bench {
     async fn new() -> Self {
         let server = Server::start().await;
         let client = Client::connect(&server.url()).await.unwrap();
-        Self { server, client }
+        Self {
+            server,
+            client,
+            started: Instant::now(),
+        }
     }
 
     async fn other(&self) -> Client {
@@ -163,7 +171,11 @@ impl Bench {
 
     async fn lasts(&self, key: &str, ttl: i64) {
         let left: i64 = self.server.query(&["PTTL", key]).await;
-        assert!(left <= ttl && left > ttl - 1_500, "{key} {left} {ttl}");
+        let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap();
+        assert!(
+            left <= ttl && left > (ttl - elapsed - 5).max(0),
+            "{key} {left} {ttl}"
+        );
     }
 
     async fn java(&self, script: &str, thread: &str, lease: &str) -> Option<i64> {
@@ -188,16 +200,16 @@ async fn a_writer_that_reads_and_goes_leaves_a_reader() {
     bench
         .has(&[("mode", "write"), (&writes, "2")], 30_000)
         .await;
-    let (busy, left) = bench.read(B, 5_000, None).await;
-    assert_eq!((busy.as_str(), left > 28_000), ("Busy", true));
-    assert_eq!(bench.read(A, 5_000, Some(A)).await.0, "Held");
+    let (busy, left) = bench.read(B, 10_000, None).await;
+    assert_eq!((busy.as_str(), left > 10_000), ("Busy", true));
+    assert_eq!(bench.read(A, 10_000, Some(A)).await.0, "Held");
     let both = [("mode", "write"), (&writes, "2"), (A, "1")];
     bench.has(&both, 30_000).await;
     assert_eq!(bench.server.query::<u64>(&["GET", &key(A, 1)]).await, 1);
-    bench.lasts(&key(A, 1), 5_000).await;
+    bench.lasts(&key(A, 1), 10_000).await;
     assert_eq!(bench.release(A, 1, true).await, "StillHeld");
     assert_eq!(bench.release(A, 0, true).await, FREED);
-    bench.has(&[("mode", "read"), (A, "1")], 5_000).await;
+    bench.has(&[("mode", "read"), (A, "1")], 10_000).await;
     assert_eq!(heard.next().await, "1");
     assert_eq!(bench.write(A, 1, 30_000).await.0, "Busy");
     assert_eq!(bench.release(A, 0, false).await, FREED);
@@ -241,13 +253,13 @@ async fn every_step_may_be_sent_twice() {
 #[tokio::test]
 async fn the_lock_lasts_as_long_as_who_stays() {
     let bench = Bench::new().await;
-    bench.read(A, 3_000, None).await;
+    bench.read(A, 10_000, None).await;
     bench.read(B, 30_000, None).await;
     bench
         .has(&[("mode", "read"), (A, "1"), (B, "1")], 30_000)
         .await;
     assert_eq!(bench.release(B, 0, false).await, FREED);
-    bench.has(&[("mode", "read"), (A, "1")], 3_000).await;
+    bench.has(&[("mode", "read"), (A, "1")], 10_000).await;
     // Whoever has no key is dead, and the last one alive takes the lock along.
     bench.read(B, 30_000, None).await;
     bench.server.query::<u64>(&["DEL", &key(A, 1)]).await;
@@ -262,7 +274,7 @@ async fn a_java_reader_that_goes_spares_our_readers() {
     let ttl = Duration::from_secs(3);
     let lock = bench.client.rw_lock("rw").owner(&owner).ttl(ttl);
     let guards = [lock.read().await.unwrap(), lock.read().await.unwrap()];
-    for _ in 0..4 {
+    for _ in 0..3 {
         assert_eq!(bench.java(JAVA_READ, A, "9000").await, None);
         bench.lasts("rw", 9_000).await;
         sleep(ttl / 3).await;
@@ -283,10 +295,11 @@ async fn a_java_reader_that_goes_spares_our_readers() {
 async fn our_reader_that_goes_spares_a_java_reader() {
     let bench = Bench::new().await;
     // Its first lease is over, its second is not.
-    bench.java(JAVA_READ, A, "100").await;
-    bench.java(JAVA_READ, A, "2000").await;
     let begun = Instant::now();
-    sleep(Duration::from_millis(150)).await;
+    for _ in 0..2 {
+        bench.java(JAVA_READ, A, "2000").await;
+    }
+    assert!(bench.server.query::<bool>(&["DEL", &key(A, 1)]).await);
     let lock = bench.client.rw_lock("rw");
     lock.read().await.unwrap().release().await.unwrap();
     bench.has(&[("mode", "read"), (A, "2")], 2_000).await;
@@ -304,11 +317,7 @@ async fn our_reader_that_goes_spares_a_java_reader() {
     bench.java(JAVA_READ, A, "30000").await;
     let lock = waiting.rw_lock("rw");
     let next = tokio::spawn(async move { lock.write().await.unwrap() });
-    eventually("it listens", async || {
-        testing::stats(&waiting).listening == 1
-    })
-    .await;
-    sleep(Duration::from_millis(100)).await;
+    until_waiting(&waiting, 1).await;
     assert_eq!(bench.java(JAVA_READ_UNLOCK, A, "").await, Some(1));
     next.await.unwrap().release().await.unwrap();
     assert_eq!(testing::stats(&waiting).woken_by_timer, 0);
@@ -373,7 +382,7 @@ async fn breaking_refuses_what_is_no_read_write_lock() {
 #[tokio::test]
 async fn after_a_server_forgot_both_sides_are_lost_and_work_again() {
     let bench = Bench::new().await;
-    let lock = bench.client.rw_lock("rw").ttl(Duration::from_millis(600));
+    let lock = bench.client.rw_lock("rw").ttl(TTL);
     for _ in 0..2 {
         let reader = lock.read().await.unwrap();
         bench.server.query::<()>(&["FLUSHALL"]).await;
@@ -384,7 +393,7 @@ async fn after_a_server_forgot_both_sides_are_lost_and_work_again() {
     }
     // The next ones are renewed as the first ever.
     let reader = lock.read().await.unwrap();
-    sleep(Duration::from_millis(1_500)).await;
+    sleep(PAST_TTL).await;
     assert!(reader.is_held());
     reader.release().await.unwrap();
     assert_eq!(bench.server.keys().await, Vec::<String>::new());

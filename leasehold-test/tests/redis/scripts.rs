@@ -6,6 +6,8 @@ use std::path::Path;
 use leasehold::testing;
 use leasehold_test::{Backend, Kind, Server};
 
+use crate::support::{NO_SYNC_DELAY, raw_connection};
+
 /// The leading comment, and what follows it.
 fn parts(text: &str) -> (String, String) {
     let (head, body): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with("--"));
@@ -161,7 +163,10 @@ fn the_first_call_of_every_script_is_guarded() {
 async fn a_replica_answers_no_script_whatever_is_under_the_key() {
     const MINE: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
     const OTHER: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
-    let (master, replica) = (Server::start().await, Server::start().await);
+    let (master, replica) = (
+        Server::start_with(&NO_SYNC_DELAY).await,
+        Server::start().await,
+    );
     for (key, hold) in [("mine", MINE), ("busy", OTHER)] {
         master.query::<()>(&["HSET", key, hold, "1"]).await;
     }
@@ -264,8 +269,7 @@ async fn a_missing_right_is_no_busy_lock_and_leaves_no_lock_behind() {
             ];
             server.query::<()>(&user).await;
             let url = format!("redis://{right}:any@127.0.0.1:{}/", server.port());
-            let user = redis::Client::open(url).unwrap();
-            let mut connection = user.get_multiplexed_async_connection().await.unwrap();
+            let mut connection = raw_connection(&url).await;
             let mut eval = redis::cmd("EVAL");
             let keys = args.iter().position(|arg| *arg == HOLD).unwrap();
             eval.arg(acquire).arg(keys).arg(args);
@@ -361,8 +365,7 @@ async fn a_missing_right_changes_no_count() {
             ];
             server.query::<()>(&user).await;
             let url = format!("redis://few:any@127.0.0.1:{}/", server.port());
-            let user = redis::Client::open(url).unwrap();
-            let mut connection = user.get_multiplexed_async_connection().await.unwrap();
+            let mut connection = raw_connection(&url).await;
             let mut eval = redis::cmd("EVAL");
             eval.arg(text).arg(2).arg("count").arg("once").arg(args);
             let reply: redis::RedisResult<redis::Value> =

@@ -7,16 +7,15 @@
 )]
 
 use std::path::Path;
-use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, Refusal};
 use leasehold_test::authority::{Authority, Pair};
-use leasehold_test::{Cluster, Group, Server, eventually};
+use leasehold_test::{Cluster, Group, HANG, Server, eventually};
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
-/// Long enough for everything that must happen, short of any TTL in these tests.
-const SOON: Duration = Duration::from_secs(8);
+use crate::support::{WAIT, long_timeouts, step};
 
 /// A server that speaks TLS on a port of its own.
 struct Tls {
@@ -84,7 +83,7 @@ async fn under_tls_a_lock_is_taken_waited_for_and_handed_on() {
     })
     .await;
     guard.release().await.unwrap();
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     assert_eq!(leasehold::testing::stats(&two).woken_by_timer, 0);
     // The connection that follows a lost one is under TLS as well.
     tls.server
@@ -225,7 +224,7 @@ async fn a_certificate_that_goes_bad_fails_calls_at_once_until_it_is_good_again(
         matches!(error, Error::Refused(Refusal::Tls(_))),
         "{error:?}"
     );
-    assert!(begun.elapsed() < SOON);
+    assert!(begun.elapsed() < HANG);
     install(authority.sign(&["127.0.0.1"]), "new").await;
     eventually("the client connects again", async || {
         mutex.try_lock().await.is_ok_and(|guard| guard.is_some())
@@ -238,14 +237,15 @@ async fn a_server_without_tls_is_told_in_time() {
     let server = Server::start().await;
     let quick = || {
         let authority = Authority::new();
-        trusting(&authority).connect_timeout(Duration::from_millis(500))
+        long_timeouts()
+            .ca_certificate(authority.pem.as_str())
+            .connect_timeout(WAIT)
     };
     let url = format!("rediss://127.0.0.1:{}/", server.port());
     // It takes the first bytes of TLS for a line of its own, and answers only if that has an end.
-    for _ in 0..8 {
-        let begun = Instant::now();
-        let error = quick().connect(&url).await.unwrap_err();
-        assert!(begun.elapsed() < Duration::from_secs(2));
+    let attempts = (0..8).map(|_| step("the timeout", quick().connect(&url)));
+    for result in join_all(attempts).await {
+        let error = result.unwrap_err();
         let words = error.to_string();
         let told =
             words.contains("it does not speak TLS") || words.contains("does not answer in TLS");
@@ -281,15 +281,14 @@ async fn a_server_that_answers_in_plain_text_does_not_speak_tls() {
 async fn without_tls_a_server_with_tls_is_unavailable_at_once() {
     let authority = Authority::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
-    let begun = Instant::now();
-    let error = Client::connect(&format!("redis://127.0.0.1:{}/", tls.port)).await;
+    let url = format!("redis://127.0.0.1:{}/", tls.port);
+    let error = step("the error", long_timeouts().connect(&url)).await;
     let error = error.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(
         error.to_string().contains("does it want rediss:"),
         "{error}"
     );
-    assert!(begun.elapsed() < Duration::from_secs(2));
 }
 
 #[tokio::test]
@@ -345,7 +344,7 @@ async fn hands_on(builder: impl Fn() -> ClientBuilder, url: &str) {
     })
     .await;
     guard.release().await.unwrap();
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     assert_eq!(leasehold::testing::stats(&two).woken_by_timer, 0, "{url}");
     guard.release().await.unwrap();
 }

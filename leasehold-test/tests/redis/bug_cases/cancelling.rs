@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold::{Client, Error, testing};
-use leasehold_test::{Backend, Server, eventually};
+use leasehold::{Error, testing};
+use leasehold_test::{Backend, HANG, Port, Server, eventually};
 use tokio::net::TcpListener;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::bug_cases::on_stores;
+use crate::support::{long_timeouts, step};
 
 on_stores! {
     memory: Memory [ac_04_tasks_are_no_owners, ac_08_a_cancelled_scope_still_releases]
@@ -22,7 +23,7 @@ on_stores! {
     ]
 }
 
-const SOON: Duration = Duration::from_secs(1);
+const LIMIT: Duration = Duration::from_millis(300);
 
 fn server(backend: &mut Backend) -> &mut Server {
     match backend {
@@ -39,7 +40,7 @@ async fn ac_02_a_dropped_acquire_is_undone(mut backend: Backend) {
     let dropped = timeout(Duration::from_millis(200), a.mutex("x").lock()).await;
     assert!(dropped.is_err(), "a stopped server cannot answer");
     server(&mut backend).resume();
-    let guard = timeout(SOON, b.mutex("x").lock())
+    let guard = timeout(HANG, b.mutex("x").lock())
         .await
         .expect("the acquire was undone")
         .unwrap();
@@ -68,7 +69,7 @@ async fn ac_03_a_dropped_release_is_finished(mut backend: Backend) {
         "the watchdog is off after the first attempt"
     );
     server(&mut backend).resume();
-    let next = timeout(SOON, b.mutex("x").lock())
+    let next = timeout(HANG, b.mutex("x").lock())
         .await
         .expect("the release was finished");
     next.unwrap().release().await.unwrap();
@@ -122,7 +123,7 @@ async fn ac_08_a_cancelled_scope_still_releases(backend: Backend) {
         tokio::spawn(async move {
             let guard = client
                 .mutex("x")
-                .try_lock_for(SOON)
+                .try_lock_for(HANG)
                 .await
                 .unwrap()
                 .expect("it was freed");
@@ -139,7 +140,7 @@ async fn ac_08_a_cancelled_scope_still_releases(backend: Backend) {
 }
 
 async fn ac_11_a_wait_limit_holds_when_the_server_hangs(mut backend: Backend) {
-    let client = backend.client().await;
+    let client = backend.build(long_timeouts()).await;
     client
         .mutex("x")
         .lock()
@@ -149,10 +150,7 @@ async fn ac_11_a_wait_limit_holds_when_the_server_hangs(mut backend: Backend) {
         .await
         .unwrap();
     server(&mut backend).pause();
-    let begun = Instant::now();
-    let result = client.mutex("x").try_lock_for(SOON).await;
-    let waited = begun.elapsed();
-    assert!(waited < SOON + backend.slack(), "{waited:?}");
+    let result = step("the timeout", client.mutex("x").try_lock_for(LIMIT)).await;
     let error = result.expect_err("a server that does not answer is not busy");
     assert!(
         matches!(error, Error::Timeout(_) | Error::Unavailable { .. }),
@@ -170,13 +168,11 @@ async fn ac_11_a_wait_limit_holds_when_the_server_hangs(mut backend: Backend) {
 }
 
 async fn ac_11_a_wait_limit_holds_when_the_server_is_dead(mut backend: Backend) {
-    let client = backend.client().await;
+    let client = backend.build(long_timeouts()).await;
     server(&mut backend).kill();
-    let begun = Instant::now();
     let mutex = client.mutex("x");
-    let both = tokio::join!(mutex.try_lock_for(SOON), mutex.try_lock_for(SOON));
-    let waited = begun.elapsed();
-    assert!(waited < SOON + backend.slack(), "{waited:?}");
+    let attempt = || step("the timeout", mutex.try_lock_for(LIMIT));
+    let both = tokio::join!(attempt(), attempt());
     for error in [both.0, both.1] {
         let error = error.expect_err("neither the first nor the one behind it is told busy");
         assert!(
@@ -190,23 +186,22 @@ async fn ac_11_a_wait_limit_holds_when_the_server_is_dead(mut backend: Backend) 
 async fn ac_11_a_server_that_accepts_and_says_nothing_is_unavailable() {
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("redis://{}/", mute.local_addr().unwrap());
-    let begun = Instant::now();
-    let builder = Client::builder().connect_timeout(Duration::from_millis(300));
-    let error = builder.connect(&url).await.expect_err("nobody answers");
+    let builder = long_timeouts().connect_timeout(Duration::from_millis(300));
+    let error = step("the timeout", builder.connect(&url))
+        .await
+        .expect_err("nobody answers");
     assert!(
         matches!(error, Error::Unavailable { .. } | Error::Timeout(_)),
         "{error:?}"
     );
-    assert!(begun.elapsed() < Duration::from_secs(1));
 }
 
 #[tokio::test]
 async fn ac_11_a_port_that_refuses_is_unavailable_at_once() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("redis://{}/", closed.local_addr().unwrap());
-    drop(closed);
-    let begun = Instant::now();
-    let error = Client::connect(&url).await.expect_err("nobody listens");
+    let closed = Port::reserve();
+    let url = format!("redis://127.0.0.1:{}/", closed.number());
+    let error = step("the error", long_timeouts().connect(&url))
+        .await
+        .expect_err("nobody listens");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    assert!(begun.elapsed() < Duration::from_secs(1));
 }

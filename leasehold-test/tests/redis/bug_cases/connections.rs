@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error, MutexGuard, Wire, testing};
 use leasehold_test::proxy::{Aim, Lane, Pace, Point, Proxy, Then};
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{HANG, Server, eventually, within};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::support::{TTL, WAIT, long_timeouts, step};
+
 const LEASE: Duration = Duration::from_secs(60);
-const SHORT: Duration = Duration::from_millis(300);
-/// The bound for what waits for no lease, on a busy machine.
-const SOON: Duration = Duration::from_secs(5);
 
 /// `a` is behind the proxy, `b` is not.
 struct Pair {
@@ -40,20 +39,17 @@ impl Pair {
 
     /// The other one gets the lock, long before a lease would end.
     async fn b_gets_it(&self) -> MutexGuard {
-        let lock = timeout(SOON, self.b.mutex("x").lock()).await;
+        let lock = timeout(HANG, self.b.mutex("x").lock()).await;
         lock.expect("the lock is free").unwrap()
     }
 }
 
 #[tokio::test]
 async fn wd_01_a_release_without_an_answer_ends_the_renewal() {
-    let ttl = Duration::from_millis(1500);
     for point in [Point::BeforeExecution, Point::AfterExecution] {
-        let builder = Client::builder()
-            .response_timeout(SHORT)
-            .call_timeout(SHORT);
+        let builder = Client::builder().call_timeout(WAIT);
         let pair = Pair::start(builder).await;
-        let guard = pair.a.mutex("x").ttl(ttl).lock().await.unwrap();
+        let guard = pair.a.mutex("x").ttl(TTL).lock().await.unwrap();
         pair.proxy
             .plan(Aim::script("mutex_release"), point, Then::Cut);
         // So that nothing else can free the lock either.
@@ -63,17 +59,10 @@ async fn wd_01_a_release_without_an_answer_ends_the_renewal() {
             .plan(Aim::script("renew"), Point::BeforeExecution, Then::Cut);
         let error = guard.release().await.unwrap_err();
         assert!(error.outcome_is_unknown(), "{error:?}");
-        let begun = Instant::now();
+        // The release publishes if it was executed. Otherwise the lease has to expire.
+        let executed = matches!(point, Point::AfterExecution);
+        assert_eq!(pair.server.calls("publish").await, u64::from(executed));
         pair.b_gets_it().await.release().await.unwrap();
-        let most = match point {
-            Point::AfterExecution => Duration::ZERO,
-            _ => ttl,
-        };
-        assert!(
-            begun.elapsed() < most + SHORT * 3,
-            "{point:?} {:?}",
-            begun.elapsed()
-        );
         pair.proxy.point_at(pair.server.port());
         eventually("nothing is owed", async || {
             testing::stats(&pair.a).owed == 0
@@ -86,7 +75,7 @@ async fn wd_01_a_release_without_an_answer_ends_the_renewal() {
 #[tokio::test]
 async fn re_03_a_release_repeated_after_a_lost_reply_is_no_loss() {
     for pause in [Duration::ZERO, Duration::from_secs(2)] {
-        let pair = Pair::start(Client::builder()).await;
+        let pair = Pair::start(Client::builder().call_timeout(HANG)).await;
         let guard = pair.hold().await;
         let release = Aim::script("mutex_release");
         let fault = pair.proxy.plan(release, Point::AfterExecution, Then::Cut);
@@ -158,20 +147,18 @@ async fn ac_03_a_release_that_fails_on_the_way_is_repeated() {
 
 #[tokio::test]
 async fn ac_11_a_wait_limit_holds_when_every_packet_vanishes() {
-    let pair = Pair::start(Client::builder()).await;
+    let pair = Pair::start(long_timeouts()).await;
     let lanes = [Lane::Requests, Lane::Replies];
     for lane in lanes {
         pair.proxy.pace(lane, Pace::Stopped);
     }
-    let limit = Duration::from_secs(1);
+    let limit = Duration::from_millis(300);
     for wire in [Wire::Redisson, Wire::Plain] {
         let begun = Instant::now();
-        let tried = pair.a.mutex("x").wire(wire).try_lock_for(limit).await;
+        let mutex = pair.a.mutex("x").wire(wire);
+        let tried = step("the timeout", mutex.try_lock_for(limit)).await;
         let waited = begun.elapsed();
-        assert!(
-            waited >= limit / 2 && waited < limit + SHORT * 3,
-            "{waited:?}"
-        );
+        assert!(waited >= limit / 2, "{waited:?}");
         let error = tried.expect_err("silence is not busy");
         assert!(error.outcome_is_unknown(), "{error:?}");
     }

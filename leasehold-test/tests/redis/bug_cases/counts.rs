@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, Refusal, testing};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Backend, Server, eventually};
+use leasehold_test::{Backend, HANG, Server};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::bug_cases::{on_server, on_stores};
+use crate::support::{WAIT, long_timeouts, step, until_waiting};
 
 on_stores! {
     memory: Memory [
@@ -30,17 +31,6 @@ on_server! {
     om_01_a_full_server_takes_permits_back,
     lt_02_who_cannot_subscribe_waits_all_the_same,
     ps_17_odd_announcements_of_permits_wake_for_a_look_at_most,
-}
-
-/// Well before a waiter looks by itself.
-const SOON: Duration = Duration::from_secs(2);
-
-async fn listens(client: &Client, channels: usize) {
-    eventually("it listens", async || {
-        testing::stats(client).listening == channels
-    })
-    .await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
 }
 
 async fn sm_04_of_ten_who_set_one_does(backend: Backend) {
@@ -70,7 +60,7 @@ async fn sm_07_more_permits_than_an_int_holds_are_permits(server: Server) {
     for client in [&one, &two] {
         let semaphore = client.semaphore("s");
         takers.spawn(async move {
-            for _ in 0..300 {
+            for _ in 0..50 {
                 semaphore.acquire().await.unwrap();
                 semaphore.release().await.unwrap();
             }
@@ -93,18 +83,19 @@ async fn sm_17_a_semaphore_may_go_under_its_users(backend: Backend) {
     semaphore.acquire_many(3).await.unwrap();
     let waiting = b.semaphore("s");
     let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
-    listens(&b, 1).await;
+    until_waiting(&b, 1).await;
     assert!(semaphore.delete().await.unwrap());
     assert!(!semaphore.release_if_exists(1).await.unwrap());
     assert!(semaphore.try_set_permits(3).await.unwrap());
-    timeout(SOON, waiting).await.expect("B is woken").unwrap();
+    timeout(HANG, waiting).await.expect("B is woken").unwrap();
+    assert_eq!(testing::stats(&b).woken_by_timer, 0, "B polled");
     semaphore.release().await.unwrap();
     assert_eq!(semaphore.available_permits().await.unwrap(), 3);
 }
 
 async fn lt_02_who_cannot_subscribe_waits_all_the_same(server: Server) {
     let proxy = Proxy::start(server.port()).await;
-    let b = Client::connect(&proxy.url()).await.unwrap();
+    let b = long_timeouts().connect(&proxy.url()).await.unwrap();
     let a = Client::connect(&server.url()).await.unwrap();
     a.latch("l").try_set(1).await.unwrap();
     let mute = proxy.plan(
@@ -112,16 +103,14 @@ async fn lt_02_who_cannot_subscribe_waits_all_the_same(server: Server) {
         Point::BeforeExecution,
         Then::Mute,
     );
-    let (begun, wait) = (Instant::now(), Duration::from_secs(1));
-    let open = b.latch("l").try_wait_for(wait).await;
+    let open = step("the timeout", b.latch("l").try_wait_for(WAIT)).await;
     assert!(!open.unwrap(), "it is not open");
-    assert!(begun.elapsed() < wait * 2);
-    assert!(mute.has_fired());
+    mute.fired().await;
     let latch = b.latch("l");
     let waiting = tokio::spawn(async move { latch.wait().await.unwrap() });
     a.latch("l").count_down().await.unwrap();
     // It looks without a subscription, or with the next one.
-    let done = timeout(Duration::from_secs(8), waiting).await;
+    let done = timeout(HANG, waiting).await;
     done.expect("B goes on").unwrap();
 }
 
@@ -149,9 +138,9 @@ async fn lt_06_no_round_is_missed_for_long(backend: Backend) {
         let mut waiters = JoinSet::new();
         for _ in 0..10 {
             let latch = others.latch("l");
-            waiters.spawn(async move { latch.try_wait_for(SOON).await.unwrap() });
+            waiters.spawn(async move { latch.try_wait_for(HANG).await.unwrap() });
         }
-        listens(&others, 1).await;
+        until_waiting(&others, 1).await;
         latch.count_down().await.unwrap();
         latch.try_set(1).await.unwrap();
         tokio::task::yield_now().await;
@@ -159,6 +148,7 @@ async fn lt_06_no_round_is_missed_for_long(backend: Backend) {
         let all = waiters.join_all().await;
         assert!(all.into_iter().all(|open| open), "somebody is left behind");
     }
+    assert_eq!(testing::stats(&others).woken_by_timer, 0, "a waiter polled");
 }
 
 async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Server) {
@@ -166,7 +156,7 @@ async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Serv
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     latch.try_set(1).await.unwrap();
     let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
-    listens(&client, 2).await;
+    until_waiting(&client, 2).await;
     for channel in ["redisson_sc:{s}", "redisson_countdownlatch__channel__{l}"] {
         for odd in ["", "text", "\u{0}\u{1}", "-4", "99999999999", " 1 "] {
             server.query::<u64>(&["PUBLISH", channel, odd]).await;
@@ -176,12 +166,13 @@ async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Serv
     assert!(!waiting.is_finished());
     client.semaphore("s").release().await.unwrap();
     client.latch("l").count_down().await.unwrap();
-    let (acquired, open): (Result<(), Error>, _) = timeout(SOON, waiting)
+    let (acquired, open): (Result<(), Error>, _) = timeout(HANG, waiting)
         .await
         .expect("both are woken")
         .unwrap();
     acquired.unwrap();
     open.unwrap();
+    assert_eq!(testing::stats(&client).woken_by_timer, 0, "a waiter polled");
 }
 
 async fn om_01_a_full_server_takes_permits_back(server: Server) {

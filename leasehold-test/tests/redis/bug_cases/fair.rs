@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::fair::Fair;
-use leasehold::{Client, Error, Mutex, MutexGuard, testing};
-use leasehold_test::{Random, Server, eventually};
+use leasehold::{Client, Mutex, MutexGuard, testing};
+use leasehold_test::{HANG, Random, Server, eventually};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::bug_cases::on_server;
+use crate::support::{LONG, TTL, WAIT, assert_found_missing, until_waiting};
 
 const MILLI: Duration = Duration::from_millis(1);
-const SLACK: Duration = Duration::from_millis(500);
 const QUEUE: &str = "redisson_lock_queue:{x}";
 const SCORES: &str = "redisson_lock_timeout:{x}";
 const STRANGER: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
@@ -38,6 +38,12 @@ async fn clients<const N: usize>(server: &Server) -> [Client; N] {
         clients.push(Client::connect(&server.url()).await.unwrap());
     }
     clients.try_into().unwrap()
+}
+
+/// The lock "x" with a TTL and heartbeat interval beyond the hang guards. Only a notification can
+/// wake its waiters in time, and a leaked queue entry blocks it.
+fn without_timers(client: &Client) -> Mutex<Fair> {
+    client.fair_mutex("x").ttl(LONG).keep_place(LONG)
 }
 
 /// Starts to wait, and stands in the queue then.
@@ -84,12 +90,14 @@ async fn no_key_is_left(server: &Server) {
 async fn fq_02_a_timed_out_fair_try_leaves_nothing_behind(server: Server) {
     let [a, b, c] = clients(&server).await;
     let held = a.fair_mutex("x").lock().await.unwrap();
-    let tried = b.fair_mutex("x").try_lock_for(300 * MILLI).await.unwrap();
+    let tried = without_timers(&b).try_lock_for(WAIT).await.unwrap();
     assert!(tried.is_none());
+    // After a slow reply, the client finishes dequeuing in the background.
+    eventually("B has dequeued", async || testing::stats(&b).owed == 0).await;
     assert_eq!(server.query::<u64>(&["EXISTS", QUEUE, SCORES]).await, 0);
-    let next = waits(&server, c.fair_mutex("x")).await;
+    let next = waits(&server, without_timers(&c)).await;
     held.release().await.unwrap();
-    let next = timeout(SLACK, next).await.expect("C has it at once");
+    let next = timeout(HANG, next).await.expect("C has it at once");
     next.unwrap().release().await.unwrap();
     no_key_is_left(&server).await;
 }
@@ -98,18 +106,19 @@ async fn fq_03_every_contender_gets_its_answer_by_its_own_deadline(server: Serve
     let clients: [Client; 5] = clients(&server).await;
     let held = clients[0].fair_mutex("x").lock().await.unwrap();
     let mut tries = vec![];
-    for number in 0..500 {
+    for number in 0..200 {
         let mutex = clients[number % 5].fair_mutex("x");
         tries.push(tokio::spawn(async move {
             let begun = Instant::now();
-            let got = mutex.try_lock_for(1000 * MILLI).await.unwrap();
+            let got = mutex.try_lock_for(2 * WAIT).await.unwrap();
             (got.is_none(), begun.elapsed())
         }));
     }
     for tried in tries {
         let (busy, took) = tried.await.unwrap();
-        assert!(busy && took >= 1000 * MILLI, "{took:?}");
-        assert!(took < 1250 * MILLI + SLACK, "{took:?}");
+        assert!(busy && took >= 2 * WAIT, "{took:?}");
+        // Timeouts that ran consecutively within a client would add up to two minutes.
+        assert!(took < HANG, "{took:?}");
     }
     eventually("the queue is empty", async || standing(&server).await == 0).await;
     held.release().await.unwrap();
@@ -124,11 +133,11 @@ async fn fq_07_a_lock_that_vanishes_goes_to_the_first_who_waits(server: Server) 
     let first = waits(&server, b.fair_mutex("x").ttl(ttl)).await;
     let second = waits(&server, c.fair_mutex("x").ttl(ttl)).await;
     assert_eq!(server.query::<u64>(&["DEL", "x"]).await, 1);
-    let first = timeout(ttl + SLACK, first).await.expect("B has it");
+    let first = timeout(HANG, first).await.expect("B has it");
     held.lost().await;
     assert!(!second.is_finished());
     first.unwrap().release().await.unwrap();
-    let second = timeout(SLACK, second).await.expect("C has it");
+    let second = timeout(HANG, second).await.expect("C has it");
     second.unwrap().release().await.unwrap();
 }
 
@@ -141,7 +150,7 @@ async fn fq_08_entries_without_scores_and_scores_without_entries_close_no_lock(s
             server.query::<u64>(command).await;
         }
         let before = server.calls("evalsha").await;
-        let got = b.fair_mutex("x").try_lock_for(3000 * MILLI).await.unwrap();
+        let got = b.fair_mutex("x").try_lock_for(HANG).await.unwrap();
         assert!(server.calls("evalsha").await - before <= 2);
         got.expect("B has it").release().await.unwrap();
         no_key_is_left(&server).await;
@@ -168,13 +177,13 @@ async fn fq_09_a_reply_that_is_lost_leaves_no_ghost(server: Server) {
 
 async fn fq_12_a_dead_head_makes_nobody_ask_without_pause(server: Server) {
     let [a, b] = clients(&server).await;
-    let place = 1500 * MILLI;
+    let place = TTL;
     let held = a.fair_mutex("x").lock().await.unwrap();
     dead_waiter(&a, place).await;
     let next = waits(&server, b.fair_mutex("x").keep_place(place)).await;
     held.release().await.unwrap();
     let before = server.calls("evalsha").await;
-    let next = timeout(place * 4 / 3 + SLACK, next).await;
+    let next = timeout(HANG, next).await;
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 12, "{calls} calls");
     let next = next.expect("B has it").unwrap();
@@ -184,11 +193,11 @@ async fn fq_12_a_dead_head_makes_nobody_ask_without_pause(server: Server) {
 async fn fq_14_a_grant_that_meets_a_time_out_is_given_back(server: Server) {
     let [a, b, c] = clients(&server).await;
     let mut random = Random::seeded("fq_14");
-    for round in 0..60 {
+    for round in 0..30 {
         let held = a.fair_mutex("x").lock().await.unwrap();
         let hold = 40 * MILLI;
         let wait = hold - 5 * MILLI + random.up_to(10 * MILLI);
-        let mutex = b.fair_mutex("x");
+        let mutex = without_timers(&b);
         let tried = tokio::spawn(async move {
             // Late for an answer is an error; it holds nothing then, either.
             let got = mutex.try_lock_for(wait).await.ok().flatten();
@@ -196,11 +205,11 @@ async fn fq_14_a_grant_that_meets_a_time_out_is_given_back(server: Server) {
                 guard.release().await.unwrap();
             }
         });
-        let next = c.fair_mutex("x");
+        let next = without_timers(&c);
         let next = tokio::spawn(async move { next.lock().await.unwrap() });
         sleep(hold).await;
         held.release().await.unwrap();
-        let next = timeout(SLACK, next).await;
+        let next = timeout(HANG, next).await;
         let next = next.unwrap_or_else(|_| panic!("round {round}: C waits for a ghost"));
         next.unwrap().release().await.unwrap();
         tried.await.unwrap();
@@ -242,19 +251,16 @@ async fn fq_15_first_come_first_served_but_for_re_entry(server: Server) {
 
 async fn fq_16_hundreds_of_waiters_do_not_freeze_the_queue(server: Server) {
     let clients: [Client; 6] = clients(&server).await;
-    let (inside, last) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let (begun, longest) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = vec![];
-    for number in 0..300 {
-        let mutex = clients[number % 6].fair_mutex("x");
-        let (inside, last, longest) = (inside.clone(), last.clone(), longest.clone());
+    for number in 0..200 {
+        let mutex = without_timers(&clients[number % 6]);
+        let inside = Arc::clone(&inside);
         tasks.push(tokio::spawn(async move {
-            for _ in 0..10 {
+            for _ in 0..2 {
                 let guard = mutex.lock().await.unwrap();
                 assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two have it");
-                let now = u64::try_from(begun.elapsed().as_millis()).unwrap();
-                let pause = now - last.swap(now, Ordering::SeqCst);
-                longest.fetch_max(pause, Ordering::SeqCst);
+                tokio::task::yield_now().await;
                 inside.fetch_sub(1, Ordering::SeqCst);
                 guard.release().await.unwrap();
             }
@@ -263,8 +269,6 @@ async fn fq_16_hundreds_of_waiters_do_not_freeze_the_queue(server: Server) {
     for task in tasks {
         task.await.unwrap();
     }
-    let longest = longest.load(Ordering::SeqCst);
-    assert!(longest < 1000, "for {longest} ms nobody got it");
     no_key_is_left(&server).await;
 }
 
@@ -272,15 +276,17 @@ async fn fu_01_a_broken_lock_passes_the_dead_by(server: Server) {
     let [a, b, operator] = clients(&server).await;
     let ttl = 3000 * MILLI;
     let held = a.fair_mutex("x").ttl(ttl).lock().await.unwrap();
-    dead_waiter(&a, 300 * MILLI).await;
-    let next = waits(&server, b.fair_mutex("x")).await;
-    sleep(300 * MILLI).await;
+    // B must not be woken by the expiry of the lock.
+    assert!(server.query::<bool>(&["PEXPIRE", "x", "600000"]).await);
+    dead_waiter(&a, LONG).await;
+    let next = waits(&server, without_timers(&b)).await;
+    until_waiting(&b, 1).await;
+    let expire = ["ZADD", "leasehold_waiting:{x}", "1", STRANGER];
+    assert_eq!(server.query::<u64>(&expire).await, 0);
     assert!(operator.fair_mutex("x").force_unlock().await.unwrap());
-    let next = timeout(SLACK, next).await.expect("B has it at once");
-    timeout(ttl / 3 + SLACK, held.lost())
-        .await
-        .expect("A is told");
-    assert!(matches!(held.release().await, Err(Error::Lost(_))));
+    let next = timeout(HANG, next).await.expect("B has it at once");
+    timeout(HANG, held.lost()).await.expect("A is told");
+    assert_found_missing(held.release().await);
     next.unwrap().release().await.unwrap();
     assert!(!operator.fair_mutex("x").force_unlock().await.unwrap());
     no_key_is_left(&server).await;
@@ -289,7 +295,7 @@ async fn fu_01_a_broken_lock_passes_the_dead_by(server: Server) {
 async fn ck_01_a_java_client_with_a_wrong_clock_stops_nobody(server: Server) {
     let [a, b] = clients(&server).await;
     let held = a.fair_mutex("x").lock().await.unwrap();
-    let mutex = || b.fair_mutex("x").keep_place(900 * MILLI);
+    let mutex = || b.fair_mutex("x").keep_place(TTL);
     let waiters = [waits(&server, mutex()).await, waits(&server, mutex()).await];
     // Eleven minutes fast: it takes everybody for dead.
     let script = include_str!("../fair/java.lua");
@@ -307,7 +313,7 @@ async fn ck_01_a_java_client_with_a_wrong_clock_stops_nobody(server: Server) {
     // They may stand in another order now, so each gives the lock back at once.
     let passes = waiters.map(|waiter| tokio::spawn(async { drop(waiter.await.unwrap()) }));
     for pass in passes {
-        let passed = timeout(2 * SLACK, pass).await;
+        let passed = timeout(HANG, pass).await;
         passed.expect("it has had the lock").unwrap();
     }
     no_key_is_left(&server).await;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold::{Error, testing};
+use leasehold::testing;
 use leasehold_test::{Backend, eventually};
 use tokio::time::{Instant, timeout};
 
-use crate::bug_cases::{on_stores, waiter};
+use crate::bug_cases::{on_stores, time_limit, waiter};
+use crate::support::assert_found_missing;
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -30,15 +31,15 @@ async fn fu_03_a_broken_lock_stays_with_its_next_holder(backend: Backend) {
 
     let begun = Instant::now();
     assert!(operator.mutex("x").force_unlock().await.unwrap());
-    let held = timeout(backend.slack(), waiting).await;
+    let held = timeout(time_limit(&backend, Duration::ZERO), waiting).await;
     let held = held.expect("B is woken at once").unwrap();
-    let told = TTL / 3 + backend.slack();
+    assert_eq!(testing::stats(&b).woken_by_timer, 0);
+    let told = time_limit(&backend, TTL / 3);
     timeout(told.saturating_sub(begun.elapsed()), guards[0].lost())
         .await
         .expect("A is told within a third of the TTL");
     for guard in guards {
-        let released = guard.release().await;
-        assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+        assert_found_missing(guard.release().await);
         eventually("nothing of it is left", async || {
             let left = testing::stats(&a);
             (left.watched, left.owed) == (0, 0)

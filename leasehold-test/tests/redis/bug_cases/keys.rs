@@ -1,10 +1,8 @@
 //! KN: names whose keys hold something else. On a server, where other programs write.
 
-use std::time::Duration;
-
 use leasehold::{Client, Error, HoldId, Mutex, Wire, testing};
 use leasehold_test::server::ask;
-use leasehold_test::{Server, within};
+use leasehold_test::{HANG, Server, within};
 use redis::aio::MultiplexedConnection;
 
 use crate::bug_cases::on_server;
@@ -14,8 +12,6 @@ on_server! {
     kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken,
     kn_04_a_lock_of_another_kind_is_never_taken_nor_broken,
 }
-
-const SHORT: Duration = Duration::from_millis(500);
 
 /// Every kind of mutex that a client makes under one name.
 pub(crate) fn kinds(client: &Client, name: &str) -> Vec<(&'static str, Mutex)> {
@@ -35,10 +31,7 @@ async fn answers(mutex: &Mutex) -> Vec<(&'static str, Option<Error>)> {
     vec![
         ("lock", mutex.lock().await.err()),
         ("try_lock", mutex.try_lock().await.err()),
-        (
-            "try_lock_for",
-            mutex.try_lock_for(Duration::from_secs(2)).await.err(),
-        ),
+        ("try_lock_for", mutex.try_lock_for(HANG).await.err()),
         ("force_unlock", mutex.force_unlock().await.err()),
         ("status", mutex.status().await.err()),
         ("is_locked", mutex.is_locked().await.err()),
@@ -112,7 +105,7 @@ async fn kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken(server: Server
         for answer in [
             within(name, mutex.lock()).await.err(),
             mutex.try_lock().await.err(),
-            mutex.try_lock_for(SHORT).await.err(),
+            mutex.try_lock_for(HANG).await.err(),
             mutex.force_unlock().await.err(),
             mutex.status().await.err(),
             mutex.is_locked().await.err(),

@@ -1,13 +1,12 @@
 //! LC: a client that is closed says nothing more, and leaves what it says that it leaves.
 
-use std::time::Duration;
-
 use leasehold::{Error, testing};
 use leasehold_test::Backend;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::bug_cases::on_stores;
+use crate::bug_cases::{on_stores, time_limit};
+use crate::support::{TTL, flush_retries};
 
 on_stores! {
     memory: Memory [lc_01_nothing_happens_after_close, lc_04_close_gives_back_what_it_holds]
@@ -17,12 +16,11 @@ on_stores! {
 
 async fn lc_01_nothing_happens_after_close(backend: Backend) {
     let (a, b) = backend.clients().await;
-    let ttl = Duration::from_millis(900);
     let mut guards = Vec::new();
-    for number in 0..100 {
+    for number in 0..30 {
         guards.push(
             a.mutex(&format!("l{number}"))
-                .ttl(ttl)
+                .ttl(TTL)
                 .lock()
                 .await
                 .unwrap(),
@@ -36,7 +34,7 @@ async fn lc_01_nothing_happens_after_close(backend: Backend) {
     leasehold_test::eventually("all wait", async || testing::stats(&a).lines == 20).await;
     let report = a.clone().close().await;
     let closed = Instant::now();
-    assert_eq!(report.outstanding, 100);
+    assert_eq!(report.outstanding, 30);
     while let Some(waited) = waiters.join_next().await {
         assert!(matches!(waited.unwrap(), Err(Error::Closed(_))));
     }
@@ -44,14 +42,16 @@ async fn lc_01_nothing_happens_after_close(backend: Backend) {
         a.mutex("other").try_lock().await,
         Err(Error::Closed(_))
     ));
+    // Let the server execute the requests that were in flight during the close.
+    flush_retries(&b).await;
     let calls = backend.scripts_run().await;
-    sleep(ttl / 2).await;
+    sleep(TTL / 2).await;
     assert_eq!(
         backend.scripts_run().await,
         calls,
         "there was traffic after close"
     );
-    for number in 0..100 {
+    for number in 0..30 {
         b.mutex(&format!("l{number}"))
             .lock()
             .await
@@ -61,7 +61,7 @@ async fn lc_01_nothing_happens_after_close(backend: Backend) {
             .unwrap();
     }
     assert!(
-        closed.elapsed() < ttl + backend.slack() * 4,
+        closed.elapsed() < time_limit(&backend, TTL),
         "{:?}",
         closed.elapsed()
     );

@@ -1,7 +1,7 @@
 //! KN: names that look like the parts of other names.
 
 use leasehold::testing;
-use leasehold_test::{Backend, eventually};
+use leasehold_test::{Backend, HANG, eventually};
 use tokio::time::timeout;
 
 use crate::bug_cases::{on_stores, waiter};
@@ -74,7 +74,7 @@ async fn kn_09_every_byte_of_a_name_counts(backend: Backend) {
         for (name, held) in [(one, guard), (two, other)] {
             let waiting = waiter(&b, &b.mutex(name)).await;
             held.release().await.unwrap();
-            let next = timeout(backend.slack() * 4, waiting).await;
+            let next = timeout(HANG, waiting).await;
             let next = next.unwrap_or_else(|_| panic!("{shown}: nobody was woken"));
             next.unwrap().release().await.unwrap();
             eventually("it is deaf again", async || {

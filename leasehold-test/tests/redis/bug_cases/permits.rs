@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
 use leasehold_test::{Backend, Server, eventually, within};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::bug_cases::{on_server, on_stores};
+use crate::support::{LONG, TTL, step, until_waiting};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// A server that remembers every command.
@@ -87,9 +88,7 @@ async fn ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look(server: 
     let held = semaphore.acquire().await.unwrap();
     let waiting = semaphore.clone();
     let waiter = tokio::spawn(async move { waiting.acquire().await });
-    let listens = async || testing::stats(&client).listening == 1;
-    eventually("it listens", listens).await;
-    sleep(SECOND / 10).await;
+    until_waiting(&client, 1).await;
     let before = server.calls("evalsha").await;
     let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];
     for payload in odd {
@@ -98,21 +97,21 @@ async fn ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look(server: 
     }
     sleep(SECOND / 2).await;
     let looks = server.calls("evalsha").await - before;
-    assert!(looks <= odd.len() as u64, "{looks} looks");
+    // The retry after subscribing may be among them.
+    assert!(looks <= odd.len() as u64 + 1, "{looks} looks");
     assert!(!waiter.is_finished());
-    let released = Instant::now();
     held.release().await.unwrap();
-    drop(within("the waiter", waiter).await.unwrap().unwrap());
-    assert!(released.elapsed() < SECOND);
+    drop(step("the waiter", waiter).await.unwrap().unwrap());
+    assert_eq!(testing::stats(&client).woken_by_timer, 0);
 }
 
 /// A clock that nobody is told of cannot be wrong: the ends of leases go by the server's.
 async fn ck_02_no_client_tells_the_time_of_day(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
-    let semaphore = client.permit_semaphore("x").ttl(SECOND);
+    let semaphore = client.permit_semaphore("x").ttl(TTL);
     semaphore.set_permits(2).await.unwrap();
     let renewed = semaphore.acquire().await.unwrap();
-    let fixed = semaphore.clone().fixed_lease(SECOND).acquire().await;
+    let fixed = semaphore.clone().fixed_lease(LONG).acquire().await;
     assert!(semaphore.try_acquire().await.unwrap().is_none());
     let sent = async || testing::stats(&client).renewal_batches > 0;
     eventually("the renewal is sent", sent).await;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, HoldId, LeaseState, Refusal, testing};
-use leasehold_test::{Backend, Server, eventually};
+use leasehold::{Client, Error, HoldId, Refusal, testing};
+use leasehold_test::{Backend, HANG, Server, eventually};
 use tokio::time::sleep;
 
 use crate::bug_cases::keys::nothing_left;
 use crate::bug_cases::{on_server, on_stores};
+use crate::support::{PAST_TTL, TTL};
 
 on_stores! {
     memory: Memory [
@@ -38,11 +39,11 @@ async fn rw_07_nested_writes_last_as_long_as_the_longest(backend: Backend) {
     let lock = client.rw_lock("m").owner(&client.owner());
     let lease = |seconds| lock.clone().fixed_lease(SECOND * seconds);
     let mut guards = vec![];
-    for seconds in [10, 1, 10, 1] {
+    for seconds in [100, 10, 100, 10] {
         guards.push(lease(seconds).write().await.unwrap());
     }
     let left = lock.remaining().await.unwrap().unwrap();
-    assert!(left > SECOND * 8 && left <= SECOND * 10, "{left:?}");
+    assert!(left > SECOND * 80 && left <= SECOND * 100, "{left:?}");
     for guard in guards {
         guard.release().await.unwrap();
     }
@@ -50,8 +51,7 @@ async fn rw_07_nested_writes_last_as_long_as_the_longest(backend: Backend) {
 
 async fn rw_13_nothing_is_renewed_after_the_last_of_nested_reads(backend: Backend) {
     let client = backend.client().await;
-    let ttl = Duration::from_millis(450);
-    let lock = client.rw_lock("m").owner(&client.owner()).ttl(ttl);
+    let lock = client.rw_lock("m").owner(&client.owner()).ttl(TTL);
     let mut guards = vec![];
     for _ in 0..3 {
         guards.push(lock.read().await.unwrap());
@@ -65,7 +65,7 @@ async fn rw_13_nothing_is_renewed_after_the_last_of_nested_reads(backend: Backen
     }
     nothing_left(&client, "the last release");
     let before = testing::stats(&client).renewal_batches;
-    sleep(ttl * 2).await;
+    sleep(TTL / 2).await;
     assert_eq!(testing::stats(&client).renewal_batches, before);
 }
 
@@ -92,8 +92,8 @@ async fn kn_01_readers_and_writers_refuse_a_key_of_another_type(server: Server) 
         let said = [
             lock.read().await.err(),
             lock.write().await.err(),
-            lock.try_read_for(SECOND).await.err(),
-            lock.try_write_for(SECOND).await.err(),
+            lock.try_read_for(HANG).await.err(),
+            lock.try_write_for(HANG).await.err(),
             lock.force_unlock().await.err(),
             lock.status().await.err(),
         ];
@@ -175,8 +175,7 @@ async fn kn_08_separators_in_names_mean_nothing_to_readers(server: Server) {
 
 async fn om_01_a_full_server_renews_and_releases_both_sides(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
-    let ttl = Duration::from_millis(900);
-    let lock = |name| client.rw_lock(name).ttl(ttl).owner(&client.owner());
+    let lock = |name| client.rw_lock(name).ttl(TTL).owner(&client.owner());
     let (both, shared) = (lock("both"), lock("shared"));
     let (writer, reader) = (both.write().await.unwrap(), both.read().await.unwrap());
     let readers = [shared.read().await.unwrap(), shared.read().await.unwrap()];
@@ -193,11 +192,11 @@ async fn om_01_a_full_server_renews_and_releases_both_sides(server: Server) {
         let full = matches!(error, Some(Error::Refused(Refusal::OutOfMemory(_))));
         assert!(full, "{error:?}");
     }
-    sleep(ttl * 2).await;
-    assert_eq!(writer.lease().state(), LeaseState::Held);
+    sleep(PAST_TTL).await;
+    assert!(writer.is_held());
     writer.release().await.unwrap();
     for guard in readers.into_iter().chain([reader, other]) {
-        assert_eq!(guard.lease().state(), LeaseState::Held);
+        assert!(guard.is_held());
         guard.release().await.unwrap();
     }
     assert_eq!(server.keys().await, Vec::<String>::new());

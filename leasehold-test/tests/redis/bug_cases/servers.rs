@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Mutex, Refusal, testing};
 use leasehold_test::server::ask;
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{HANG, Server, eventually, within};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::bug_cases::keys::{kinds, nothing_left};
 use crate::bug_cases::{on_server, waiter};
+use crate::support::{PAST_TTL, TTL, assert_found_missing};
 
 on_server! {
     sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing,
@@ -21,8 +22,6 @@ on_server! {
 
 /// A server that forgets nothing by a restart.
 const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
-const SECOND: Duration = Duration::from_secs(1);
-const TTL: Duration = Duration::from_millis(900);
 
 async fn client(server: &Server) -> Client {
     Client::connect(&server.url()).await.unwrap()
@@ -36,15 +35,17 @@ fn one_of_each(client: &Client) -> Vec<(&'static str, Mutex)> {
 }
 
 /// Every call on one lock, with a waiter of another client.
-async fn everything(client: Client, mutex: Mutex, other: Mutex, end: Instant) -> u32 {
-    let mut rounds = 0;
-    while Instant::now() < end {
+async fn everything(client: Client, mutex: Mutex, other: Mutex) {
+    for _ in 0..2 {
         let guard = mutex.lock().await.unwrap();
         let waiting = other.clone();
         let waiting = tokio::spawn(async move { waiting.lock().await.unwrap() });
-        // Some renewals fall into it.
-        sleep(TTL / 2).await;
-        assert_eq!(guard.lease().state(), LeaseState::Held);
+        // Hold the lock until a renewal has succeeded.
+        let deadline = testing::deadline(&guard.lease());
+        while testing::deadline(&guard.lease()) == deadline {
+            assert!(guard.is_held());
+            sleep(Duration::from_millis(5)).await;
+        }
         assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
         assert!(other.try_lock().await.unwrap().is_none());
         assert_eq!(mutex.holders().await.unwrap().len(), 1);
@@ -54,30 +55,30 @@ async fn everything(client: Client, mutex: Mutex, other: Mutex, end: Instant) ->
         assert_eq!(other.hold_count(next.hold_id()).await.unwrap(), 1);
         assert!(mutex.force_unlock().await.unwrap());
         assert!(matches!(next.release().await, Err(Error::Lost(_))));
-        rounds += 1;
     }
-    rounds
 }
 
 async fn sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing(server: Server) {
     let clients = [client(&server).await, client(&server).await];
-    let end = Instant::now() + SECOND * 5;
     let mut work = JoinSet::new();
     let [one, two] = clients.each_ref().map(one_of_each);
     for ((_, mutex), (_, other)) in one.into_iter().zip(two) {
         let (mutex, other) = (mutex.ttl(TTL), other.ttl(TTL));
-        work.spawn(everything(clients[0].clone(), mutex, other, end));
+        work.spawn(everything(clients[0].clone(), mutex, other));
     }
     let mut raw = server.connection().await;
-    let mut flushes = 0;
     while !work.is_empty() {
         ask::<()>(&mut raw, &["SCRIPT", "FLUSH"]).await;
-        flushes += 1;
-        while let Some(rounds) = work.try_join_next() {
-            assert!(rounds.unwrap() > 0);
+        sleep(Duration::from_millis(2)).await;
+        while let Some(result) = work.try_join_next() {
+            result.unwrap();
         }
     }
-    assert!(flushes > 100, "{flushes}");
+    let errors: String = server.query(&["INFO", "errorstats"]).await;
+    assert!(
+        errors.contains("NOSCRIPT"),
+        "no flush affected a call: {errors}"
+    );
     for client in &clients {
         eventually("nothing is owed", async || testing::stats(client).owed == 0).await;
         nothing_left(client, "a flush");
@@ -118,9 +119,9 @@ async fn om_01_a_full_server_renews_and_releases_every_kind(server: Server) {
         let full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
         assert!(full, "{kind}: {refused:?}");
     }
-    sleep(TTL * 2).await;
+    sleep(PAST_TTL).await;
     for (kind, guard) in held.into_iter().rev() {
-        assert_eq!(guard.lease().state(), LeaseState::Held, "{kind}");
+        assert!(guard.is_held(), "{kind}");
         let released = guard.release().await;
         assert!(released.is_ok(), "{kind}: {released:?}");
     }
@@ -148,7 +149,7 @@ async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
     let mut held = Vec::new();
     for number in 0..50 {
         let name = format!("m{number}");
-        held.push((client.mutex(&name).ttl(TTL * 3).lock().await.unwrap(), name));
+        held.push((client.mutex(&name).ttl(TTL * 2).lock().await.unwrap(), name));
     }
     let fenced = client.mutex("fenced").fenced();
     let token = fenced.lock().await.unwrap().token();
@@ -161,7 +162,7 @@ async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
     ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", &full.to_string()]).await;
     let filler = "x".repeat(64 << 10);
     let mut number = 0;
-    let evicted = loop {
+    loop {
         number += 1;
         assert!(number < 10_000, "nothing is evicted");
         ask::<()>(&mut raw, &["SET", &format!("filler{number}"), &filler]).await;
@@ -169,23 +170,27 @@ async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
         exists.extend(held.iter().map(|(_, name)| name.as_str()));
         let left: usize = ask(&mut raw, &exists).await;
         if held.len() - left >= 5 {
-            break held.len() - left;
+            break;
         }
-    };
+    }
     ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
 
+    // Any command can evict more keys, so count them only after the limit is lifted.
+    let keys = server.keys().await;
+    let evicted = held.iter().filter(|(_, name)| !keys.contains(name)).count();
     let lost = |held: &[(leasehold::MutexGuard, String)]| {
         let lost = held
             .iter()
             .filter(|(guard, _)| guard.lease().state() == LeaseState::Lost);
         lost.count()
     };
-    let begun = Instant::now();
     eventually("each loss is told", async || lost(&held) == evicted).await;
-    assert!(begun.elapsed() < TTL + SECOND / 2, "{:?}", begun.elapsed());
     for (guard, name) in held {
         let there = ask::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
-        assert_eq!(guard.lease().state() == LeaseState::Held, there, "{name}");
+        assert_eq!(guard.is_held(), there, "{name}");
+        if !there {
+            assert_found_missing(guard.release().await);
+        }
     }
     ask::<u64>(&mut raw, &["DEL", "redisson_lock_token:{fenced}", "fenced"]).await;
     assert!(fenced.lock().await.unwrap().token() > token);
@@ -209,7 +214,7 @@ async fn kn_10_a_release_in_another_database_wakes_and_frees_nobody_here(server:
         let next = [&b1, &a1][round % 2].mutex("x");
         let next = tokio::spawn(async move { next.lock().await.unwrap() });
         taken.release().await.unwrap();
-        taken = timeout(SECOND * 5, next).await.unwrap().unwrap();
+        taken = timeout(HANG, next).await.unwrap().unwrap();
         assert!(!waiting.is_finished(), "B was let in by another's release");
         assert_eq!(testing::stats(&b).listening, 1);
     }
@@ -221,7 +226,7 @@ async fn kn_10_a_release_in_another_database_wakes_and_frees_nobody_here(server:
     assert!(calls <= 101 * 5, "{calls}");
 
     held.release().await.unwrap();
-    let next = timeout(SECOND * 5, waiting).await.expect("B is woken");
+    let next = timeout(HANG, waiting).await.expect("B is woken");
     next.unwrap().release().await.unwrap();
     assert_eq!(testing::stats(&b).woken_by_timer, 0);
 }

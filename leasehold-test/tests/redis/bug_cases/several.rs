@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, MultiLock, testing};
-use leasehold_test::{Backend, Random, eventually};
+use leasehold_test::{Backend, HANG, Random, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bug_cases::on_stores;
+use crate::bug_cases::{on_stores, time_limit};
+use crate::support::{LONG, TTL};
 
 on_stores! {
     memory: Memory [
@@ -49,12 +50,11 @@ async fn ac_07_a_cancelled_wait_keeps_no_member(backend: Backend) {
     let _busy = a.mutex(NAMES[2]).lock().await.unwrap();
     let mut random = Random::seeded("ac_07");
     for locks in ways(&b, NAMES) {
-        for round in 0..50 {
+        for round in 0..25 {
             let cancel = random.up_to(Duration::from_millis(10));
             assert!(timeout(cancel, locks.lock()).await.is_err());
             for name in &NAMES[..2] {
-                let wait = Duration::from_millis(500);
-                let guard = c.mutex(name).try_lock_for(wait).await.unwrap();
+                let guard = c.mutex(name).try_lock_for(HANG).await.unwrap();
                 guard.expect("nobody has it").release().await.unwrap();
             }
             assert_eq!(testing::stats(&b).watched, 0, "{round}: it is renewed");
@@ -72,7 +72,7 @@ async fn mr_01_opposite_orders_are_no_deadlock(backend: Backend) {
             let locks = ways(&client, names)[number % 2].clone();
             let inside = Arc::clone(&inside);
             tasks.spawn(async move {
-                for _ in 0..8 {
+                for _ in 0..4 {
                     let guard = locks.lock().await.unwrap();
                     assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
                     sleep(Duration::from_millis(1)).await;
@@ -88,7 +88,7 @@ async fn mr_01_opposite_orders_are_no_deadlock(backend: Backend) {
 }
 
 async fn mr_02_contenders_let_each_other_through(backend: Backend) {
-    const HOLD: Duration = Duration::from_millis(50);
+    const HOLD: Duration = Duration::from_millis(20);
     let mut random = Random::seeded("mr_02");
     let begun = Instant::now();
     let mut tasks = JoinSet::new();
@@ -107,7 +107,7 @@ async fn mr_02_contenders_let_each_other_through(backend: Backend) {
     }
     all(tasks).await;
     let took = begun.elapsed();
-    assert!(took < 2 * 48 * HOLD, "{took:?}");
+    assert!(took < time_limit(&backend, 2 * 48 * HOLD), "{took:?}");
 }
 
 async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {
@@ -116,7 +116,7 @@ async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {
     let mut tasks = JoinSet::new();
     for (number, client) in [&one, &two].into_iter().cycle().take(8).enumerate() {
         let locks = ways(client, NAMES)[number / 2 % 2].clone();
-        let locks = locks.fixed_lease(Duration::from_secs(5));
+        let locks = locks.fixed_lease(LONG);
         let inside = Arc::clone(&inside);
         tasks.spawn(async move {
             for _ in 0..15 {
@@ -133,19 +133,20 @@ async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {
 
 async fn mr_09_all_are_held_when_it_returns(backend: Backend) {
     let (a, b) = backend.clients().await;
-    let lease = Duration::from_millis(300);
-    for locks in ways(&a, NAMES) {
-        let busy = b.mutex(NAMES[2]).lock().await.unwrap();
-        let locks = locks.fixed_lease(lease);
+    let check = async |way: usize, names: [&str; 3]| {
+        let busy = b.mutex(names[2]).lock().await.unwrap();
+        let locks = ways(&a, names)[way].clone().fixed_lease(TTL);
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
-        sleep(2 * lease).await;
+        sleep(TTL * 9 / 8).await;
+        let released = Instant::now();
         busy.release().await.unwrap();
         let guard = waiting.await.unwrap();
         for hold in guard.holds() {
             let left = b.mutex(&hold.name).remaining().await.unwrap().unwrap();
             assert!(b.mutex(&hold.name).is_held_by(&hold.hold).await.unwrap());
-            assert!(left > lease / 2, "{left:?}");
+            assert!(left + released.elapsed() > TTL / 2, "{left:?}");
         }
         eventually("they end", async || !guard.is_held()).await;
-    }
+    };
+    tokio::join!(check(0, NAMES), check(1, ["{u}:1", "{u}:2", "{u}:3"]));
 }

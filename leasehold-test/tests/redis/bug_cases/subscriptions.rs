@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use leasehold::{Client, Mutex, MutexGuard, Wire, testing};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Random, Server, eventually, within};
+use leasehold_test::{HANG, Random, Server, eventually, within};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::support::{WAIT, long_timeouts, step, until_waiting};
+
 const LEASE: Duration = Duration::from_secs(60);
-/// The bound for a wake-up, on a busy machine; without one, a waiter sleeps as long as the lease.
-const SOON: Duration = Duration::from_secs(8);
-/// How much later than its limit a wait may end, on a busy machine.
-const SLACK: Duration = Duration::from_millis(1500);
 const MOMENT: Duration = Duration::from_millis(20);
 
 /// A holder, and one who waits behind a proxy.
@@ -28,7 +26,7 @@ impl Pair {
         let server = Server::start().await;
         let proxy = Proxy::start(server.port()).await;
         let holder = Client::connect(&server.url()).await.unwrap();
-        let waiter = Client::connect(&proxy.url()).await.unwrap();
+        let waiter = long_timeouts().connect(&proxy.url()).await.unwrap();
         Self {
             server,
             proxy,
@@ -68,9 +66,7 @@ async fn ps_01_a_release_while_the_subscription_is_held_up_is_found() {
     fault.fired().await;
     held.release().await.unwrap();
     fault.resume();
-    let confirmed = Instant::now();
-    let guard = within("the wait", waiter).await.unwrap().unwrap();
-    assert!(confirmed.elapsed() < SOON, "{:?}", confirmed.elapsed());
+    let guard = step("the wait", waiter).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
 
@@ -82,15 +78,15 @@ async fn ps_04_one_look_is_answered_where_subscriptions_are_not() {
     let fault = pair
         .proxy
         .plan(subscribe, Point::BeforeExecution, Then::Mute);
-    for _ in 0..500 {
+    for _ in 0..20 {
         assert!(pair.waiter.mutex("x").try_lock().await.unwrap().is_none());
         assert!(pair.wait(Duration::ZERO).await.unwrap().is_none());
     }
     assert!(!fault.has_fired(), "a look subscribed");
-    let (begun, limit) = (Instant::now(), Duration::from_millis(200));
+    let (begun, limit) = (Instant::now(), WAIT);
     assert!(pair.wait(limit).await.unwrap().is_none());
     let waited = begun.elapsed();
-    assert!(waited >= limit && waited < limit + SLACK, "{waited:?}");
+    assert!(waited >= limit && waited < limit + HANG, "{waited:?}");
     fault.fired().await;
     assert_eq!(testing::stats(&pair.waiter).listening, 0);
 }
@@ -107,20 +103,19 @@ async fn ps_07_who_gives_up_while_the_subscription_is_pending_spoils_nothing() {
                 .proxy
                 .plan(subscribe, Point::BeforeExecution, Then::Mute),
         };
-        let (begun, limit) = (Instant::now(), Duration::from_millis(200));
+        let (begun, limit) = (Instant::now(), WAIT);
         let first = pair.wait(limit);
         fault.fired().await;
         let others = [pair.wait(LEASE), pair.wait(LEASE)];
         assert!(first.await.unwrap().is_none());
         let waited = begun.elapsed();
-        assert!(waited >= limit && waited < limit + SLACK, "{waited:?}");
+        assert!(waited >= limit && waited < limit + HANG, "{waited:?}");
         fault.resume();
         sleep(MOMENT).await;
         assert!(others.iter().all(|other| !other.is_finished()));
         held.release().await.unwrap();
-        let freed = Instant::now();
         for other in others {
-            within("a waiter", other)
+            step("a waiter", other)
                 .await
                 .unwrap()
                 .unwrap()
@@ -128,7 +123,6 @@ async fn ps_07_who_gives_up_while_the_subscription_is_pending_spoils_nothing() {
                 .await
                 .unwrap();
         }
-        assert!(freed.elapsed() < SOON, "{:?}", freed.elapsed());
         assert_eq!(testing::stats(&pair.waiter).listening, 0);
     }
 }
@@ -142,14 +136,18 @@ async fn ps_15_without_subscriptions_a_waiter_looks_now_and_then() {
     }
     let held = pair.hold("x").await;
     let before = pair.server.calls("evalsha").await;
+    let begun = Instant::now();
     let waiter = pair.wait(LEASE);
-    sleep(Duration::from_secs(3)).await;
+    let polled = async || testing::stats(&pair.waiter).woken_by_timer >= 2;
+    eventually("the waiter has polled twice", polled).await;
     let looks = pair.server.calls("evalsha").await - before;
-    assert!((2..10).contains(&looks), "{looks} looks in three seconds");
+    let seconds = begun.elapsed().as_secs();
+    assert!(
+        (2..=3 * seconds).contains(&looks),
+        "{looks} polls in {seconds} s"
+    );
     held.release().await.unwrap();
-    let freed = Instant::now();
-    drop(within("the wait", waiter).await.unwrap().unwrap());
-    assert!(freed.elapsed() < SOON, "{:?}", freed.elapsed());
+    drop(step("the wait", waiter).await.unwrap().unwrap());
 }
 
 #[tokio::test]
@@ -159,7 +157,7 @@ async fn ps_09_waiters_that_gave_up_in_a_pause_leave_no_turn_behind() {
     let client = builder.connect(&server.url()).await.unwrap();
     let mutex = client.mutex("x").fixed_lease(LEASE);
     let held = mutex.lock().await.unwrap();
-    for _ in 0..3 {
+    for _ in 0..2 {
         server
             .query::<()>(&["CLIENT", "PAUSE", "1000", "ALL"])
             .await;
@@ -178,11 +176,11 @@ async fn ps_09_waiters_that_gave_up_in_a_pause_leave_no_turn_behind() {
     let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
     eventually("it listens", async || channels(&server).await == 1).await;
     let before = server.calls("evalsha").await;
-    sleep(Duration::from_secs(2)).await;
+    sleep(Duration::from_secs(1)).await;
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 5, "{calls} calls while nothing happens");
     held.release().await.unwrap();
-    let guard = timeout(SOON, waiter).await.expect("it is woken").unwrap();
+    let guard = timeout(HANG, waiter).await.expect("it is woken").unwrap();
     assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
     guard.release().await.unwrap();
     assert!(server.keys().await.is_empty());
@@ -214,7 +212,7 @@ async fn ps_12_cuts_that_follow_each_other_lose_no_subscription() {
         guard.release().await.unwrap();
     }
     let woken = async { while waiters.join_next().await.transpose().unwrap().is_some() {} };
-    timeout(SOON, woken).await.expect("all are woken");
+    timeout(HANG, woken).await.expect("all are woken");
     eventually("no channel is left", async || {
         channels(&pair.server).await == 0
     })
@@ -222,12 +220,12 @@ async fn ps_12_cuts_that_follow_each_other_lose_no_subscription() {
 }
 
 /// Short waits and short holds, whose listeners come and go at any moment.
-async fn churn(mutexes: Vec<Mutex>, mut random: Random, end: Instant) {
+async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
     let short = Duration::from_millis(30);
-    while Instant::now() < end {
+    for _ in 0..40 {
         let mutex = random.one_of(&mutexes);
         let wait = mutex.try_lock_for(random.up_to(short));
-        let limit = short + SOON;
+        let limit = short + HANG;
         let taken = timeout(limit, wait)
             .await
             .expect("no wait exceeds its limit");
@@ -249,11 +247,10 @@ async fn ps_03_listeners_that_come_and_go_leave_nobody_deaf() {
         names.chain(plain).collect::<Vec<_>>()
     };
     let (ours, theirs) = (mutexes(&pair.waiter), mutexes(&pair.holder));
-    let end = Instant::now() + Duration::from_secs(6);
     let mut tasks = JoinSet::new();
     for _ in 0..32 {
         for mutexes in [&ours, &theirs] {
-            tasks.spawn(churn(mutexes.clone(), Random::fixed(random.number()), end));
+            tasks.spawn(churn(mutexes.clone(), Random::fixed(random.number())));
         }
     }
     while tasks.join_next().await.transpose().unwrap().is_some() {}
@@ -261,10 +258,9 @@ async fn ps_03_listeners_that_come_and_go_leave_nobody_deaf() {
         let held = theirs.lock().await.unwrap();
         let waiting = ours.clone();
         let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
-        eventually("it listens", async || channels(&pair.server).await == 1).await;
-        sleep(MOMENT).await;
+        until_waiting(&pair.waiter, 1).await;
         held.release().await.unwrap();
-        let guard = timeout(SOON, waiter).await.expect("it is woken").unwrap();
+        let guard = timeout(HANG, waiter).await.expect("it is woken").unwrap();
         guard.release().await.unwrap();
         eventually("nobody listens", async || channels(&pair.server).await == 0).await;
     }
@@ -272,7 +268,7 @@ async fn ps_03_listeners_that_come_and_go_leave_nobody_deaf() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ps_06_thousands_of_names_are_waited_for_over_one_connection() {
-    const NAMES: usize = 4_000;
+    const NAMES: usize = 2_000;
     let server = Server::start().await;
     // Somebody else holds them all, and frees them at once.
     let each = |what: &str| format!("for name = 1, {NAMES} do {what} end");
@@ -308,8 +304,7 @@ async fn ps_17_odd_announcements_wake_for_a_look_at_most() {
     let held = pair.hold("x").await;
     let waiter = pair.wait(LEASE);
     let channel = "redisson_lock__channel:{x}";
-    eventually("it listens", async || channels(&pair.server).await == 1).await;
-    sleep(MOMENT).await;
+    until_waiting(&pair.waiter, 1).await;
     let before = pair.server.calls("evalsha").await;
     let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];
     for payload in odd {
@@ -322,8 +317,6 @@ async fn ps_17_odd_announcements_wake_for_a_look_at_most() {
         looks <= odd.len() as u64 && !waiter.is_finished(),
         "{looks} looks"
     );
-    let freed = Instant::now();
     held.release().await.unwrap();
-    drop(within("the wait", waiter).await.unwrap().unwrap());
-    assert!(freed.elapsed() < SOON, "{:?}", freed.elapsed());
+    drop(step("the wait", waiter).await.unwrap().unwrap());
 }

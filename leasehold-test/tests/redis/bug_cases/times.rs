@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, Wire, testing};
-use leasehold_test::{Backend, Server, eventually};
+use leasehold_test::{Backend, HANG, Server, eventually};
 use tokio::time::{Instant, timeout};
 
-use crate::bug_cases::{on_server, on_stores, waiter};
+use crate::bug_cases::{on_server, on_stores, time_limit, waiter};
+use crate::support::{WAIT, assert_found_missing, step};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -37,10 +38,10 @@ async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backe
         backend.persist("x").await;
 
         let (begun, asked) = (Instant::now(), backend.scripts_run().await);
-        assert!(b.mutex("x").try_lock_for(SECOND).await.unwrap().is_none());
+        assert!(b.mutex("x").try_lock_for(WAIT).await.unwrap().is_none());
         let took = begun.elapsed();
         assert!(
-            took >= SECOND && took < SECOND + backend.slack(),
+            took >= WAIT && took < time_limit(&backend, WAIT),
             "{took:?}"
         );
         if let Some(asked) = asked {
@@ -55,7 +56,7 @@ async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backe
         } else {
             guard.release().await.unwrap();
         }
-        let held = timeout(backend.slack(), waiting).await;
+        let held = timeout(time_limit(&backend, Duration::ZERO), waiting).await;
         held.expect("C is woken").unwrap().release().await.unwrap();
     }
     assert_eq!(testing::stats(&c).woken_by_timer, 0);
@@ -87,9 +88,13 @@ async fn tt_05_free_and_endless_are_told_apart(backend: Backend) {
         assert_eq!(mutex.remaining().await.unwrap(), None);
 
         let short = mutex.clone().fixed_lease(SECOND * 2 / 5);
+        let begun = Instant::now();
         let guard = short.lock().await.unwrap();
         match mutex.remaining().await.unwrap() {
-            Some(left) => assert!(left > Duration::ZERO && left <= SECOND * 2 / 5, "{left:?}"),
+            Some(left) => {
+                assert!(left <= SECOND * 2 / 5, "{left:?}");
+                assert!(left + begun.elapsed() > SECOND / 3, "{left:?}");
+            }
             // It ran out while this machine was busy.
             None => assert_eq!(mutex.status().await.unwrap(), None),
         }
@@ -123,19 +128,14 @@ async fn tt_03_a_release_writes_no_key_whatever_the_timeouts(server: Server) {
         assert!(matches!(refused, Err(Error::Config(_))), "{refused:?}");
     }
     let most = 3600 * SECOND;
-    for (response, call) in [
-        (SECOND, SECOND),
-        (SECOND, most),
-        (most, SECOND),
-        (most, most),
-    ] {
+    for (response, call) in [(WAIT, WAIT), (WAIT, most), (most, WAIT), (most, most)] {
         let client = build(response, call).connect(&server.url()).await.unwrap();
         let other = Client::connect(&server.url()).await.unwrap();
         let guard = client.mutex("x").lock().await.unwrap();
         let waiting = waiter(&other, &other.mutex("x")).await;
         server.query::<()>(&["CONFIG", "RESETSTAT"]).await;
         guard.release().await.unwrap();
-        let woken = timeout(5 * SECOND, waiting).await.expect("it is woken");
+        let woken = timeout(HANG, waiting).await.expect("it is woken");
         let expiries = server.calls("pexpire").await + server.calls("set").await;
         assert_eq!(
             expiries, 1,
@@ -160,17 +160,15 @@ async fn ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease(s
     let ttl = 3 * SECOND;
     let held = a.mutex("x").ttl(ttl).lock().await.unwrap();
     jump(&server, "x", 3600).await;
-    let told = timeout(ttl / 3 + SECOND / 2, held.lost()).await;
-    told.expect("the loss is told within a third of the TTL");
+    step("the loss", held.lost()).await;
+    assert_found_missing(held.release().await);
     assert_eq!(server.keys().await, Vec::<String>::new());
 
     let lease = 2 * SECOND;
-    let asked = Instant::now();
     let held = b.mutex("x").fixed_lease(lease).lock().await.unwrap();
     jump(&server, "x", -3600).await;
-    held.lost().await;
-    let (after, slack) = (asked.elapsed(), SECOND / 2);
-    assert!(after < lease + slack, "{after:?}");
+    assert!(held.lease().remaining() <= lease);
+    step("the expiry", held.lost()).await;
     assert!(a.mutex("x").try_lock().await.unwrap().is_none());
     // It comes too late, and frees the lock all the same.
     let released = held.release().await;

@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, Refusal, testing};
-use leasehold_test::Server;
+use leasehold_test::{HANG, Server, eventually};
 use tokio::time::{Instant, timeout};
 
 use crate::bug_cases::keys::nothing_left;
 use crate::bug_cases::{on_server, waiter};
+use crate::support::TTL;
 
 on_server! {
     au_01_a_release_that_may_not_be_announced_is_a_release,
     au_02_a_lock_needs_no_key_but_its_own_to_be_released,
 }
-
-const SLACK: Duration = Duration::from_millis(500);
 
 /// A client of a user with these keys and channels, and one that may do everything.
 async fn limited(server: &Server, rights: &[&str]) -> (Client, Client) {
@@ -42,6 +41,8 @@ async fn au_01_a_release_that_may_not_be_announced_is_a_release(server: Server) 
     let hold = guard.hold_id().clone();
     let waiting = waiter(&b, &b.mutex("x")).await;
 
+    // Each attempt on a busy lock calls HLEN. B makes one before and one after subscribing.
+    eventually("B has retried", async || server.calls("hlen").await >= 2).await;
     let begun = Instant::now();
     guard.release().await.unwrap();
     assert_eq!(server.keys().await, Vec::<String>::new());
@@ -49,7 +50,7 @@ async fn au_01_a_release_that_may_not_be_announced_is_a_release(server: Server) 
     let again = mutex.adopt(hold).await.map(drop);
     assert!(matches!(again, Err(Error::Lost(_))), "{again:?}");
     // B was told that the lock is held so long.
-    let next = timeout(lease + SLACK, waiting).await.expect("B looks");
+    let next = timeout(HANG, waiting).await.expect("B looks");
     next.unwrap().release().await.unwrap();
     assert_eq!(
         testing::stats(&b).woken_by_message,
@@ -61,11 +62,10 @@ async fn au_01_a_release_that_may_not_be_announced_is_a_release(server: Server) 
 
 async fn au_02_a_lock_needs_no_key_but_its_own_to_be_released(server: Server) {
     let (a, b) = limited(&server, &["~app:*"]).await;
-    let ttl = Duration::from_millis(1500);
-    let guard = a.mutex("app:x").ttl(ttl).lock().await.unwrap();
+    let guard = a.mutex("app:x").ttl(TTL).lock().await.unwrap();
     let waiting = waiter(&b, &b.mutex("app:x")).await;
     guard.release().await.unwrap();
-    let next = timeout(ttl + SLACK, waiting).await.expect("B gets in");
+    let next = timeout(HANG, waiting).await.expect("B gets in");
     next.unwrap().release().await.unwrap();
 
     // A kind that does need another key says so when it is taken.

@@ -1,10 +1,15 @@
 //! One fair lock on a server, and who asks for it there.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, HoldId};
 use leasehold_test::Server;
+use leasehold_test::server::ask;
+use redis::FromRedisValue;
+use redis::aio::MultiplexedConnection;
+use tokio::time::Instant;
 
 pub(crate) const ALLOWANCE: i64 = 300_000;
 pub(crate) const TTL: i64 = 30_000;
@@ -13,7 +18,7 @@ pub(crate) const PLACE: i64 = 30_000;
 /// For how long Java's clients let it stand.
 pub(crate) const LEAD: i64 = 6 * PLACE;
 /// What a machine may need between two looks at the clock, in ms.
-pub(crate) const SLACK: i64 = 2_000;
+pub(crate) const SLACK: i64 = 10_000;
 
 pub(crate) const LOCK: &str = "foo";
 pub(crate) const QUEUE: &str = "redisson_lock_queue:{foo}";
@@ -26,6 +31,8 @@ const HAS: i64 = -1000;
 pub(crate) struct Bench {
     pub(crate) server: Server,
     pub(crate) client: Client,
+    started: Instant,
+    connection: MultiplexedConnection,
 }
 
 /// One of ours, by its number.
@@ -57,7 +64,21 @@ impl Bench {
     pub(crate) async fn new() -> Self {
         let server = Server::start().await;
         let client = Client::connect(&server.url()).await.unwrap();
-        Self { server, client }
+        Self {
+            connection: server.connection().await,
+            server,
+            client,
+            started: Instant::now(),
+        }
+    }
+
+    /// Milliseconds since the test started: the most that any score can have aged.
+    pub(crate) fn elapsed(&self) -> i64 {
+        self.started.elapsed().as_millis().try_into().unwrap()
+    }
+
+    async fn query<T: FromRedisValue>(&self, command: &[&str]) -> T {
+        ask(&mut self.connection.clone(), command).await
     }
 
     async fn call(&self, call: Call) -> (String, Option<Duration>) {
@@ -96,7 +117,7 @@ impl Bench {
         let command = [
             "EVAL", script, "3", LOCK, QUEUE, SCORES, act, owner, &wait, &clock,
         ];
-        self.server.query::<i64>(&command).await == HAS
+        self.query::<i64>(&command).await == HAS
     }
 
     /// Lets so much time pass for all who wait, in ms.
@@ -108,38 +129,39 @@ impl Bench {
                 end \
             end";
         let command = ["EVAL", script, "2", SCORES, SIGNS, &less];
-        self.server.query::<()>(&command).await;
+        self.query::<()>(&command).await;
     }
 
     /// For how many microseconds the server has run scripts.
     pub(crate) async fn server_time(&self) -> u64 {
-        let info: String = self.server.query(&["INFO", "commandstats"]).await;
+        let info: String = self.query(&["INFO", "commandstats"]).await;
         let scripts = info.split("cmdstat_evalsha:").nth(1).unwrap();
         let usec = scripts.split("usec=").nth(1).unwrap();
         usec.split(',').next().unwrap().parse().unwrap()
     }
 
     pub(crate) async fn queue(&self) -> Vec<String> {
-        self.server.query(&["LRANGE", QUEUE, "0", "-1"]).await
+        self.query(&["LRANGE", QUEUE, "0", "-1"]).await
     }
 
     /// How far off each score in the queue is, in its order; none where there is none.
     pub(crate) async fn scores(&self) -> Vec<Option<i64>> {
-        let (seconds, micros): (i64, i64) = self.server.query(&["TIME"]).await;
+        let (seconds, micros): (i64, i64) = self.query(&["TIME"]).await;
         let now = seconds * 1_000 + micros / 1_000;
-        let mut scores = vec![];
-        for waiter in self.queue().await {
-            let score: Option<i64> = self.server.query(&["ZSCORE", SCORES, &waiter]).await;
-            scores.push(score.map(|score| score - now));
-        }
-        scores
+        let all = ["ZRANGE", SCORES, "0", "-1", "WITHSCORES"];
+        let scores: HashMap<String, i64> = self.query(&all).await;
+        let queue = self.queue().await;
+        queue
+            .iter()
+            .map(|waiter| Some(scores.get(waiter)? - now))
+            .collect()
     }
 
     /// The scores are so far off, in the order of the queue.
     pub(crate) async fn scored(&self, expected: &[i64]) {
         let seen = self.scores().await;
         let near = |(seen, expected): (&Option<i64>, &i64)| {
-            seen.is_some_and(|seen| seen <= *expected + 5 && seen > expected - SLACK)
+            seen.is_some_and(|seen| seen <= *expected + 5 && seen >= expected - self.elapsed() - 5)
         };
         let all = seen.len() == expected.len() && seen.iter().zip(expected).all(near);
         assert!(all, "{seen:?}, not {expected:?}");

@@ -51,7 +51,7 @@ async fn a_semaphore_is_a_number_and_tells_how_many_are_free() {
     assert_eq!(value(&server, "s").await.unwrap(), "-2");
     assert_eq!(told.next().await, "-2");
     semaphore.delete().await.unwrap();
-    let ttl = Duration::from_secs(5);
+    let ttl = Duration::from_secs(50);
     assert!(semaphore.try_set_permits_with_ttl(3, ttl).await.unwrap());
     assert_eq!(told.next().await, "3");
     semaphore.acquire().await.unwrap();
@@ -60,7 +60,7 @@ async fn a_semaphore_is_a_number_and_tells_how_many_are_free() {
     assert_eq!(told.next().await, "3");
     semaphore.drain_permits().await.unwrap();
     let left: i64 = server.query(&["PTTL", "s"]).await;
-    assert!((3_000..=5_000).contains(&left), "{left}");
+    assert!((30_000..=50_000).contains(&left), "{left}");
     // Beyond what the numbers of scripts can tell.
     server.query::<()>(&["SET", "s", "9007199254740993"]).await;
     semaphore.add_permits(2).await.unwrap();

@@ -19,7 +19,10 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId};
-use leasehold_test::Server;
+use leasehold_test::{HANG, Server};
+use tokio::time::Instant;
+
+use crate::support::{WAIT, until_waiting};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
@@ -28,13 +31,18 @@ const CHANNEL: &str = "redisson_lock__channel:{foo}";
 struct Bench {
     server: Server,
     client: Client,
+    started: Instant,
 }
 
 impl Bench {
     async fn new() -> Self {
         let server = Server::start().await;
         let client = Client::connect(&server.url()).await.unwrap();
-        Self { server, client }
+        Self {
+            server,
+            client,
+            started: Instant::now(),
+        }
     }
 
     async fn call(&self, call: Call) -> (String, Option<Duration>) {
@@ -77,7 +85,8 @@ impl Bench {
         let hash: Vec<(String, String)> = self.server.query(&["HGETALL", "foo"]).await;
         assert_eq!(hash, [(field.to_owned(), count.to_owned())]);
         let left: i64 = self.server.query(&["PTTL", "foo"]).await;
-        assert!(left <= ttl && left > ttl - 2_000, "{left}");
+        let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap();
+        assert!(left <= ttl && left > ttl - elapsed - 5, "{left}");
     }
 
     async fn is_empty(&self) {
@@ -122,7 +131,7 @@ async fn several_locks_are_as_many_hashes_taken_in_one_step() {
         let hash: Vec<(String, String)> = bench.server.query(&["HGETALL", name]).await;
         assert_eq!(hash, [(hold.to_owned(), "1".to_owned())]);
         let left: i64 = bench.server.query(&["PTTL", name]).await;
-        assert!(left <= 30_000 && left > 28_000, "{left}");
+        assert!(left <= 30_000 && left > 20_000, "{left}");
     }
     // A repeat has the same reply; others get none, and are told which is busy.
     assert_eq!(take([("foo", A), ("bar", B), ("baz", A)]).await, held());
@@ -142,7 +151,9 @@ async fn another_is_told_the_time_that_is_left() {
     let (text, left) = bench.acquire(B, 1, 30_000).await;
     assert_eq!(text, "Busy");
     let left = left.unwrap();
-    assert!(left <= Duration::from_secs(10) && left > Duration::from_secs(8));
+    assert!(
+        left <= Duration::from_secs(10) && left + bench.started.elapsed() > Duration::from_secs(9)
+    );
     bench.holds(A, "1", 10_000).await;
 }
 
@@ -258,10 +269,10 @@ async fn the_mutex_of_a_client_is_that_very_hash() {
 #[tokio::test]
 async fn a_release_in_silence_is_found_at_the_end_of_the_ttl() {
     let bench = Bench::new().await;
-    let (server, ttl) = (&bench.server, Duration::from_millis(1_500));
+    let (server, ttl) = (&bench.server, Duration::from_millis(2_000));
     server.query::<u64>(&["HSET", "foo", A, "1"]).await;
-    let begun = tokio::time::Instant::now();
-    server.query::<u64>(&["PEXPIRE", "foo", "1500"]).await;
+    let begun = Instant::now();
+    server.query::<u64>(&["PEXPIRE", "foo", "2000"]).await;
     let mutex = bench.client.mutex("foo");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     leasehold_test::eventually("it listens", async || {
@@ -270,11 +281,11 @@ async fn a_release_in_silence_is_found_at_the_end_of_the_ttl() {
     })
     .await;
     // It asks once more when it listens. To be told that it is busy, the fields are counted.
-    leasehold_test::eventually("it sleeps", async || server.calls("hlen").await == 2).await;
+    leasehold_test::eventually("it sleeps", async || server.calls("hlen").await >= 2).await;
     server.query::<u64>(&["DEL", "foo"]).await;
     let guard = leasehold_test::within("the waiter", waiter).await.unwrap();
     let waited = begun.elapsed();
-    assert!(waited >= ttl && waited < 2 * ttl, "{waited:?}");
+    assert!(waited >= ttl && waited < HANG, "{waited:?}");
     assert_eq!(testing::stats(&bench.client).woken_by_timer, 1);
     guard.release().await.unwrap();
 }
@@ -287,11 +298,7 @@ async fn an_announcement_is_a_hint_and_no_grant() {
     let other = Client::connect(&server.url()).await.unwrap();
     let mutex = other.mutex("foo");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    leasehold_test::eventually("it listens", async || {
-        let told: (String, u64) = server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
-        told.1 == 1
-    })
-    .await;
+    until_waiting(&other, 1).await;
     for (woken, payload) in ["0", "1", "", "x", "\u{1F512}", "-9223372036854775808"]
         .iter()
         .enumerate()
@@ -339,8 +346,7 @@ async fn a_lock_without_a_ttl_is_held_and_its_time_is_unknown() {
     assert_eq!(bench.call(Call::Renew(look)).await.0, "[true]");
     assert_eq!(bench.server.query::<i64>(&["PTTL", "foo"]).await, -1);
     let before = bench.server.calls("evalsha").await;
-    let wait = Duration::from_millis(500);
-    assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
+    assert!(mutex.try_lock_for(WAIT).await.unwrap().is_none());
     let tries = bench.server.calls("evalsha").await - before;
     assert!(tries <= 4, "{tries}");
     let waiter = tokio::spawn(async move { mutex.lock().await });

@@ -5,14 +5,15 @@ use std::collections::VecDeque;
 use leasehold_test::Server;
 use leasehold_test::server::ask;
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, PushInfo, PushKind, Value};
+use redis::{PushInfo, PushKind, Value};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::protocol_page::page::Section;
 use crate::protocol_page::scene::{A, B, C, Stranger};
+use crate::support::raw_config;
 
 /// By how much a time may differ from the one on the page, in ms.
-const SLACK: u64 = 2_000;
+const SLACK: u64 = 4_000;
 /// What is later is a moment, and not how long something lasts.
 const MOMENT: i64 = 1_000_000_000_000;
 /// Ends what was published in a step.
@@ -65,7 +66,7 @@ impl Example {
         let server = Server::start().await;
         let (push, heard) = unbounded_channel();
         let client = redis::Client::open(format!("{}?protocol=resp3", server.url())).unwrap();
-        let config = AsyncConnectionConfig::new().set_push_sender(push);
+        let config = raw_config().set_push_sender(push);
         let connection = client.get_multiplexed_async_connection_with_config(&config);
         let mut connection = connection.await.unwrap();
         connection.psubscribe("*").await.unwrap();

@@ -7,6 +7,8 @@ use redis::FromRedisValue;
 use redis::aio::MultiplexedConnection;
 use tokio::task::JoinHandle;
 
+use crate::support::flush_retries;
+
 /// Hold ids, each of another client.
 pub(crate) const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 pub(crate) const B: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:7";
@@ -52,7 +54,8 @@ impl Scene {
 
     /// Returns once our client waits, and hears what is announced.
     pub(crate) async fn is_listening(&self) {
-        eventually("it listens", async || stats(&self.ours).listening > 0).await;
+        eventually("it listens", async || stats(&self.ours).live > 0).await;
+        flush_retries(&self.ours).await;
     }
 
     /// What our waiter got. Nothing but an announcement has woken it.

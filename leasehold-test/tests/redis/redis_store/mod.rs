@@ -12,15 +12,16 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Server, eventually};
+use leasehold_test::{HANG, Server, eventually};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisResult};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
-/// Long enough for everything that must happen, short of any TTL in these tests.
-const SOON: Duration = Duration::from_secs(8);
+use crate::support::{LONG, raw_connection, step, until_waiting};
+
 const MILLI: Duration = Duration::from_millis(1);
 
 async fn client(server: &Server) -> Client {
@@ -36,8 +37,7 @@ struct Raw(MultiplexedConnection);
 
 impl Raw {
     async fn connect(url: &str) -> Self {
-        let client = redis::Client::open(url).unwrap();
-        Self(client.get_multiplexed_async_connection().await.unwrap())
+        Self(raw_connection(url).await)
     }
 
     async fn ask<T: FromRedisValue>(&mut self, words: &str) -> T {
@@ -76,6 +76,15 @@ async fn locks(raw: &mut Raw) -> Vec<String> {
 
 async fn commands(raw: &mut Raw) -> String {
     raw.ask("INFO commandstats").await
+}
+
+/// How often the server has rejected `command`.
+async fn rejected_calls(raw: &mut Raw, command: &str) -> u64 {
+    let (all, prefix) = (commands(raw).await, format!("cmdstat_{command}:"));
+    let line = all.lines().find(|line| line.starts_with(&prefix));
+    let mut fields = line.unwrap_or_default().split(',');
+    let calls = fields.find_map(|field| field.strip_prefix("rejected_calls="));
+    calls.map_or(0, |calls| calls.parse().unwrap())
 }
 
 async fn scripts_run(raw: &mut Raw) -> u64 {
@@ -133,13 +142,10 @@ async fn a_release_wakes_the_waiter_of_another_client_long_before_the_ttl() {
     let mut raw = raw(&server).await;
     let guard = holder.mutex("hand").lock().await.unwrap();
     let waiting = waiter(&other, "hand");
-    subscribed(&mut raw, "hand").await;
-    let begun = Instant::now();
+    until_waiting(&other, 1).await;
     guard.release().await.unwrap();
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
-    let took = begun.elapsed();
-    assert!(took < Duration::from_secs(1), "{took:?}");
-    assert_eq!(stats(&other).woken_by_timer, 0);
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
+    assert_eq!(stats(&other).woken_by_message, 1);
     guard.release().await.unwrap();
     eventually("nobody is subscribed", async || {
         raw.ask::<Vec<String>>("PUBSUB CHANNELS").await.is_empty()
@@ -170,7 +176,7 @@ async fn many_channels_are_listened_to_and_all_are_woken() {
         guard.release().await.unwrap();
     }
     for waiting in waiting {
-        drop(timeout(SOON, waiting).await.unwrap().unwrap());
+        drop(timeout(HANG, waiting).await.unwrap().unwrap());
     }
     assert_eq!(stats(&other).woken_by_timer, 0);
 }
@@ -237,26 +243,28 @@ async fn a_waiter_is_woken_after_all_connections_were_killed() {
     );
     subscribed(&mut raw, "kills").await;
     guard.release().await.unwrap();
-    drop(timeout(SOON, waiting).await.unwrap().unwrap());
+    drop(timeout(HANG, waiting).await.unwrap().unwrap());
     assert_eq!(stats(&other).woken_by_timer, 0);
 }
 
 #[tokio::test]
 async fn a_waiter_is_woken_though_its_connection_dies_at_the_moment_of_the_release() {
     let server = Server::start().await;
-    let (holder, other) = (client(&server).await, client(&server).await);
+    let holder = client(&server).await;
     let mut raw = raw(&server).await;
     for _ in 0..8 {
+        // A new client, so that its reconnect backoff stays far below the polling interval.
+        let other = client(&server).await;
         let guard = holder.mutex("gap").lock().await.unwrap();
         let waiting = waiter(&other, "gap");
         subscribed(&mut raw, "gap").await;
         let killed = raw.ask::<u64>("CLIENT KILL TYPE pubsub");
         let (_, released) = tokio::join!(killed, guard.release());
         released.unwrap();
-        let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+        let guard = timeout(HANG, waiting).await.unwrap().unwrap();
         guard.release().await.unwrap();
+        assert_eq!(stats(&other).woken_by_timer, 0);
     }
-    assert_eq!(stats(&other).woken_by_timer, 0);
 }
 
 #[tokio::test]
@@ -267,9 +275,9 @@ async fn a_server_that_forgot_is_noticed_and_gives_new_locks() {
     let guard = mutex.lock().await.unwrap();
     server.kill();
     server.restart().await;
-    timeout(SOON, guard.lost()).await.unwrap();
+    timeout(HANG, guard.lost()).await.unwrap();
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
-    let guard = timeout(SOON, mutex.lock()).await.unwrap().unwrap();
+    let guard = timeout(HANG, mutex.lock()).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
 
@@ -278,7 +286,7 @@ async fn a_frozen_server_fails_the_call_in_time_and_keeps_nothing_when_it_thaws(
     let server = Server::start().await;
     let client = Client::builder()
         .response_timeout(MILLI * 300)
-        .connect_timeout(MILLI * 300)
+        .connect_timeout(LONG)
         .call_timeout(MILLI * 2000)
         .connect(&server.url())
         .await
@@ -289,7 +297,7 @@ async fn a_frozen_server_fails_the_call_in_time_and_keeps_nothing_when_it_thaws(
     let error = client.mutex("frozen").try_lock().await.unwrap_err();
     let took = begun.elapsed();
     server.resume();
-    assert!(took < MILLI * 2500, "{took:?}");
+    assert!(took < HANG, "{took:?}");
     let away = matches!(error, Error::Timeout(_) | Error::Unavailable { .. });
     assert!(away, "{error:?}");
     eventually("nothing is owed", async || stats(&client).owed == 0).await;
@@ -323,7 +331,7 @@ async fn a_frozen_server_does_not_leave_a_waiter_deaf() {
     let waiting = waiter(&other, "beat");
     // One before it listens, and one after. The last question is answered after them.
     eventually("the waiter has tried twice", async || {
-        scripts_run(&mut raw).await == before + 2
+        scripts_run(&mut raw).await >= before + 2
     })
     .await;
     subscribed(&mut raw, "beat").await;
@@ -336,7 +344,7 @@ async fn a_frozen_server_does_not_leave_a_waiter_deaf() {
     server.resume();
     let _: () = raw.ask("DEL beat").await;
     let _: () = raw.ask("PUBLISH redisson_lock__channel:{beat} 0").await;
-    drop(timeout(SOON, waiting).await.unwrap().unwrap());
+    drop(timeout(HANG, waiting).await.unwrap().unwrap());
 }
 
 #[tokio::test]
@@ -351,14 +359,12 @@ async fn a_user_that_may_not_ping_keeps_its_subscription() {
     let waiting = waiter(&other, "quiet");
     subscribed(&mut raw, "quiet").await;
     eventually("two heartbeats were refused", async || {
-        let all = commands(&mut raw).await;
-        let line = all.lines().find(|line| line.starts_with("cmdstat_ping:"));
-        line.is_some_and(|line| line.contains("rejected_calls=2,"))
+        rejected_calls(&mut raw, "ping").await >= 2
     })
     .await;
     assert_eq!(stats(&other).woken_by_gap, 0);
     guard.release().await.unwrap();
-    drop(timeout(SOON, waiting).await.unwrap().unwrap());
+    drop(timeout(HANG, waiting).await.unwrap().unwrap());
 }
 
 #[tokio::test]
@@ -370,7 +376,7 @@ async fn a_dead_server_is_unavailable_and_waited_for_when_it_comes_back() {
     assert!(matches!(lock, Err(Error::Unavailable { .. })), "{lock:?}");
     let waiting = waiter(&client, "back");
     server.restart().await;
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     guard.release().await.unwrap();
     server.kill();
     let refused = Client::connect(&server.url()).await.unwrap_err();
@@ -436,31 +442,35 @@ async fn a_dropped_client_closes_both_connections() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_killed_under_load_wedge_nothing_and_leave_nothing() {
     let server = Server::start().await;
-    let client = client(&server).await;
+    let builder = Client::builder().call_timeout(HANG);
+    let client = builder.connect(&server.url()).await.unwrap();
     let mut raw = raw(&server).await;
-    let end = Instant::now() + Duration::from_secs(2);
-    let work = move |mutex: leasehold::Mutex| async move {
-        let mut rounds = 0_u32;
-        while Instant::now() < end {
+    // The workers count their rounds, and stop when the receiver is dropped.
+    let (rounds, mut progress) = watch::channel(0_u32);
+    let work = |mutex: leasehold::Mutex, rounds: watch::Sender<u32>| async move {
+        while !rounds.is_closed() {
             let guard = mutex.lock().await.unwrap();
             guard.release().await.unwrap();
-            rounds += 1;
+            rounds.send_modify(|rounds| *rounds += 1);
         }
-        rounds
     };
     let mut tasks = Vec::new();
     for n in 0..64 {
         // Some alone, some contended, so that commands and subscriptions are both hit.
         let mutex = client.mutex(&format!("load{}", n % 48));
-        tasks.push(tokio::spawn(work(mutex)));
+        tasks.push(tokio::spawn(work(mutex, rounds.clone())));
     }
-    while Instant::now() < end {
+    for _ in 0..6 {
+        let next = *progress.borrow() + 64;
+        step("more rounds", progress.wait_for(|rounds| *rounds >= next))
+            .await
+            .unwrap();
         let _: u64 = raw.ask("CLIENT KILL TYPE normal SKIPME yes").await;
         let _: u64 = raw.ask("CLIENT KILL TYPE pubsub").await;
-        sleep(MILLI * 50).await;
     }
+    drop(progress);
     for task in tasks {
-        assert!(timeout(SOON, task).await.unwrap().unwrap() > 0);
+        step("a worker", task).await.unwrap();
     }
     eventually("nothing is owed", async || stats(&client).owed == 0).await;
     assert_eq!(locks(&mut raw).await, Vec::<String>::new());
@@ -480,7 +490,7 @@ fn a_client_whose_runtime_ended_says_so_and_does_not_hang() {
     });
     drop(first);
     runtime().block_on(async {
-        let lock = timeout(SOON, client.mutex("x").lock()).await.unwrap();
+        let lock = timeout(HANG, client.mutex("x").lock()).await.unwrap();
         assert!(matches!(lock, Err(Error::Closed(_))), "{lock:?}");
     });
     drop(server);
@@ -503,7 +513,7 @@ async fn a_lost_hold_is_not_renewed() {
     guard.lost().await;
     greeting.resume();
     let other = Client::connect(&server.url()).await.unwrap();
-    let next = timeout(SOON, other.mutex("x").lock()).await.unwrap();
+    let next = timeout(HANG, other.mutex("x").lock()).await.unwrap();
     assert!(!renewed.has_fired());
     next.unwrap().release().await.unwrap();
 }

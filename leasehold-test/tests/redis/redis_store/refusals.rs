@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Refusal};
-use leasehold_test::{Server, eventually};
-use tokio::time::timeout;
+use leasehold_test::{HANG, Port, Server, eventually};
+use tokio::time::{Instant, timeout};
 
-use super::{MILLI, Raw, SOON, client, commands, locks, raw, subscribed, waiter};
+use super::{MILLI, Raw, client, commands, locks, raw, rejected_calls, subscribed, waiter};
+use crate::support::WAIT;
 
 /// The password must not be seen in anything that is shown.
 fn is_discreet(shown: &dyn std::fmt::Debug) {
@@ -36,7 +37,7 @@ async fn a_password_that_was_changed_fails_calls_at_once_after_a_reconnect() {
     let mut raw = Raw::connect(&url).await;
     let _: () = raw.ask("CONFIG SET requirepass other").await;
     let _: u64 = raw.ask("CLIENT KILL TYPE normal SKIPME yes").await;
-    let lock = timeout(SOON, client.mutex("x").lock()).await.unwrap();
+    let lock = timeout(HANG, client.mutex("x").lock()).await.unwrap();
     let error = lock.unwrap_err();
     assert!(
         matches!(error, Error::Refused(Refusal::Auth(_))),
@@ -124,7 +125,7 @@ async fn a_refused_renewal_makes_a_hold_uncertain_and_then_lost_by_time() {
     })
     .await;
     assert!(guard.lease().remaining() > Duration::ZERO);
-    timeout(SOON, guard.lost()).await.unwrap();
+    timeout(HANG, guard.lost()).await.unwrap();
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 
     let _: () = raw.ask("ACL SETUSER cy +evalsha").await;
@@ -157,7 +158,7 @@ async fn only_the_rights_that_are_used_are_needed() {
     let waiting = waiter(&other, "few");
     subscribed(&mut raw, "few").await;
     guard.release().await.unwrap();
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
 
@@ -180,21 +181,17 @@ async fn a_waiter_that_may_not_subscribe_looks_by_itself() {
     let url = format!("redis://deaf@127.0.0.1:{}", server.port());
     let (client, other) = (client(&server).await, Client::connect(&url).await.unwrap());
     let guard = client.mutex("deaf").lock().await.unwrap();
+    let begun = Instant::now();
     let waiting = waiter(&other, "deaf");
     eventually("the subscription was refused", async || {
         commands(&mut raw).await.contains("cmdstat_subscribe")
     })
     .await;
     guard.release().await.unwrap();
-    drop(timeout(SOON, waiting).await.unwrap().unwrap());
-    let info = commands(&mut raw).await;
-    let mut lines = info.lines();
-    let line = lines.find(|line| line.starts_with("cmdstat_subscribe:"));
-    let calm = ["rejected_calls=1,", "rejected_calls=2,"];
-    assert!(
-        calm.iter().any(|calm| line.unwrap().contains(calm)),
-        "{line:?}"
-    );
+    drop(timeout(HANG, waiting).await.unwrap().unwrap());
+    // The client retries a rejected subscription every five seconds.
+    let rejected = rejected_calls(&mut raw, "subscribe").await;
+    assert!(rejected <= 2 + begun.elapsed().as_secs() / 5, "{rejected}");
 }
 
 #[tokio::test]
@@ -208,14 +205,16 @@ async fn a_replica_is_refused_and_a_demoted_master_is_waited_for() {
 
     let client = client(&server).await;
     let mut raw = raw(&server).await;
-    let _: () = raw.ask("REPLICAOF 127.0.0.1 1").await;
-    let mutex = client.mutex("demoted").outage(MILLI * 300);
+    let closed = Port::reserve();
+    let demote = format!("REPLICAOF 127.0.0.1 {}", closed.number());
+    let _: () = raw.ask(&demote).await;
+    let mutex = client.mutex("demoted").outage(WAIT);
     let error = mutex.lock().await.unwrap_err();
     let read_only = matches!(error, Error::Refused(Refusal::ReadOnly(_)));
     assert!(read_only, "{error:?}");
     let waiting = waiter(&client, "demoted");
     let _: () = raw.ask("REPLICAOF NO ONE").await;
-    let guard = timeout(SOON, waiting).await.unwrap().unwrap();
+    let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
 
@@ -225,7 +224,9 @@ async fn a_dropped_guard_is_released_once_its_server_takes_writes_again() {
     let client = client(&server).await;
     let mut raw = raw(&server).await;
     let guard = client.mutex("x").lock().await.unwrap();
-    let _: () = raw.ask("REPLICAOF 127.0.0.1 1").await;
+    let closed = Port::reserve();
+    let demote = format!("REPLICAOF 127.0.0.1 {}", closed.number());
+    let _: () = raw.ask(&demote).await;
     drop(guard);
     eventually("the release is refused", async || {
         server.calls("evalsha").await > 1
