@@ -9,3 +9,11 @@
 mod interleavings;
 mod quorum_model;
 mod stores;
+
+/// Returns `thorough` if `LEASEHOLD_THOROUGH=1`, and `default` otherwise.
+fn iterations(default: usize, thorough: usize) -> usize {
+    match std::env::var("LEASEHOLD_THOROUGH").as_deref() {
+        Ok("1") => thorough,
+        _ => default,
+    }
+}

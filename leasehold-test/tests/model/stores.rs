@@ -19,8 +19,6 @@ use redis::aio::MultiplexedConnection;
 const MARGIN: Duration = Duration::from_secs(10);
 /// How far two stores may be apart in what is left of a lease.
 const SLACK: Duration = Duration::from_millis(1_500);
-const SEQUENCES: usize = 10;
-const STEPS: usize = 300;
 
 const NAMES: [&str; 4] = ["m", "n", "app:{t}:a", "app:{t}:b"];
 /// Names of counts and numbers; one is a lock's, too.
@@ -74,12 +72,15 @@ const ENDS: &str = "local time, left = redis.call('time'), {} \
             if rest > 0 then table.insert(left, rest) end \
         end \
     end return left";
-/// Lets all of them be older.
+/// Ages those entries and the keys in `KEYS`. It is atomic, so that latency adds nothing to a TTL.
 const OLDER: &str = "for _, key in ipairs(redis.call('keys', '*')) do \
         local sorted = redis.call('type', key)['ok'] == 'zset' \
         for _, id in ipairs(sorted and redis.call('zrange', key, 0, -1) or {}) do \
             redis.call('zincrby', key, '-' .. ARGV[1], id) \
         end \
+    end \
+    for _, key in ipairs(KEYS) do \
+        redis.call('pexpire', key, redis.call('pttl', key) - ARGV[1]) \
     end";
 /// What a queue is: who waits, until when by their scores, until when by their signs of life.
 const QUEUE: [&str; 3] = [
@@ -354,8 +355,9 @@ fn random_queue_step(random: &mut Random) -> Step {
 }
 
 fn random_steps(random: &mut Random, steps: Steps) -> Vec<Step> {
+    let length = crate::iterations(150, 300);
     if steps == Steps::Queue {
-        return (0..STEPS).map(|_| random_queue_step(random)).collect();
+        return (0..length).map(|_| random_queue_step(random)).collect();
     }
     let step = |_| match random.between(0, 20) {
         // Not in whole seconds: a score that is compared with a sum of them must not equal it.
@@ -374,7 +376,7 @@ fn random_steps(random: &mut Random, steps: Steps) -> Vec<Step> {
         }
         _ => Step::Call(random_call(random)),
     };
-    (0..STEPS).map(step).collect()
+    (0..length).map(step).collect()
 }
 
 /// A pair of stores that should agree.
@@ -542,12 +544,11 @@ impl Pair {
             return;
         }
         testing::age(&self.memory, time).unwrap();
-        for (name, left) in left {
-            let rest = left.saturating_sub(time).as_millis().to_string();
-            self.ask::<u64>(&["PEXPIRE", &name, &rest]).await;
-        }
-        let time = time.as_millis().to_string();
-        self.ask::<()>(&["EVAL", OLDER, "0", &time]).await;
+        let (count, time) = (left.len().to_string(), time.as_millis().to_string());
+        let mut command = vec!["EVAL", OLDER, &count];
+        command.extend(left.iter().map(|(name, _)| name.as_str()));
+        command.push(&time);
+        self.ask::<()>(&command).await;
     }
 
     /// Keys, fields and what is left of each lease.
@@ -640,7 +641,7 @@ async fn shrink(kind: Kind, mut steps: Vec<Step>, mut error: String) -> (Vec<Ste
 
 async fn agrees(kind: Kind, what: &str, steps: Steps) {
     let mut random = Random::seeded(what);
-    for _ in 0..SEQUENCES {
+    for _ in 0..crate::iterations(2, 10) {
         let mut steps = random_steps(&mut random, steps);
         let store = Backend::start(kind).await;
         if let Err((number, error)) = run(&store, &steps).await {

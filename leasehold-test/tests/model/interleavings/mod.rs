@@ -15,10 +15,11 @@ use leasehold_test::Random;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Tries a thousand orders.
+/// Runs `scenario` under many random schedules.
 fn try_orders(what: &str, scenario: impl AsyncFn() + Send + Sync + 'static) {
     let seed = Random::seeded(what).number();
-    interleave(seed, 1_000, move || block_on(scenario()));
+    let schedules = crate::iterations(100, 1_000);
+    interleave(seed, schedules, move || block_on(scenario()));
 }
 
 fn two_clients() -> (Client, Client) {
