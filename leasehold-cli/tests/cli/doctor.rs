@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::support::{Done, Place, Server, eventually};
+use leasehold_test::Port;
 use serde_json::Value;
 
 /// Keeps all that it is told.
@@ -30,7 +31,6 @@ fn sound(place: &Place, options: &[&str]) -> Server {
 #[test]
 fn a_sound_server_gives_0_and_one_line() {
     let place = Place::local();
-    let url = sound(&place, &[]).url();
     let server = sound(&place, &["--maxmemory", "0"]);
     let done = place.done(&["doctor", "--url", &server.url()]);
     assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
@@ -41,7 +41,8 @@ fn a_sound_server_gives_0_and_one_line() {
     let seen = seen(&done);
     assert_eq!(seen[0]["worst"], Value::Null);
     assert_eq!(seen[0]["findings"], Value::Array(vec![]));
-    // The other one has ended.
+    let closed = Port::reserve();
+    let url = format!("redis://127.0.0.1:{}", closed.number());
     assert_eq!(place.done(&["doctor", "--url", &url]).code, 69);
 }
 
@@ -68,12 +69,12 @@ fn an_error_gives_78_and_says_what_cures_it() {
 #[test]
 fn a_master_gives_1_for_its_replica_which_gives_78_by_itself() {
     let place = Place::local();
-    let master = sound(&place, &[]);
+    let master = sound(&place, &["--repl-diskless-sync-delay", "0"]);
     let port = master.port();
     let replica = sound(&place, &["--replicaof", "127.0.0.1", &port]);
     eventually("a replica", || {
         let role = master.command("ROLE");
-        role.contains(&replica.port())
+        role.contains(&replica.port()) && replica.command("ROLE").contains("connected")
     });
     let done = place.done(&["doctor", "--json", "--url", &master.url()]);
     assert_eq!(done.code, 1, "{done:?}");

@@ -3,7 +3,7 @@
 use crate::support::{Place, eventually};
 use serde_json::Value;
 
-const FOREIGN: &str = "SET job someone-else NX PX 60000";
+const FOREIGN: &str = "SET job someone-else NX PX 3600000";
 const TOKEN: &str = "echo ${LEASEHOLD_TOKEN-none}";
 
 on_each_store![
@@ -16,7 +16,7 @@ on_each_store![
 ];
 
 fn a_plain_hold_is_renewed_and_released_by_its_identity(place: &Place) {
-    let taken = place.done(&["acquire", "job", "--lease", "20s", "--plain"]);
+    let taken = place.done(&["acquire", "job", "--lease", "10m", "--plain"]);
     assert_eq!(taken.code, 0, "{taken:?}");
     let hold = taken.out.trim();
     assert_eq!(place.run(&["-n", "--plain"], "true").done().code, 75);
@@ -36,7 +36,7 @@ fn a_plain_lock_is_taken_and_given_back_as_such_only(place: &Place) {
     let hold = taken.out.trim();
     for (words, code) in [
         (&["run", "job", "-n", "--", "true"][..], 65),
-        (&["acquire", "job", "--lease", "1s", "-n"], 65),
+        (&["acquire", "job", "--lease", "1h", "-n"], 65),
         // These find by themselves what it is.
         (&["renew", "job", "--hold", hold], 0),
         (&["status", "job"], 0),
@@ -142,7 +142,7 @@ fn the_status_of_a_foreign_plain_lock_shows_its_value() {
     let shown = place.done(&["status", "job", "--plain"]);
     assert_eq!(shown.code, 0, "{shown:?}");
     assert!(
-        shown.out.starts_with("job: held by someone-else, 5"),
+        shown.out.starts_with("job: held by someone-else, 59m"),
         "{shown:?}"
     );
     let status = status(&place);

@@ -1,8 +1,6 @@
 //! Locks of every kind, as the command shows and breaks them.
 
-use std::time::Duration;
-
-use crate::support::{Place, Running};
+use crate::support::{Place, Running, SHORT_TTL};
 use serde_json::Value;
 
 /// Two holds of a Java client, and one of another.
@@ -164,18 +162,19 @@ fn a_fair_lock_goes_in_the_order_of_arrival(place: &Place) {
 
 fn two_locks_in_opposite_orders_never_wait_for_each_other(place: &Place) {
     // Each time, who has both finds nobody else at work.
-    let script = "for i in 1 2 3 4 5 6; do $LEASEHOLD run --kind $0 $1 $2 --wait 60s -- \
-                  sh -c 'mkdir work && rmdir work' || exit; done";
+    let script = "mkdir work && rmdir work";
     for kind in ["mutex", "fair", "write"] {
-        let shells = [["a", "b"], ["b", "a"]].map(|names| {
-            let mut shell = std::process::Command::new("sh");
-            place.settle(&mut shell);
-            Running::spawn(shell.args(["-c", script, kind]).args(names))
+        std::thread::scope(|scope| {
+            for [one, two] in [["a", "b"], ["b", "a"]] {
+                let words = ["run", "--kind", kind, one, two, "--", "sh", "-c", script];
+                scope.spawn(move || {
+                    for _ in 0..6 {
+                        let done = place.done(&words);
+                        assert_eq!(done.code, 0, "{kind}: {done:?}");
+                    }
+                });
+            }
         });
-        for shell in shells {
-            let done = shell.done();
-            assert_eq!(done.code, 0, "{kind}: {done:?}");
-        }
         assert!(place.is_free("a") && place.is_free("b"));
     }
 }
@@ -283,7 +282,7 @@ fn what_acquire_took_of_each_kind_is_renewed_and_released(place: &Place) {
         &["--permits", "1"],
         &["--plain"],
     ] {
-        let words = [&["acquire", "job", "--lease", "20s"], options].concat();
+        let words = [&["acquire", "job", "--lease", "10m"], options].concat();
         let taken = place.done(&words);
         assert_eq!(taken.code, 0, "{taken:?}");
         let hold = taken.out.lines().next().expect("a hold");
@@ -315,16 +314,16 @@ fn a_wait_for_a_permit_ends_with_the_first_that_is_free(place: &Place) {
 }
 
 fn a_killed_run_gives_its_permit_back_by_its_ttl(place: &Place) {
-    let options = ["--permits", "2", "--ttl", "2s"];
-    let mut killed = holder(place, "a", &options);
+    let options = ["--permits", "2"];
+    let mut killed = holder(place, "a", &[&options, SHORT_TTL].concat());
+    // Only the killed holder's permit can expire within the hang guard.
+    let options = ["--permits", "2", "--ttl", "1h"];
     let holder = holder(place, "b", &options);
-    let waiter = [&options[..], &["--wait", "20s"]].concat();
-    let next = place.run(&waiter, "true");
+    let next = place.run(&options, "true");
     assert_eq!(place.run(&["--permits", "2", "-n"], "true").done().code, 75);
     killed.signal("KILL");
-    let (done, took) = crate::support::timed(|| next.done());
+    let done = next.done();
     assert_eq!(done.code, 0, "{done:?}");
-    assert!(took < Duration::from_secs(5), "{took:?}");
     go(place);
     assert_eq!(holder.done().code, 0);
 }
@@ -338,7 +337,7 @@ fn another_kind_is_refused_with_what_there_is(place: &Place) {
             " (--kind read or write)\n",
         ),
         (
-            &["acquire", "job", "--permits", "2", "--lease", "1s"],
+            &["acquire", "job", "--permits", "2", "--lease", "1h"],
             " (--kind read or write)\n",
         ),
         (&["status", "job", "--plain"], "\n"),
@@ -365,10 +364,7 @@ fn who_waits_for_any_kind_gets_it_when_it_is_broken(place: &Place) {
         let taken = place.done(&[&["acquire", "job", "--lease", "1h"], holds].concat());
         assert_eq!(taken.code, 0, "{taken:?}");
         let mut waiter = place.run(waits, "true");
-        let pid = waiter.pid();
-        crate::support::eventually("it listens to signals", || {
-            crate::support::catches(&pid, 15)
-        });
+        waiter.wait_for_signal_handlers();
         let broken = place.done(&["unlock", "job", "--force"]);
         assert_eq!(broken.code, 0, "{waits:?}: {broken:?}");
         assert_eq!(waiter.done().code, 0, "{waits:?}");

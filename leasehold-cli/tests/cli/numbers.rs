@@ -1,6 +1,6 @@
 //! Numbers that several share: semaphores, latches, counters.
 
-use crate::support::Place;
+use crate::support::{Place, SHORT_WAIT};
 
 on_each_store![
     permits_are_counted_by_hand,
@@ -21,7 +21,7 @@ fn permits_are_counted_by_hand(place: &Place) {
     assert_eq!(semaphore(&["acquire", "2"]).code, 0);
     assert_eq!(semaphore(&["acquire", "2", "-n"]).code, 75);
     assert_eq!(
-        semaphore(&["acquire", "2", "--wait", "50ms", "-E", "3"]).code,
+        semaphore(&["acquire", "2", "--wait", SHORT_WAIT, "-E", "3"]).code,
         3
     );
     assert_eq!(semaphore(&["wait"]).code, 0);

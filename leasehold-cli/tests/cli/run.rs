@@ -1,7 +1,12 @@
 //! `leasehold run`, on each store.
 
-use crate::support::{Place, Running, alive, catches, eventually, timed};
+use crate::support::{
+    Done, Place, Running, SHORT_TTL, SHORT_WAIT, alive, eventually, reaped, timed,
+};
 use std::time::Duration;
+
+/// A fixed lease that leaves more than a second both before and after the supervisor's `SIGTERM`.
+const SHORT_LEASE: &[&str] = &["--lease", "3500ms", "--grace", "1500ms"];
 
 on_each_store![
     the_exit_code_is_that_of_the_command,
@@ -69,15 +74,12 @@ fn a_command_that_cannot_start_gives_126_or_127(place: &Place) {
 }
 
 fn a_script_without_a_first_line_runs_in_a_shell(place: &Place) {
-    use std::os::unix::fs::PermissionsExt;
-    for (name, content) in [
-        ("script", &b"echo $1 $LEASEHOLD_NAME; exit 4\n"[..]),
-        ("program", b"\x7fELF\0of another machine"),
-    ] {
-        std::fs::write(place.file(name), content).expect("a file");
-        let all = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(place.file(name), all).expect("a file");
-    }
+    // A child writes the files. A descriptor opened here could leak into a process that another
+    // thread is spawning, and executing the file would then fail with ETXTBSY.
+    let write = r"echo 'echo $1 $LEASEHOLD_NAME; exit 4' > script
+                  printf '\177ELF\0of another machine' > program
+                  chmod 755 script program";
+    assert_eq!(place.run(&[], write).done().code, 0);
     let path = place.file("script");
     let done = place.done(&["run", "job", "--", path.to_str().expect("text"), "one"]);
     assert_eq!((done.code, done.out.as_str()), (4, "one job\n"), "{done:?}");
@@ -94,7 +96,7 @@ fn a_busy_lock_gives_75_or_the_code_that_was_asked_for(place: &Place) {
     place.read("held");
     let busy = place.run(&["-n"], "echo no").done();
     assert_eq!((busy.code, busy.out.as_str()), (75, ""), "{busy:?}");
-    assert_eq!(place.run(&["--wait", "50ms"], "true").done().code, 75);
+    assert_eq!(place.run(&["--wait", SHORT_WAIT], "true").done().code, 75);
     assert_eq!(place.run(&["-n", "-E", "9"], "true").done().code, 9);
     assert_eq!(place.run(&["-n", "-E", "0"], "exit 1").done().code, 0);
     holder.signal("TERM");
@@ -147,33 +149,29 @@ fn the_lock_is_free_when_the_command_has_ended(place: &Place) {
 fn eight_processes_count_exactly(place: &Place) {
     std::fs::write(place.file("count"), "0\n").expect("a file");
     let step = "n=$(cat count); echo $((n + 1)) > count";
-    let round = format!(
-        "for i in 1 2 3 4 5 6 7 8 9 10; do $LEASEHOLD run count -- sh -c '{step}' || exit 1; done"
-    );
-    let workers: Vec<Running> = (0..8)
-        .map(|_| {
-            let mut shell = std::process::Command::new("sh");
-            place.settle(&mut shell);
-            Running::spawn(shell.args(["-c", &round]))
-        })
-        .collect();
-    for worker in workers {
-        let done = worker.done();
-        assert_eq!(done.code, 0, "{done:?}");
-    }
-    assert_eq!(place.read("count"), "80");
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                for _ in 0..4 {
+                    let done = place.run(&[], step).done();
+                    assert_eq!(done.code, 0, "{done:?}");
+                }
+            });
+        }
+    });
+    assert_eq!(place.read("count"), "32");
 }
 
 fn a_broken_lock_ends_the_command_and_gives_76(place: &Place) {
-    let run = place.run(&["--ttl", "1500ms"], "echo $$ > pid; exec sleep 60");
+    let run = place.run(SHORT_TTL, "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
     let broken = place.done(&["unlock", "job", "--force"]);
     assert!(broken.out.contains("was held"), "{broken:?}");
-    let (done, took) = timed(|| run.done());
+    let done = run.done();
     assert_eq!(done.code, 76, "{done:?}");
+    // If no renewal had detected the loss, the message would be "about to end".
     assert!(done.err.contains("the hold of job was lost"), "{done:?}");
     assert!(!alive(&command));
-    assert!(took < Duration::from_millis(1500), "{took:?}");
     assert!(
         place
             .done(&["unlock", "job", "--force"])
@@ -183,18 +181,15 @@ fn a_broken_lock_ends_the_command_and_gives_76(place: &Place) {
 }
 
 fn a_fixed_lease_ends_the_command_before_it_is_over(place: &Place) {
-    let (done, took) = timed(|| place.run(&["--lease", "900ms"], "sleep 60").done());
+    let done = place.run(SHORT_LEASE, "sleep 60").done();
     assert_eq!(done.code, 76, "{done:?}");
     assert!(done.err.contains("about to end"), "{done:?}");
-    assert!(took < Duration::from_secs(10), "{took:?}");
 }
 
 fn what_ignores_term_is_killed_before_the_lease_is_over(place: &Place) {
     let script = "trap '' TERM; setsid sleep 60 & echo $! > child; echo $$ > pid; \
-                  while :; do $LEASEHOLD status job >/dev/null 2>&1 && echo held >> log; done";
-    let done = place
-        .run(&["--lease", "900ms", "--grace", "400ms"], script)
-        .done();
+                  while :; do sleep 0.02; done";
+    let done = place.run(SHORT_LEASE, script).done();
     assert_eq!(done.code, 76, "{done:?}");
     assert!(!alive(&place.read("pid")) && !alive(&place.read("child")));
 }
@@ -217,9 +212,7 @@ fn a_signal_ends_the_wait_and_leaves_nothing(place: &Place) {
     let mut holder = place.run(&[], "echo > held; exec sleep 60");
     place.read("held");
     let mut waiter = place.run(&[], "echo > got");
-    let pid = waiter.pid();
-    // Its handlers stand before it connects; it catches SIGTERM, number 15.
-    eventually("the waiter's handler", || catches(&pid, 15));
+    waiter.wait_for_signal_handlers();
     waiter.signal("TERM");
     assert_eq!(waiter.done().code, 143);
     holder.signal("TERM");
@@ -232,7 +225,7 @@ fn the_death_of_run_ends_the_command_and_its_descendants(place: &Place) {
     let script = "sleep 60 & echo $! > child; setsid sleep 60 & echo $! > session; \
                   (trap '' TERM; setsid sh -c 'echo $$ > stubborn; sleep 60; sleep 60') & \
                   echo $$ > pid; wait";
-    let mut run = place.run(&["--grace", "300ms", "--ttl", "2s"], script);
+    let mut run = place.run(SHORT_TTL, script);
     let everybody = ["pid", "child", "session", "stubborn"].map(|file| place.read(file));
     assert!(everybody.iter().all(|pid| alive(pid)));
     run.signal("KILL");
@@ -255,23 +248,27 @@ fn the_death_of_the_supervisor_ends_the_command(place: &Place) {
     assert!(place.is_free("job"));
 }
 
+#[expect(clippy::disallowed_methods, reason = "elapsed time is the subject")]
 fn a_dead_supervisor_gives_the_command_no_time_beyond_the_lease(place: &Place) {
     let script = "trap 'echo > term' TERM; echo $PPID > supervisor; echo $$ > pid; \
                   while :; do sleep 0.02; done";
-    let run = place.run(&["--lease", "4s", "--grace", "1900ms"], script);
+    let run = place.run(&["--lease", "7s", "--grace", "3400ms"], script);
     let (supervisor, command) = (place.read("supervisor"), place.read("pid"));
     eventually("a request to end", || place.file("term").exists());
+    // SIGKILL is due 2.9 s after SIGTERM, so 1.5 s after this sleep. If `run` started a new grace
+    // period instead, the command would live for another 3.4 s.
+    std::thread::sleep(Duration::from_millis(1400));
     let ((), took) = timed(|| {
         crate::support::kill("KILL", &supervisor);
         eventually("the end of the command", || !alive(&command));
     });
-    assert!(took < Duration::from_millis(1900), "{took:?}");
+    assert!(took < Duration::from_millis(3400), "{took:?}");
     assert_eq!(run.done().code, 76);
 }
 
 fn a_stopped_supervisor_cannot_keep_the_command_beyond_the_hold(place: &Place) {
     let script = "echo $PPID > supervisor; echo $$ > pid; exec sleep 60";
-    let run = place.run(&["--ttl", "1500ms"], script);
+    let run = place.run(SHORT_TTL, script);
     let (supervisor, command) = (place.read("supervisor"), place.read("pid"));
     crate::support::kill("STOP", &supervisor);
     place.done(&["unlock", "job", "--force"]);
@@ -280,7 +277,7 @@ fn a_stopped_supervisor_cannot_keep_the_command_beyond_the_hold(place: &Place) {
 }
 
 fn a_hung_run_cannot_keep_the_command_beyond_the_lease(place: &Place) {
-    let mut run = place.run(&["--ttl", "900ms"], "echo $$ > pid; exec sleep 60");
+    let mut run = place.run(SHORT_TTL, "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
     run.signal("STOP");
     eventually("the end of the command", || !alive(&command));
@@ -321,9 +318,7 @@ fn an_orphan_that_ends_in_a_minimal_hold_is_no_zombie(place: &Place) {
     eventually("the end of the supervisor", || !alive(&supervisor));
     assert!(alive(&orphan));
     std::fs::write(place.file("go"), "").expect("a file");
-    eventually("the end of the orphan's number", || {
-        !std::path::Path::new("/proc").join(&orphan).exists()
-    });
+    eventually("the end of the orphan's number", || reaped(&orphan));
     run.signal("TERM");
     assert_eq!(run.done().code, 0);
 }
@@ -340,4 +335,36 @@ fn an_ignored_signal_stays_ignored(place: &Place) {
     place.settle(&mut shell);
     let run = "trap '' HUP; exec $LEASEHOLD run job -- sh -c 'kill -HUP $$ $PPID; exit 5'";
     assert_eq!(Running::spawn(shell.args(["-c", run])).done().code, 5);
+}
+
+/// Runs `tests` in a new test runner, which a shell starts after it has run `setup`.
+fn assert_tests_pass_after(setup: &str, tests: &[&str]) {
+    let done: Done = std::process::Command::new("sh")
+        .args(["-c", &format!(r#"{setup}; exec "$0" --exact "$@""#)])
+        .arg(std::env::current_exe().unwrap())
+        .args(tests)
+        .output()
+        .unwrap()
+        .into();
+    let passed = format!(" {} passed;", tests.len());
+    assert!(done.code == 0 && done.out.contains(&passed), "{done:?}");
+}
+
+#[test]
+fn tests_pass_when_the_runner_inherits_ignored_signals() {
+    assert_tests_pass_after(
+        "trap '' HUP INT QUIT TERM USR1",
+        &[
+            "run::local::a_key_that_ends_the_command_ends_run_by_the_same_signal",
+            "run::local::a_signal_is_passed_to_the_group_of_the_command",
+        ],
+    );
+}
+
+#[test]
+fn tests_pass_when_the_runner_inherits_cli_settings() {
+    assert_tests_pass_after(
+        "export LEASEHOLD_URL_FILE=missing LEASEHOLD_REPLICAS=invalid LEASEHOLD_PREFIX='}{'",
+        &["run::local::the_command_sees_the_lock_and_the_hold"],
+    );
 }

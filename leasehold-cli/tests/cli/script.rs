@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Place, Running, catches, eventually, timed};
+use crate::support::{Place, Running, SHORT_TTL, SHORT_WAIT, broken_pipe, timed};
 
 on_each_store![
     a_wait_ends_when_the_lock_is_free,
@@ -77,8 +77,9 @@ fn what_acquire_took_is_held_until_it_is_released(place: &Place) {
 }
 
 fn what_acquire_took_ends_with_its_lease(place: &Place) {
-    let taken = place.done(&["acquire", "job", "--lease", "300ms"]);
-    assert_eq!(place.done(&["wait", "job", "--wait", "10s"]).code, 0);
+    let taken = place.done(&["acquire", "job", "--lease", "1500ms"]);
+    assert_eq!(taken.code, 0, "{taken:?}");
+    assert_eq!(place.done(&["wait", "job", "--wait", "10m"]).code, 0);
     let late = place.done(&["renew", "job", "--hold", taken.out.trim()]);
     assert_eq!(late.code, 76, "{late:?}");
     assert!(place.is_free("job"), "renewed from nothing");
@@ -90,7 +91,7 @@ fn renew_lengthens_and_never_shortens(place: &Place) {
         let status: serde_json::Value = serde_json::from_str(&done.out).expect("JSON");
         Duration::from_millis(status["remaining_ms"].as_u64().expect("a number"))
     };
-    let taken = place.done(&["acquire", "job", "--lease", "20s"]);
+    let taken = place.done(&["acquire", "job", "--lease", "10m"]);
     let hold = taken.out.trim();
     let renewed = place.done(&["renew", "job", "--hold", hold, "--lease", "1h"]);
     assert_eq!((renewed.code, renewed.out.as_str()), (0, ""), "{renewed:?}");
@@ -116,7 +117,7 @@ fn acquire_waits_for_the_lock_or_says_75(place: &Place) {
         75
     );
     let busy = [
-        "acquire", "job", "--lease", "1h", "--wait", "50ms", "-E", "9",
+        "acquire", "job", "--lease", "1h", "--wait", SHORT_WAIT, "-E", "9",
     ];
     let busy = place.done(&busy);
     assert_eq!((busy.code, busy.out.as_str()), (9, ""), "{busy:?}");
@@ -131,8 +132,7 @@ fn acquire_waits_for_the_lock_or_says_75(place: &Place) {
 }
 
 fn a_hold_that_nobody_was_told_of_is_given_back(place: &Place) {
-    let (reader, writer) = std::io::pipe().expect("a pipe");
-    drop(reader);
+    let writer = broken_pipe();
     let mut command = place.leasehold(&["acquire", "job", "--lease", "1h"]);
     assert_eq!(Running::spawn(command.stdout(writer)).done().code, 141);
     assert!(place.is_free("job"));
@@ -142,8 +142,7 @@ fn a_signal_ends_the_wait_of_acquire_and_leaves_nothing(place: &Place) {
     let mut holder = place.run(&[], "echo > held; exec sleep 60");
     place.read("held");
     let mut waiter = place.start(&["acquire", "job", "--lease", "1h"]);
-    let pid = waiter.pid();
-    eventually("the waiter's handler", || catches(&pid, 2));
+    waiter.wait_for_signal_handlers();
     waiter.signal("INT");
     let done = waiter.done();
     assert_eq!((done.code, done.signal), (130, Some(2)), "{done:?}");
@@ -155,7 +154,7 @@ fn a_signal_ends_the_wait_of_acquire_and_leaves_nothing(place: &Place) {
 fn a_command_renews_and_releases_the_hold_around_it(place: &Place) {
     let script = "$LEASEHOLD renew job --hold $LEASEHOLD_HOLD && \
                   $LEASEHOLD release job --hold $LEASEHOLD_HOLD; exec sleep 60";
-    let done = place.run(&["--ttl", "900ms"], script).done();
+    let done = place.run(SHORT_TTL, script).done();
     // Whoever shows the hold may end it; then the command must not go on.
     assert_eq!(done.code, 76, "{done:?}");
     assert!(place.is_free("job"));

@@ -2,32 +2,40 @@
 
 use std::time::Duration;
 
-use crate::support::{Place, alive, eventually, timed};
+use crate::support::{Place, alive, eventually, reaped, timed};
+
+/// The default call timeout: how long a release, or closing the client, waits for a stopped server.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The end of the message when `run` abandons a release. A release that timed out adds its error.
+const RELEASE_ABANDONED: &str = "not given back yet and may stay for its TTL\n";
 
 #[test]
 fn a_silent_server_ends_the_command_before_the_lease_is_over() {
     let place = Place::redis();
-    let run = place.run(&["--ttl", "3s"], "echo $$ > pid; exec sleep 60");
+    let run = place.run(&["--ttl", "5s"], "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
     place.server().signal("STOP");
-    let ((), took) = timed(|| eventually("the end of the command", || !alive(&command)));
-    // Time stands still for the server's keys as well, but not for a server that others would ask.
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    eventually("the end of the command", || !alive(&command));
     let done = run.done();
     place.server().signal("CONT");
     assert_eq!(done.code, 76, "{done:?}");
+    // Had the lease expired before the SIGTERM, the message would be "was lost".
     assert!(done.err.contains("about to end"), "{done:?}");
 }
 
 #[test]
 fn a_deleted_key_ends_the_command_within_a_third_of_the_ttl() {
     let place = Place::redis();
-    let run = place.run(&["--ttl", "3s"], "echo $$ > pid; exec sleep 60");
+    // The grace period starts before the second renewal is due. So `run` reports "was lost" only
+    // if the first renewal detects the deletion, and "about to end" otherwise.
+    let options = ["--ttl", "6s", "--grace", "2200ms"];
+    let run = place.run(&options, "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
     assert_eq!(place.server().command("DEL job"), ":1\r\n");
-    let ((), took) = timed(|| eventually("the end of the command", || !alive(&command)));
-    assert!(took < Duration::from_millis(1300), "{took:?}");
-    assert_eq!(run.done().code, 76);
+    eventually("the end of the command", || !alive(&command));
+    let done = run.done();
+    assert_eq!(done.code, 76, "{done:?}");
+    assert!(done.err.contains("the hold of job was lost"), "{done:?}");
 }
 
 #[test]
@@ -36,7 +44,7 @@ fn a_standard_error_that_nobody_reads_does_not_delay_the_end() {
     let place = Place::redis();
     let (reader, mut writer) = std::io::pipe().unwrap();
     let script = "exec 2> log; echo $$ > pid; exec sleep 60";
-    let options = ["run", "--ttl", "6s", "--grace", "100ms"];
+    let options = ["run", "--ttl", "1h", "--grace", "100ms"];
     let words = [&options[..], &["job", "--", "sh", "-c", script]].concat();
     let mut command = place.leasehold(&words);
     let run = crate::support::Running::spawn(command.stderr(writer.try_clone().unwrap()));
@@ -44,9 +52,10 @@ fn a_standard_error_that_nobody_reads_does_not_delay_the_end() {
     // As much as a pipe takes.
     writer.write_all(&[0; 65_536]).unwrap();
     place.done(&["unlock", "job", "--force"]);
-    let ((), took) = timed(|| eventually("the end of the command", || !alive(&command)));
-    // A third of the TTL and a little, not all that is left of the lease.
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    // The client revalidates its hold when it reconnects. The lease outlasts the hang guard, so the
+    // command ends only if `run` notifies the supervisor before it blocks on standard error.
+    place.server().command("CLIENT KILL TYPE normal");
+    eventually("the end of the command", || !alive(&command));
     drop(reader);
     assert_eq!(run.done().code, 76);
 }
@@ -76,41 +85,30 @@ fn the_command_does_not_see_the_password() {
 #[test]
 fn a_silent_server_ends_a_bounded_wait_with_69() {
     let place = Place::redis();
-    let mut holder = place.run(&["--ttl", "1h"], "echo > held; exec sleep 60");
-    place.read("held");
-    let clients = || {
-        place
-            .server()
-            .command("CLIENT LIST")
-            .matches("addr=")
-            .count()
-    };
-    let before = clients();
-    let waiter = place.start(&["wait", "job", "--wait", "1s"]);
-    eventually("a connection", || clients() > before);
-    place.server().signal("STOP");
+    let server = place.server();
+    assert_eq!(place.done(&["acquire", "job", "--lease", "1h"]).code, 0);
+    server.command("CONFIG RESETSTAT");
+    let waiter = place.start(&["wait", "job", "--wait", "3s"]);
+    eventually("the waiter's first poll", || {
+        server.command("INFO commandstats").contains("cmdstat_pttl")
+    });
+    server.signal("STOP");
     assert_eq!(waiter.done().code, 69);
-    place.server().signal("CONT");
-    holder.signal("TERM");
-    assert_eq!(holder.done().code, 143);
 }
 
 #[test]
 fn a_dead_server_holds_the_end_up_no_longer_than_the_lease() {
     let place = Place::redis();
     let script = "echo > held; until [ -e go ]; do sleep 0.02; done; exit 5";
-    let run = place.run(&["--lease", "2s", "--grace", "10ms"], script);
+    let run = place.run(&["--lease", "2500ms", "--grace", "10ms"], script);
     place.read("held");
     place.server().signal("STOP");
-    let (done, took) = timed(|| {
-        std::fs::write(place.file("go"), "").unwrap();
-        run.done()
-    });
+    std::fs::write(place.file("go"), "").unwrap();
+    let (done, took) = timed(|| run.done());
     place.server().signal("CONT");
     assert_eq!(done.code, 5, "{done:?}");
-    assert!(done.err.contains("not given back yet"), "{done:?}");
-    // What is left of the lease, and a second.
-    assert!(took < Duration::from_millis(3_500), "{took:?}");
+    assert!(done.err.ends_with(RELEASE_ABANDONED), "{done:?}");
+    assert!(took < CALL_TIMEOUT, "{took:?}");
 }
 
 #[test]
@@ -119,16 +117,15 @@ fn the_second_signal_ends_what_a_dead_server_holds_up() {
     let mut run = place.run(&["--ttl", "1h"], "echo $PPID > supervisor; exec sleep 60");
     let supervisor = place.read("supervisor");
     place.server().signal("STOP");
-    let (done, took) = timed(|| {
-        run.signal("TERM");
-        eventually("the end of the supervisor", || !alive(&supervisor));
-        run.signal("TERM");
-        run.done()
-    });
+    run.signal("TERM");
+    // Until `run` has reaped the supervisor, it may still forward the second signal to it.
+    eventually("the end of the supervisor", || reaped(&supervisor));
+    run.signal("TERM");
+    let (done, took) = timed(|| run.done());
     place.server().signal("CONT");
     assert_eq!(done.code, 143, "{done:?}");
-    assert!(done.err.contains("not given back yet"), "{done:?}");
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    assert!(done.err.ends_with(RELEASE_ABANDONED), "{done:?}");
+    assert!(took < CALL_TIMEOUT, "{took:?}");
 }
 
 #[test]

@@ -1,16 +1,16 @@
 //! `leasehold run` on several servers that know nothing of each other.
 
-use std::process::{Command, Output};
-
+use crate::support::{Done, Place, Running};
 use leasehold_test::Server;
 
 /// The command on these servers.
-fn leasehold(servers: &[Server], args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
+fn leasehold(servers: &[Server], args: &[&str]) -> Done {
+    let place = Place::local();
+    let mut command = place.leasehold(&[]);
     for server in servers {
         command.args(["--url", &server.url()]);
     }
-    command.args(args).output().unwrap()
+    Running::spawn(command.args(args)).done()
 }
 
 async fn three() -> Vec<Server> {
@@ -25,17 +25,14 @@ async fn three() -> Vec<Server> {
 #[tokio::test(flavor = "multi_thread")]
 async fn run_goes_on_without_one_of_three() {
     let mut servers = three().await;
-    let run = ["run", "-n", "--fenced", "x", "--"];
-    let inner = format!(
-        "echo $LEASEHOLD_TOKEN; {} run -n x -- true; echo $?",
-        env!("CARGO_BIN_EXE_leasehold")
-    );
-    let shell = ["sh", "-c", &inner];
+    let run = ["run", "--fenced", "x", "--"];
+    let inner = "echo $LEASEHOLD_TOKEN; $LEASEHOLD run -n x -- true; echo $?";
+    let shell = ["sh", "-c", inner];
     for _ in 0..2 {
         // The one inside finds the same servers by its environment.
         let output = leasehold(&servers, &[&run[..], &shell].concat());
-        assert!(output.status.success(), "{output:?}");
-        let said = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.code, 0, "{output:?}");
+        let said = output.out;
         let lines: Vec<_> = said.lines().collect();
         assert!(lines[0].parse::<u64>().unwrap() > 1 << 50, "{said}");
         assert_eq!(lines[1], "75", "{said}");
@@ -43,8 +40,8 @@ async fn run_goes_on_without_one_of_three() {
     }
     servers[2].kill();
     let output = leasehold(&servers, &["run", "-n", "x", "--", "true"]);
-    assert_eq!(output.status.code(), Some(69), "{output:?}");
-    let said = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.code, 69, "{output:?}");
+    let said = output.err;
     assert_eq!(said.lines().count(), 4, "{said}");
 }
 
@@ -58,10 +55,10 @@ async fn what_needs_one_server_says_so() {
         &["run", "--kind", "read", "x", "--", "true"],
     ] {
         let output = leasehold(&servers, args);
-        assert_eq!(output.status.code(), Some(64), "{args:?}: {output:?}");
+        assert_eq!(output.code, 64, "{args:?}: {output:?}");
     }
     let output = leasehold(&servers, &["doctor"]);
-    let said = String::from_utf8(output.stdout).unwrap();
+    let said = output.out;
     for server in &servers {
         assert!(said.contains(&server.port().to_string()), "{said}");
     }

@@ -4,7 +4,9 @@ use std::io::Read;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-use crate::support::{Done, Place, Running, eventually, in_time};
+use crate::support::{
+    Done, Place, Running, SHORT_TTL, eventually, in_foreground, in_time, stopped,
+};
 
 const INTERRUPT: &str = "\x03";
 const SUSPEND: &str = "\x1a";
@@ -90,12 +92,18 @@ fn a_command_reads_the_terminal_and_ctrl_c_ends_it() {
 }
 
 /// A script of two rounds in a terminal; Ctrl-C comes in the first.
-fn interrupted_in_the_first_round(shell: &str, command: &str) {
+/// `ready` receives the command's process ID, and returns whether to press the key yet.
+fn interrupted_in_the_first_round(shell: &str, command: &str, ready: fn(&str) -> bool) {
     let place = Place::local();
     let script = format!("for i in 1 2; do {command}; done; touch survived");
     std::fs::write(place.file("script"), script).expect("a file");
     let mut terminal = Terminal::open(&place, &format!("exec {shell} script"));
-    place.read("round");
+    let pid = place.read("round");
+    // A shell can lose a SIGINT that it catches just before exec.
+    eventually("a command that is ready for Ctrl-C", || {
+        let program = std::fs::read_to_string(format!("/proc/{pid}/comm"));
+        program.is_ok_and(|program| program == "sleep\n") && ready(&pid)
+    });
     std::fs::remove_file(place.file("round")).expect("a file");
     terminal.type_in(INTERRUPT);
     assert_eq!(terminal.done().code, 130, "{shell}: {command}");
@@ -105,13 +113,13 @@ fn interrupted_in_the_first_round(shell: &str, command: &str) {
 
 #[test]
 fn ctrl_c_ends_the_script_around_the_command() {
-    let command = "$LEASEHOLD run job -- sh -c 'echo > round; exec sleep 60'";
-    interrupted_in_the_first_round("bash", command);
-    interrupted_in_the_first_round("dash", command);
+    let command = "$LEASEHOLD run job -- sh -c 'echo $$ > round; exec sleep 60'";
+    interrupted_in_the_first_round("bash", command, in_foreground);
+    interrupted_in_the_first_round("dash", command, in_foreground);
     // Behind a pipe the command is not in front: then the key reaches everybody.
-    interrupted_in_the_first_round("bash", &format!("{command} | cat"));
+    interrupted_in_the_first_round("bash", &format!("{command} | cat"), |_| true);
     let nested = format!("$LEASEHOLD run outer -- {command}");
-    interrupted_in_the_first_round("bash", &nested);
+    interrupted_in_the_first_round("bash", &nested, |_| true);
 }
 
 #[test]
@@ -174,7 +182,10 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
 fn a_suspended_command_ends_with_its_lease() {
     let place = Place::local();
     let mut terminal = Terminal::shell(&place);
-    terminal.type_in("$LEASEHOLD run --ttl 1200ms job -- sh -c 'echo $$ > pid; cat'\n");
+    let options = SHORT_TTL.join(" ");
+    terminal.type_in(&format!(
+        "$LEASEHOLD run {options} job -- sh -c 'echo $$ > pid; cat'\n"
+    ));
     let command = place.read("pid");
     terminal.type_in("one\n");
     terminal.shows("one\r\n");
@@ -195,10 +206,13 @@ fn a_suspended_command_ends_with_its_lease() {
 fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
     let place = Place::local();
     let mut terminal = Terminal::shell(&place);
-    terminal.type_in("$LEASEHOLD run job -- cat &\n");
+    terminal.type_in("$LEASEHOLD run job -- cat & echo $! > pid\n");
     eventually("the hold", || !place.is_free("job"));
     // cat wants to read, so the job stops; brought to the front, it reads.
     terminal.shows("is not renewed meanwhile and ends in");
+    // `run` prints that message before it stops, and `fg` must come after the stop.
+    let run = place.read("pid");
+    eventually("a stopped job", || stopped(&run));
     terminal.type_in("echo st''ill\n");
     terminal.shows("still\r\n");
     terminal.type_in("fg\n");
@@ -241,7 +255,8 @@ fn a_waiter_shows_who_holds_and_clears_the_line() {
     let mut holder = place.run(&[], "echo up > up; exec sleep 60");
     place.read("up");
     let pid = holder.pid();
-    let terminal = Terminal::open(&place, "$LEASEHOLD run job -- echo got it");
+    // The line is truncated to the terminal's width, and the host name may be long.
+    let terminal = Terminal::open(&place, "stty cols 200; $LEASEHOLD run job -- echo got it");
     let line = terminal.shows(" left");
     assert!(
         line.contains(&format!(

@@ -1,6 +1,6 @@
 //! Each way to reach servers, named on the line and by the environment.
 
-use crate::support::{Place, Running};
+use crate::support::{Place, Running, SHORT_TTL};
 use leasehold_test::{Authority, Cluster, Group, Server};
 
 /// Does with a lock what people do with one. `more` are options of every command.
@@ -12,7 +12,7 @@ fn serves(url: &str, more: &[&str]) {
         Running::spawn(command.env("LEASEHOLD_URL", url))
     };
     let script = "echo up > up; exec sleep 60";
-    let run = by_line(&["run", "--ttl", "3s", "job", "--", "sh", "-c", script]);
+    let run = by_line(&[&["run"], SHORT_TTL, &["job", "--", "sh", "-c", script]].concat());
     place.read("up");
     for words in [&["status", "job"][..], &["ls"]] {
         for done in [by_line(words).done(), by_environment(words).done()] {

@@ -1,6 +1,7 @@
 //! What is typed and what is told: usage, places, formats.
 
-use crate::support::Place;
+use crate::support::{Place, broken_pipe};
+use leasehold_test::Port;
 
 #[test]
 fn this_machine_only_is_said_once_with_the_directory() {
@@ -148,18 +149,20 @@ fn the_manual_has_a_page_for_each_subcommand() {
 fn a_url_may_stand_in_a_file() {
     use std::os::unix::fs::PermissionsExt;
     let place = Place::local();
+    let closed = Port::reserve();
+    let address = format!("127.0.0.1:{}", closed.number());
     let file = place.file("url");
     let path = file.to_str().unwrap();
     let elsewhere = format!("local:{}\n", place.file("others").display());
     std::fs::write(&file, elsewhere).unwrap();
     let mut command = place.leasehold(&["--url-file", path, "ls"]);
     // It comes before the environment.
-    let command = command.env("LEASEHOLD_URL", "redis://127.0.0.1:1");
+    let command = command.env("LEASEHOLD_URL", format!("redis://{address}"));
     let done = crate::support::Running::spawn(command).done();
     assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
     assert!(place.file("others").exists() && !place.file("locks").exists());
 
-    std::fs::write(&file, "redis://:sesame@127.0.0.1:1\n").unwrap();
+    std::fs::write(&file, format!("redis://:sesame@{address}\n")).unwrap();
     for (mode, told) in [(0o600, false), (0o640, false), (0o644, true)] {
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
         let done = place.done(&["ls", "--url-file", path]);
@@ -171,7 +174,8 @@ fn a_url_may_stand_in_a_file() {
         );
         assert!(!done.err.contains("sesame"), "{done:?}");
     }
-    for content in ["", "\n", "redis://:sesame@h\nmore\n", "sesame@h"] {
+    let two_lines = format!("redis://:sesame@{address}\nmore\n");
+    for content in ["", "\n", &two_lines, "sesame@h"] {
         std::fs::write(&file, content).unwrap();
         let done = place.done(&["ls", "--url-file", path]);
         assert_eq!(done.code, 64, "{content:?}: {done:?}");
@@ -225,8 +229,8 @@ fn unlock_without_force_says_what_it_does() {
 #[test]
 fn a_server_that_cannot_be_reached_gives_69_and_runs_nothing() {
     let place = Place::local();
-    // Port 1 of this machine: nobody listens there.
-    let url = "redis://127.0.0.1:1";
+    let closed = Port::reserve();
+    let url = &format!("redis://127.0.0.1:{}", closed.number());
     let done = place.done(&["--url", url, "run", "job", "--", "touch", "ran"]);
     assert_eq!(done.code, 69, "{done:?}");
     assert!(!place.file("ran").exists() && !place.file("locks").exists());
@@ -280,8 +284,7 @@ fn output_that_nobody_reads_ends_a_command_quietly() {
     let place = Place::local();
     let url = format!("local:{}", place.file("locks").display());
     for line in ["status job", "ls --json", "unlock job --force"] {
-        let (reader, writer) = std::io::pipe().unwrap();
-        drop(reader);
+        let writer = broken_pipe();
         let words: Vec<&str> = line.split(' ').collect();
         let mut command = place.leasehold(&words);
         command.env("LEASEHOLD_URL", &url).stdout(writer);

@@ -3,14 +3,19 @@
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use std::fs;
-use std::io::Write;
+use std::io::{PipeWriter, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::{Arc, Once};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use leasehold_test::Port;
+use leasehold_test::{HANG, Port};
+use signal_hook::consts::{
+    SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
+};
 use tempfile::TempDir;
 
 /// Makes each fact a test on this machine's locks and on those of a server.
@@ -26,8 +31,13 @@ macro_rules! on_each_store {
     };
 }
 
-/// How long anything may take; only a failing test takes so long.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Options of `run` for a test that waits for a renewal or an expiry. The short grace period lets a
+/// renewal be almost 2 s late before the supervisor terminates the command.
+pub(crate) const SHORT_TTL: &[&str] = &["--ttl", "3s", "--grace", "100ms"];
+
+/// A `--wait` that is meant to expire on a held lock. The client must connect and receive a reply
+/// within it; otherwise `leasehold` reports an unavailable store instead of a busy lock.
+pub(crate) const SHORT_WAIT: &str = "1500ms";
 
 /// Waits until `condition` holds.
 pub(crate) fn eventually(what: &str, condition: impl FnMut() -> bool) {
@@ -42,7 +52,7 @@ pub(crate) fn eventually(what: &str, condition: impl FnMut() -> bool) {
 pub(crate) fn in_time(mut condition: impl FnMut() -> bool) -> bool {
     let start = Instant::now();
     while !condition() {
-        if start.elapsed() > PATIENCE {
+        if start.elapsed() > HANG {
             return false;
         }
         std::thread::sleep(Duration::from_millis(5));
@@ -126,12 +136,19 @@ impl Place {
     }
 
     /// Lets `command` find the store, and the binary under test as `$LEASEHOLD`.
+    ///
+    /// The command inherits neither ignored signals nor `LEASEHOLD_*` variables from the runner.
     pub(crate) fn settle(&self, command: &mut Command) {
+        catch_ignored_signals();
+        for (name, _) in std::env::vars_os() {
+            if name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
+                command.env_remove(name);
+            }
+        }
         command
             .current_dir(self.dir.path())
             .env("LEASEHOLD", env!("CARGO_BIN_EXE_leasehold"))
             .env("LEASEHOLD_DIR", self.file("locks"))
-            .env_remove("LEASEHOLD_URL")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
@@ -192,13 +209,50 @@ impl Running {
         stdin.flush().expect("it listens");
     }
 
-    pub(crate) fn done(mut self) -> Done {
-        eventually("the end of a process", || {
-            self.child().try_wait().expect("a child").is_some()
+    /// Waits until `leasehold` has installed its signal handlers. It installs `SIGCONT`'s last.
+    pub(crate) fn wait_for_signal_handlers(&mut self) {
+        let pid = self.pid();
+        eventually("the signal handlers", || {
+            in_signal_set(&pid, "SigCgt:", SIGCONT)
         });
-        let child = self.0.take().expect("a child");
-        child.wait_with_output().expect("its output").into()
     }
+
+    /// Waits until the process has exited, and its descendants have closed its output.
+    pub(crate) fn done(mut self) -> Done {
+        let child = self.child();
+        let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
+        eventually("the end of a process", || {
+            child.try_wait().expect("a child").is_some()
+        });
+        eventually("the end of its output", || {
+            stdout.is_finished() && stderr.is_finished()
+        });
+        Done::from(Output {
+            status: child.wait().expect("a child"),
+            stdout: stdout.join().expect("its output"),
+            stderr: stderr.join().expect("its output"),
+        })
+    }
+}
+
+/// Reads `pipe` to its end on a new thread.
+fn drain(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
+    std::thread::spawn(move || {
+        let mut bytes = vec![];
+        if let Some(mut pipe) = pipe {
+            pipe.read_to_end(&mut bytes).expect("cannot read the pipe");
+        }
+        bytes
+    })
+}
+
+/// Returns a pipe that has no reader.
+pub(crate) fn broken_pipe() -> PipeWriter {
+    let (reader, mut writer) = std::io::pipe().expect("cannot create a pipe");
+    drop(reader);
+    // A child that another thread is spawning has a copy of the reader until it calls exec.
+    eventually("a broken pipe", || writer.write_all(&[0]).is_err());
+    writer
 }
 
 impl Drop for Running {
@@ -243,22 +297,57 @@ pub(crate) fn kill(signal: &str, pid: &str) {
     assert!(status.expect("sh runs").success(), "kill {signal} {pid}");
 }
 
-/// Whether a process lives; a zombie does not.
-pub(crate) fn alive(pid: &str) -> bool {
-    let stat = fs::read_to_string(Path::new("/proc").join(pid).join("stat")).unwrap_or_default();
-    let state = stat
-        .rsplit(')')
-        .next()
-        .and_then(|rest| rest.split_whitespace().next());
-    state.is_some_and(|state| state != "Z")
+/// Returns a field of `/proc/PID/stat`, counted from the one after the program name.
+fn stat_field(pid: &str, index: usize) -> Option<String> {
+    let stat = fs::read_to_string(Path::new("/proc").join(pid).join("stat")).ok()?;
+    let (_, fields) = stat.rsplit_once(')')?;
+    fields.split_whitespace().nth(index).map(str::to_owned)
 }
 
-/// Whether the process catches the signal of this number.
-pub(crate) fn catches(pid: &str, number: u32) -> bool {
+/// Whether a process lives; a zombie does not.
+pub(crate) fn alive(pid: &str) -> bool {
+    stat_field(pid, 0).is_some_and(|state| state != "Z" && state != "X")
+}
+
+/// Whether a process has exited and its parent has waited for it.
+pub(crate) fn reaped(pid: &str) -> bool {
+    stat_field(pid, 0).is_none()
+}
+
+/// Whether a signal has stopped the process.
+pub(crate) fn stopped(pid: &str) -> bool {
+    stat_field(pid, 0).is_some_and(|state| state == "T")
+}
+
+/// Whether a process leads the foreground process group of its terminal.
+pub(crate) fn in_foreground(pid: &str) -> bool {
+    stat_field(pid, 5).is_some_and(|group| group == pid)
+}
+
+/// Gives child processes the default disposition of the signals that the tests use.
+///
+/// A script's background job ignores `SIGINT` and `SIGQUIT`, and nohup(1) ignores `SIGHUP`. An
+/// ignored signal stays ignored across exec, but a caught one reverts to its default. The handlers
+/// installed here have no effect, so this process still survives those signals.
+fn catch_ignored_signals() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        for signal in [
+            SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
+        ] {
+            if in_signal_set("self", "SigIgn:", signal) {
+                signal_hook::flag::register(signal, Arc::default()).expect("cannot catch a signal");
+            }
+        }
+    });
+}
+
+/// Whether signal `number` is in the set that `/proc/PID/status` lists after `label`.
+fn in_signal_set(pid: &str, label: &str, number: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status
         .lines()
-        .find_map(|line| line.strip_prefix("SigCgt:"))
+        .find_map(|line| line.strip_prefix(label))
         .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
         .is_some_and(|mask| mask & (1 << (number - 1)) != 0)
 }
@@ -291,6 +380,8 @@ impl Server {
             assert_eq!(exit, None, "the server exited at startup");
             TcpStream::connect(("127.0.0.1", server.port.number())).is_ok()
         });
+        // Any reply shows that the TLS port and the Unix socket are open too.
+        server.command("PING");
         server
     }
 
@@ -308,12 +399,12 @@ impl Server {
 
     /// Sends one command, and gives the first bytes of the reply.
     pub(crate) fn command(&self, line: &str) -> String {
-        use std::io::Read;
         let mut socket = TcpStream::connect(("127.0.0.1", self.port.number())).expect("a server");
         socket
             .write_all(format!("{line}\r\n").as_bytes())
             .expect("it listens");
-        let mut reply = [0; 1024];
+        socket.set_read_timeout(Some(HANG)).expect("a timeout");
+        let mut reply = [0; 8192];
         let length = socket.read(&mut reply).expect("a reply");
         String::from_utf8_lossy(&reply[..length]).into_owned()
     }
