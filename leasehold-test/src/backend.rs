@@ -1,7 +1,5 @@
 //! What a suite needs of a store.
 
-use std::time::Duration;
-
 use leasehold::{Client, ClientBuilder, Memory, Wire, testing};
 use tempfile::TempDir;
 
@@ -203,11 +201,5 @@ impl Backend {
             Self::Redis(server) => Some(server.calls("evalsha").await + server.calls("eval").await),
             Self::Memory(_) | Self::Local(_) => None,
         }
-    }
-
-    /// How long after an event others may learn of it: what a busy machine with two cores needs.
-    #[must_use]
-    pub fn slack(&self) -> Duration {
-        Duration::from_millis(500)
     }
 }
