@@ -91,12 +91,12 @@ impl Scene {
     pub(crate) async fn assert_deadlines_within(&self, key: &str, count: u64, millis: u64) {
         // Read the clock second: a heartbeat between the two commands moves the deadlines.
         let range = ["ZRANGE", key, "0", "-1", "WITHSCORES"];
-        let deadlines: Vec<(String, u64)> = self.server().query(&range).await;
+        let deadlines: Vec<(Vec<u8>, u64)> = self.server().query(&range).await;
         let (seconds, micros): (u64, u64) = self.server().query(&["TIME"]).await;
         let latest = seconds * 1_000 + micros.div_ceil(1_000) + millis;
         assert_eq!(deadlines.len() as u64, count, "{key}: {deadlines:?}");
-        for (member, deadline) in deadlines {
-            assert!(deadline <= latest, "{member}: {deadline} is after {latest}");
+        for (_, deadline) in deadlines {
+            assert!(deadline <= latest, "{key}: {deadline} is after {latest}");
         }
     }
 
