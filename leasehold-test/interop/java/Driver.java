@@ -12,6 +12,8 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.locks.LockSupport;
 
 /** Does with Redisson what the lines on standard input say: see the README of the drivers. */
 public final class Driver {
@@ -20,6 +22,7 @@ public final class Driver {
     private final Gson json = new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
     private final Map<Integer, Client> clients = new ConcurrentHashMap<>();
     private final Map<Actor, ExecutorService> threads = new ConcurrentHashMap<>();
+    private final Map<Actor, Thread> callers = new ConcurrentHashMap<>();
 
     public static void main(String[] args) {
         int status = 0;
@@ -37,7 +40,9 @@ public final class Driver {
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, UTF_8));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             Request request = json.fromJson(line, Request.class);
-            if (request.async()) {
+            if ("parked".equals(request.action())) {
+                answer(request, System.nanoTime(), isParked(request), null);
+            } else if (request.async()) {
                 start(request);
             } else {
                 threads.computeIfAbsent(
@@ -48,7 +53,14 @@ public final class Driver {
         }
     }
 
+    private boolean isParked(Request request) {
+        Thread thread = callers.get(new Actor(request.client(), request.actor()));
+        Object blocker = thread == null ? null : LockSupport.getBlocker(thread);
+        return blocker != null && blocker.getClass().getEnclosingClass() == Semaphore.class;
+    }
+
     private void call(Request request) {
+        callers.put(new Actor(request.client(), request.actor()), Thread.currentThread());
         long began = System.nanoTime();
         try {
             Object value = switch (request.action()) {

@@ -107,6 +107,14 @@ impl Scene {
         let waiting = Waiting::begin(peer, lock);
         // One before it listens, and one after. What is announced from then on reaches it.
         eventually("it has tried twice", async || tries().await >= before + 2).await;
+        if peer.library == Library::Redisson && self.kind == "read_write" {
+            // When a writer releases, Redisson wakes only the threads that are already parked. A
+            // thread that is still handling its second reply sleeps until the lease would expire.
+            eventually("the thread is parked", async || {
+                peer.does("parked", lock).await == true
+            })
+            .await;
+        }
         waiting
     }
 }
@@ -120,21 +128,27 @@ fn lock_name(libraries: [Library; 2]) -> &'static str {
 }
 
 /// One who waits for the lock.
-pub(crate) struct Waiting(JoinHandle<Result<Answer, String>>);
+pub(crate) struct Waiting {
+    library: Library,
+    task: JoinHandle<Result<Answer, String>>,
+}
 
 impl Waiting {
     pub(crate) fn begin(peer: &Peer, lock: &Thing) -> Self {
         let (peer, lock) = (peer.clone(), lock.clone());
-        Self(tokio::spawn(async move {
-            peer.attempt_unbounded("lock", &lock).await
-        }))
+        Self {
+            library: peer.library,
+            task: tokio::spawn(async move { peer.attempt_unbounded("lock", &lock).await }),
+        }
     }
 
     /// Returns once it holds. The hang guard starts here, so it excludes the steps since `begin`.
     pub(crate) async fn held(self) -> Answer {
-        let joined = timeout(HANG, self.0)
-            .await
-            .expect("the waiter acquires the lock");
+        let hung = format!(
+            "the {} waiter does not acquire the lock",
+            self.library.word()
+        );
+        let joined = timeout(HANG, self.task).await.expect(&hung);
         let answer = joined.expect("it only waits");
         answer.expect("who waits for ever gets it")
     }
