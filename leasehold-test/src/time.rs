@@ -73,6 +73,9 @@ pub async fn soon(longest: Duration, what: &str, mut fact: impl AsyncFnMut() -> 
     let begun = tokio::time::Instant::now();
     while !fact().await {
         assert!(begun.elapsed() < longest, "it never came true that {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        // Back off, so that long waits do not take CPU time from the other tests.
+        let backoff = begun.elapsed() / 10;
+        tokio::time::sleep(backoff.clamp(Duration::from_millis(2), Duration::from_millis(50)))
+            .await;
     }
 }
