@@ -132,12 +132,13 @@ impl Bench {
         self.query::<()>(&command).await;
     }
 
-    /// For how many microseconds the server has run scripts.
-    pub(crate) async fn server_time(&self) -> u64 {
-        let info: String = self.query(&["INFO", "commandstats"]).await;
-        let scripts = info.split("cmdstat_evalsha:").nth(1).unwrap();
-        let usec = scripts.split("usec=").nth(1).unwrap();
-        usec.split(',').next().unwrap().parse().unwrap()
+    /// Returns how many commands the server has executed, including those in scripts.
+    pub(crate) async fn commands_executed(&self) -> u64 {
+        let info: String = self.query(&["INFO", "stats"]).await;
+        let count = info
+            .lines()
+            .find_map(|line| line.strip_prefix("total_commands_processed:"));
+        count.unwrap().parse().unwrap()
     }
 
     pub(crate) async fn queue(&self) -> Vec<String> {

@@ -210,18 +210,18 @@ async fn a_thousand_waiters_make_no_turn_much_dearer() {
         }
         bench.attend(&holds[1..]).await;
     }
-    // The server reports wall time. Preemption only adds to it, so compare the fastest turns.
-    let mut fastest = [u64::MAX; 2];
+    // This counts commands; the benchmark measures the time.
+    let mut commands = [0; 2];
     for turn in 0..100 {
-        for (cost, (bench, count)) in fastest.iter_mut().zip([(&short, 2), (&long, 1_000)]) {
-            let before = bench.server_time().await;
+        for (cost, (bench, count)) in commands.iter_mut().zip([(&short, 2), (&long, 1_000)]) {
+            let before = bench.commands_executed().await;
             bench.leaves(&ours(turn)).await;
             assert!(bench.asks(&ours(turn + 1)).await);
             assert!(!bench.asks(&ours(turn + count)).await);
-            *cost = (*cost).min(bench.server_time().await - before);
+            *cost += bench.commands_executed().await - before;
         }
     }
-    assert!(fastest[1] < fastest[0] * 3 / 2, "{fastest:?} microseconds");
+    assert!(commands[1] < commands[0] * 3 / 2, "{commands:?}");
 }
 
 /// A server does nothing else while a script calls it.
