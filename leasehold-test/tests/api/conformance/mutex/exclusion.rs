@@ -63,8 +63,7 @@ pub(super) async fn a_hundred_clients_get_in_once_each(kind: Kind) {
     let store = Backend::start(kind).await;
     let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = tokio::task::JoinSet::new();
-    // On the local store, a hundred contending clients take seconds of CPU time.
-    let clients = if kind == Kind::Local { 20 } else { 100 };
+    let clients = 100;
     for _ in 0..clients {
         let (client, inside) = (store.client().await, Arc::clone(&inside));
         tasks.spawn(async move {

@@ -176,8 +176,7 @@ pub(super) async fn a_thousand_entries_are_counted_at_every_step(kind: Kind) {
     let (client, other) = store.clients().await;
     let (owner, seen) = (client.owner(), other.mutex("m"));
     let mutex = client.mutex("m").owner(&owner);
-    // The other stores spend seconds of CPU time on the full depth.
-    let deepest = if kind == Kind::Memory { 1000 } else { 110 };
+    let deepest = 1000;
     let mut guards = vec![];
     for depth in 1..=deepest {
         guards.push(mutex.lock().await.unwrap());
