@@ -2,6 +2,7 @@
 //!
 //! Tests that install a subscriber run isolated, because tracing's callsite cache is process-wide.
 
+mod compat;
 mod page;
 mod recorder;
 mod subscriber;
@@ -51,6 +52,10 @@ fn waiter(client: &Client, name: &str) -> JoinHandle<Result<MutexGuard, Error>> 
 }
 
 /// Everything that the page lists happens at least once.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario that causes every event"
+)]
 async fn everything(heard: &Heard) {
     let args = [
         "--user",

@@ -140,6 +140,15 @@ impl Recorder {
             .sum()
     }
 
+    /// Returns `true` if a series with this name, type and label is registered.
+    pub(crate) fn has_series(&self, name: &str, kind: &str, (label, value): (&str, &str)) -> bool {
+        self.series.lock().unwrap().values().any(|series| {
+            series.name == name
+                && series.kind == kind
+                && series.labels.get(label).is_some_and(|found| found == value)
+        })
+    }
+
     /// Every name and label.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.series.lock().unwrap().keys().cloned().collect()

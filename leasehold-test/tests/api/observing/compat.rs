@@ -1,0 +1,69 @@
+//! The metrics of the released version. See `docs/compatibility.md`.
+
+use leasehold_test::{Backend, Kind, isolated_async};
+
+use super::{Heard, everything};
+
+/// Name, type, and `label=value` pairs.
+const RELEASED: [(&str, &str, &str); 8] = [
+    (
+        "leasehold_wait_seconds",
+        "histogram",
+        "store=redis outcome=held outcome=busy outcome=failed outcome=cancelled",
+    ),
+    ("leasehold_waiters", "gauge", "store=redis"),
+    (
+        "leasehold_holds",
+        "gauge",
+        "store=redis store=local store=memory",
+    ),
+    (
+        "leasehold_renewal_margin_seconds",
+        "histogram",
+        "store=redis",
+    ),
+    (
+        "leasehold_losses_total",
+        "counter",
+        "store=redis reason=expired reason=gone reason=closed",
+    ),
+    (
+        "leasehold_wakes_total",
+        "counter",
+        "store=redis cause=message cause=gap cause=timer cause=look",
+    ),
+    (
+        "leasehold_votes_total",
+        "counter",
+        "store=redis server=1 answer=given answer=busy \
+         answer=forgetful answer=failed answer=silent",
+    ),
+    (
+        "leasehold_reconnects_total",
+        "counter",
+        "connection=commands connection=announcements",
+    ),
+];
+
+#[tokio::test]
+async fn the_released_metrics_are_still_recorded() {
+    isolated_async(async {
+        let (heard, ()) = Heard::of(async |heard| {
+            everything(heard).await;
+            for kind in [Kind::Memory, Kind::Local] {
+                Backend::start(kind).await.client().await.close().await;
+            }
+        })
+        .await;
+        for (name, kind, labels) in RELEASED {
+            for label in labels.split(' ') {
+                let recorded =
+                    heard
+                        .measured
+                        .has_series(name, kind, label.split_once('=').unwrap());
+                assert!(recorded, "no {kind} {name} with {label}");
+            }
+        }
+    })
+    .await;
+}
