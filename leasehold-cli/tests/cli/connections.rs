@@ -255,6 +255,7 @@ fn a_wait_that_was_given_a_time_covers_a_server_that_starts_late() {
 
 /// What keeps a lock from being taken, other than a holder: nobody waits for it to pass.
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
     let place = Place::redis();
     for command in [

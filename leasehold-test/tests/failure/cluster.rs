@@ -337,6 +337,7 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
             builder.connect(&cluster.url()).await.unwrap()
         };
         let (one, two) = (client().await, client().await);
+        #[expect(clippy::async_yields_async, reason = "the caller joins the task later")]
         let wait = async || {
             poll_until("the last waiter has unsubscribed", async || {
                 server.channels().await.is_empty()

@@ -98,6 +98,10 @@ async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result
 }
 
 /// One thing that a client can do, with every call that belongs to it. What is said must be true.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one scenario that uses every permission"
+)]
 async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
     let (mutex, other) = (one.mutex(what), two.mutex(what));
     match what {

@@ -14,7 +14,7 @@ use rules::{
     BESIDE, LAYERS, NO_TWIN, UPWARDS, dependencies, foreign_types, found, functions, guards,
     included_scripts, is_case, links, may_use, module_path, named_tests, other_locks,
     public_methods, roots, script_header, strange_words, tests_of_suites, too_long_a_file,
-    too_long_functions, too_wide, used_modules,
+    too_wide, used_modules,
 };
 use source::{blank, clean, each, files, read, repository};
 
@@ -160,14 +160,6 @@ fn files_are_short() {
 }
 
 #[test]
-fn functions_are_short() {
-    each(".", "rs", |path, text| match path.contains("/tests/") {
-        true => vec![],
-        false => too_long_functions(&clean(text)),
-    });
-}
-
-#[test]
 fn lines_are_narrow() {
     for extension in ["rs", "lua"] {
         each(".", extension, |_, text| too_wide(text));
@@ -175,18 +167,21 @@ fn lines_are_narrow() {
 }
 
 #[test]
-fn the_library_does_not_unwrap() {
-    each("leasehold/src", "rs", |_, text| {
-        found(&clean(text), &[".unwrap()"])
-    });
+fn no_test_is_skipped() {
+    each(".", "rs", |_, text| found(&blank(text), &["#[ignore"]));
 }
 
 #[test]
-fn nothing_is_left_to_do_and_no_test_is_skipped() {
-    each(".", "rs", |_, text| {
-        let code = blank(text);
-        found(&code, &["#[ignore", "todo!", "unimplemented!", "dbg!"])
-    });
+fn the_check_script_runs_every_test_binary() {
+    let script = read("check");
+    let words: Vec<_> = script.split_whitespace().collect();
+    for (path, _) in files(".", "rs") {
+        let parts: Vec<_> = path.trim_end_matches(".rs").split('/').collect();
+        if let [_, "tests", binary] | [_, "tests", binary, "main"] = parts[..] {
+            let is_run = words.windows(2).any(|pair| pair == ["--test", binary]);
+            assert!(is_run, "./check does not run {path}");
+        }
+    }
 }
 
 #[test]

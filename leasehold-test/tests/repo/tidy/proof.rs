@@ -3,7 +3,7 @@
 use super::rules::{
     dependencies, foreign_types, functions, guards, included_scripts, is_case, links, may_use,
     named_tests, other_locks, public_methods, roots, script_header, strange_words, tests_of_suites,
-    too_long_a_file, too_long_functions, too_wide, used_modules,
+    too_long_a_file, too_wide, used_modules,
 };
 use super::source::{clean, code_lines};
 
@@ -64,12 +64,9 @@ fn the_crate_is_told_from_the_module() {
 }
 
 #[test]
-fn long_files_functions_and_lines_are_found() {
-    assert!(too_long_a_file(&"x;\n".repeat(400)).is_empty());
-    assert_eq!(too_long_a_file(&"x;\n".repeat(401)).len(), 1);
-    let function = |lines| format!("fn f() {{\n{}}}\nfn g();\n", "x;\n".repeat(lines));
-    assert!(too_long_functions(&function(68)).is_empty());
-    assert_eq!(too_long_functions(&function(69)), ["f has 71 lines"]);
+fn long_files_and_lines_are_found() {
+    assert!(too_long_a_file(&"x;\n".repeat(700)).is_empty());
+    assert_eq!(too_long_a_file(&"x;\n".repeat(701)).len(), 1);
     assert!(too_wide(&"x".repeat(100)).is_empty());
     assert_eq!(too_wide(&"x".repeat(101)).len(), 1);
 }

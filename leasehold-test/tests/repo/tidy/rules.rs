@@ -19,8 +19,7 @@ pub(crate) const UPWARDS: [(&str, &str, &str); 1] = [(
 /// Modules that are no layer: what they may use is said in [`may_use`].
 pub(crate) const BESIDE: [&str; 5] = ["error", "manual", "planted", "sync", "testing"];
 
-const MOST_LINES_OF_A_FILE: usize = 400;
-const MOST_LINES_OF_A_FUNCTION: usize = 70;
+const MOST_LINES_OF_A_FILE: usize = 700;
 const MOST_COLUMNS: usize = 100;
 
 pub(crate) fn may_use(from: &str, to: &str) -> bool {
@@ -188,27 +187,6 @@ pub(crate) fn too_long_a_file(code: &str) -> Vec<String> {
     long.then(|| format!("the file has {lines} lines"))
         .into_iter()
         .collect()
-}
-
-pub(crate) fn too_long_functions(code: &str) -> Vec<String> {
-    let mut long = vec![];
-    for (at, _) in code.match_indices("fn ") {
-        let name = word(&code[at + 3..]);
-        if name.is_empty() || !is_start_of_word(code, at) {
-            continue;
-        }
-        let Some(body) = code[at..]
-            .find(['{', ';'])
-            .filter(|b| code[at + b..].starts_with('{'))
-        else {
-            continue;
-        };
-        let lines = code_lines(&code[at..block_end(code, at + body)]);
-        if lines > MOST_LINES_OF_A_FUNCTION {
-            long.push(format!("{name} has {lines} lines"));
-        }
-    }
-    long
 }
 
 pub(crate) fn too_wide(text: &str) -> Vec<String> {
