@@ -12,6 +12,7 @@
 
 pub mod authority;
 pub mod backend;
+mod client;
 mod clock;
 pub mod cluster;
 pub mod crowd;
@@ -29,6 +30,7 @@ pub mod proxy;
 pub mod random;
 pub mod run;
 pub mod server;
+mod server_args;
 pub mod taker;
 pub mod time;
 pub mod topology;
@@ -36,6 +38,7 @@ pub mod worker;
 
 pub use authority::Authority;
 pub use backend::{Backend, Kind, fair, flavoured};
+pub use client::{assert_lost_at_renewal, flush_retries, long_timeouts, waiters_parked};
 pub use cluster::Cluster;
 pub use crowd::Crowd;
 pub use fleet::Fleet;
@@ -50,6 +53,10 @@ pub use proxy::Proxy;
 pub use random::Random;
 pub use run::Run;
 pub use server::Server;
+pub use server_args::{DURABLE, NO_SYNC_DELAY};
 pub use taker::Taker;
-pub use time::{HANG, eventually, in_time, soak, within};
+pub use time::{
+    HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, in_time, limit, soak, step,
+    within,
+};
 pub use worker::Worker;

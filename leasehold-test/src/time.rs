@@ -1,6 +1,11 @@
-//! Bounds on how long a test may take.
+//! Hang guards, and durations and bounds that tolerate a stall of about one second.
 
+use std::panic::Location;
 use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::Kind;
 
 /// The hang guard for one step, such as a reply or a wake-up. It is below the default TTL of 30 s,
 /// so that an expiring lease cannot pass for the release or notification that a test waits for.
@@ -8,6 +13,22 @@ pub const HANG: Duration = Duration::from_secs(20);
 
 /// The hang guard for a whole test.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The shortest TTL with which a renewed lease survives a stall of one second.
+pub const TTL: Duration = Duration::from_secs(2);
+
+/// A lease of [`TTL`] needs at least two renewals to last this long.
+pub const PAST_TTL: Duration = Duration::from_millis(2750);
+
+/// The timeout of an acquire that must report a busy lock. It has to cover the first reply:
+/// without one, the acquire fails instead.
+pub const WAIT: Duration = Duration::from_millis(1500);
+
+/// A lease or timeout that outlasts every hang guard.
+pub const LONG: Duration = Duration::from_secs(600);
+
+/// Timers and expiry times are each rounded up to a millisecond.
+pub const ROUNDING: Duration = Duration::from_millis(5);
 
 /// How long to go on with what finds the more the longer it runs: as many seconds as `SOAK` says,
 /// else this long.
@@ -70,7 +91,7 @@ pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
 ///
 /// When it is still false after that time.
 pub async fn soon(longest: Duration, what: &str, mut fact: impl AsyncFnMut() -> bool) {
-    let begun = tokio::time::Instant::now();
+    let begun = Instant::now();
     while !fact().await {
         assert!(begun.elapsed() < longest, "it never came true that {what}");
         // Back off, so that long waits do not take CPU time from the other tests.
@@ -78,4 +99,40 @@ pub async fn soon(longest: Duration, what: &str, mut fact: impl AsyncFnMut() -> 
         tokio::time::sleep(backoff.clamp(Duration::from_millis(2), Duration::from_millis(50)))
             .await;
     }
+}
+
+/// Awaits one step of a test.
+///
+/// # Panics
+///
+/// If `future` takes longer than [`HANG`].
+#[track_caller]
+pub fn step<T>(what: &str, future: impl Future<Output = T>) -> impl Future<Output = T> {
+    let (caller, future) = (Location::caller(), Box::pin(future));
+    async move {
+        let result = tokio::time::timeout(HANG, future).await;
+        result.unwrap_or_else(|_| panic!("timed out waiting for {what} at {caller}"))
+    }
+}
+
+/// Returns the upper bound for a step that takes `expected`: on a real clock, the hang guard.
+/// Tests on the memory store must use the paused clock.
+#[must_use]
+pub fn limit(kind: Kind, expected: Duration) -> Duration {
+    match kind {
+        Kind::Memory => expected + ROUNDING,
+        Kind::Local | Kind::Redis => HANG,
+    }
+}
+
+/// Asserts that an acquire that started at `begun` waited for its timeout.
+#[track_caller]
+pub fn assert_timed_out(kind: Kind, begun: Instant, timeout: Duration) {
+    let earliest = match kind {
+        Kind::Memory => timeout,
+        // The client returns early if less time remains than its last request took.
+        Kind::Local | Kind::Redis => timeout / 2,
+    };
+    let took = begun.elapsed();
+    assert!(took >= earliest && took < limit(kind, timeout), "{took:?}");
 }

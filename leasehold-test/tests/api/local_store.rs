@@ -8,11 +8,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
-use leasehold_test::{HANG, eventually, isolated_async};
+use leasehold_test::{
+    HANG, PAST_TTL, TTL, assert_lost_at_renewal, eventually, isolated_async, waiters_parked,
+};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::timing::{LEASE, PAST_TTL, REPLY_TIMEOUT, TTL, assert_lost_at_renewal, waiters_parked};
+use crate::timing::{LEASE, REPLY_TIMEOUT};
 
 fn directory() -> TempDir {
     tempfile::Builder::new()

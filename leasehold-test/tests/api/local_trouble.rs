@@ -8,11 +8,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState};
-use leasehold_test::{HANG, Taker, isolated_async};
+use leasehold_test::{HANG, Taker, assert_lost_at_renewal, isolated_async};
 use tempfile::TempDir;
 use tokio::time::timeout;
-
-use crate::timing::assert_lost_at_renewal;
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 /// Two descriptors stand at the head of a lock file, one behind the other.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, Wait};
+use leasehold_test::Port;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, advance, sleep};
 
@@ -176,7 +177,12 @@ async fn a_loss_just_before_the_renewal_reply_is_not_healed_by_it() {
 
 #[tokio::test]
 async fn an_unknown_scheme_is_refused() {
-    for url in ["", "m", "http://127.0.0.1/", "REDIS", "redis", "/tmp"] {
+    let closed = Port::reserve();
+    let http = format!("http://127.0.0.1:{}/", closed.number());
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().to_str().unwrap();
+    let local = format!("local:{}", dir.path().join("locks").display());
+    for url in ["", "m", http.as_str(), "REDIS", "redis", path] {
         let refused = Client::connect(url).await;
         assert!(matches!(refused, Err(Error::Config(_))), "{url:?}");
     }
@@ -184,15 +190,15 @@ async fn an_unknown_scheme_is_refused() {
         let refused = [
             Client::builder()
                 .call_timeout(timeout)
-                .connect("local:")
+                .connect(&local)
                 .await,
             Client::builder()
                 .connect_timeout(timeout)
-                .connect("local:")
+                .connect(&local)
                 .await,
             Client::builder()
                 .response_timeout(timeout)
-                .connect("local:")
+                .connect(&local)
                 .await,
         ];
         for answer in refused {

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
-use leasehold_test::{Backend, HANG, Kind, Random, Server, Taker, eventually, within};
+use leasehold_test::{
+    Backend, HANG, Kind, PAST_TTL, Random, Server, TTL, Taker, assert_lost_at_renewal, eventually,
+    within,
+};
 use tokio::time::{sleep, timeout};
 
-use crate::timing::{LEASE, PAST_TTL, REPLY_TIMEOUT, TTL, assert_held, assert_lost_at_renewal};
+use crate::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const SHORT: Duration = Duration::from_millis(200);

@@ -165,11 +165,11 @@ async fn every_public_future_can_be_sent() {
     let client = Client::memory();
     let mutex = client.mutex("m");
     let wait = Duration::from_millis(1);
-    send(&Client::connect("local:/nowhere"));
-    send(&Client::builder().connect("local:/nowhere"));
+    send(&Client::connect(""));
+    send(&Client::builder().connect(""));
     send(&client.list("*"));
     send(&client.examine());
-    send(&Client::builder().examine("redis://nowhere"));
+    send(&Client::builder().examine(""));
     send(&client.clone().close());
     send(&client.clone().close_and_release());
     send(&mutex.lock());

@@ -7,10 +7,8 @@ use std::time::Duration;
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Memory, Wait};
 use leasehold_test::proxy::{Lane, Pace};
-use leasehold_test::{HANG, Proxy, Random, Server, eventually, within};
+use leasehold_test::{HANG, Proxy, Random, Server, eventually, waiters_parked, within};
 use tokio::time::{Instant, sleep};
-
-use crate::timing::waiters_parked;
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

@@ -4,11 +4,17 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Refusal};
-use leasehold_test::{Cluster, Port, Server, eventually, within};
+use leasehold_test::{
+    Cluster, DURABLE, HANG, LONG, Port, Server, eventually, long_timeouts, step, within,
+};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::support::{LONG, builder, connect, guarded, poll_until};
+use crate::support::connect;
+
+/// A waiter that depends on the periodic slot refresh needs about 5 s per migration, so the waits
+/// for this many migrations would add up to more than [`HANG`].
+const MIGRATIONS: usize = 8;
 
 async fn client(cluster: &Cluster) -> Client {
     connect(&cluster.url()).await
@@ -35,7 +41,7 @@ async fn locks_of_all_slots_exclude_and_wake() {
     for guard in guards {
         guard.release().await.unwrap();
     }
-    let held = guarded(waiting.join_all()).await;
+    let held = step("the waiters", waiting.join_all()).await;
     assert_eq!(held.len(), 40);
     assert_eq!(stats(&two).woken_by_timer, timer_wakeups);
 }
@@ -49,7 +55,7 @@ async fn a_killed_master_is_followed_and_the_others_go_on() {
     cluster.servers[before].is_replicated_to(1).await;
     cluster.servers[before].kill();
     assert_ne!(cluster.master_of("b", Some(before)).await, before);
-    let other = guarded(client.mutex("b").lock()).await.unwrap();
+    let other = step("the lock", client.mutex("b").lock()).await.unwrap();
     other.release().await.unwrap();
     // That did not need the failover, which starts only below.
     assert_eq!(cluster.master_of("x", Some(before)).await, before);
@@ -68,7 +74,8 @@ async fn slots_that_move_take_holds_and_waiters_along() {
     let cluster = Cluster::start().await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let from = cluster.master_of("x", None).await;
-    for round in 1..=4 {
+    let mut waited = Duration::ZERO;
+    for round in 1..=MIGRATIONS {
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let mutex = two.mutex("x");
         let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
@@ -76,28 +83,38 @@ async fn slots_that_move_take_holds_and_waiters_along() {
         cluster.move_slot("x", (from + round) % 3).await;
         assert!(one.mutex("x").try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
-        let next = guarded(waiting).await.unwrap();
+        let released = Instant::now();
+        let next = step("the waiter", waiting).await.unwrap();
+        waited += released.elapsed();
         next.release().await.unwrap();
     }
+    assert!(waited < HANG, "{waited:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_release_while_a_slot_is_open_is_not_slept_through() {
     let cluster = Cluster::start().await;
-    let (one, two) = (client(&cluster).await, client(&cluster).await);
-    let from = cluster.master_of("x", None).await;
-    let to = (from + 1) % 3;
-    let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
-    let mutex = two.mutex("x");
-    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || stats(&two).live == 1).await;
-    cluster.begin_move("x", from, to).await;
-    // Whoever asks now is sent on, and knows that it listens at the wrong place.
-    assert!(two.mutex("x").try_lock().await.unwrap().is_none());
-    guard.release().await.unwrap();
-    let next = guarded(waiting).await.unwrap();
-    cluster.end_move("x", from, to).await;
-    next.release().await.unwrap();
+    let mut waited = Duration::ZERO;
+    for _ in 0..MIGRATIONS {
+        // New clients: one that has seen an open slot refreshes more often.
+        let (one, two) = (client(&cluster).await, client(&cluster).await);
+        let from = cluster.master_of("x", None).await;
+        let to = (from + 1) % 3;
+        let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
+        let mutex = two.mutex("x");
+        let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+        eventually("it listens", async || stats(&two).live == 1).await;
+        cluster.begin_move("x", from, to).await;
+        // Whoever asks now is sent on, and knows that it listens at the wrong place.
+        assert!(two.mutex("x").try_lock().await.unwrap().is_none());
+        guard.release().await.unwrap();
+        let released = Instant::now();
+        let next = step("the waiter", waiting).await.unwrap();
+        waited += released.elapsed();
+        cluster.end_move("x", from, to).await;
+        next.release().await.unwrap();
+    }
+    assert!(waited < HANG, "{waited:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -113,15 +130,13 @@ async fn a_hold_that_the_next_master_does_not_have_is_lost() {
     cluster.servers[before].kill();
     cluster.servers[before + 3].resume();
     cluster.has_another_master_than(before, "x").await;
-    guarded(guard.lost()).await;
+    step("the loss", guard.lost()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
     const NAMES: usize = 30;
-    // Every write is on the disk before its reply.
-    let synced = ["--appendonly", "yes", "--appendfsync", "always"];
-    let mut cluster = Cluster::start_with(3, &synced).await;
+    let mut cluster = Cluster::start_with(3, &DURABLE).await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let away = cluster.master_of("x", None).await;
     // Without a replica nobody takes over.
@@ -140,7 +155,7 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
             let wait = Duration::from_millis(500);
             waits.spawn(async move { mutex.try_lock_for(wait).await.map(|got| got.is_some()) });
         }
-        let answers = guarded(waits.join_all()).await;
+        let answers = step("the waiters", waits.join_all()).await;
         assert!(
             answers.iter().all(|got| !matches!(got, Ok(true))),
             "{answers:?}"
@@ -156,7 +171,7 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
     for guard in guards {
         guard.release().await.unwrap();
     }
-    assert_eq!(guarded(waiting.join_all()).await.len(), NAMES);
+    assert_eq!(step("the waiters", waiting.join_all()).await.len(), NAMES);
 }
 
 #[tokio::test]
@@ -202,7 +217,7 @@ async fn who_sleeps_while_a_slot_is_open_is_woken() {
     assert!(often < 20.0, "it looks {often} times a second");
     // It is announced where the key is now, and nobody listens there.
     guard.release().await.unwrap();
-    let next = guarded(waiting).await.unwrap();
+    let next = step("the waiter", waiting).await.unwrap();
     cluster.end_move("x", from, to).await;
     next.release().await.unwrap();
 }
@@ -219,12 +234,12 @@ async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
     let other = &cluster.servers[(before + 1) % 3];
     let refreshes = async || other.calls("cluster|slots").await;
     let target = refreshes().await + 10;
-    poll_until("the client refreshes the slots", async || {
+    eventually("the client refreshes the slots", async || {
         refreshes().await >= target
     })
     .await;
     cluster.has_another_master_than(before, "x").await;
-    let guard = guarded(waiting).await.unwrap();
+    let guard = step("the waiter", waiting).await.unwrap();
     cluster.servers[before].resume();
     guard.release().await.unwrap();
 }
@@ -237,7 +252,7 @@ async fn cl_03_servers_that_disagree_are_not_followed_for_ever() {
     let from = cluster.master_of("x", None).await;
     cluster.disown("x", from, (from + 1) % 3).await;
     let wait = Duration::from_secs(2);
-    let answer = guarded(client.mutex("x").try_lock_for(wait)).await;
+    let answer = step("the timeout", client.mutex("x").try_lock_for(wait)).await;
     assert!(answer.is_err(), "{answer:?}");
     let mut sent = 0;
     for server in &cluster.servers {
@@ -275,17 +290,19 @@ async fn cl_06_a_silent_master_blocks_its_own_slots_only() {
     cluster.servers[silent + 3].pause();
     cluster.servers[silent].pause();
     // Connecting waits one response timeout for the paused master, but not the connect timeout.
-    let builder = builder().response_timeout(Duration::from_secs(3));
-    let client = guarded(builder.connect(&cluster.url())).await.unwrap();
+    let builder = long_timeouts().response_timeout(Duration::from_secs(3));
+    let client = step("the connection", builder.connect(&cluster.url()))
+        .await
+        .unwrap();
     let mutex = client.mutex("x");
     let wait = Duration::from_secs(1);
     let vain = tokio::spawn(async move { mutex.try_lock_for(wait).await });
     for name in ["b", "c"] {
         assert_ne!(cluster.master_of(name, Some(silent)).await, silent);
-        let guard = guarded(client.mutex(name).lock()).await.unwrap();
+        let guard = step("the lock", client.mutex(name).lock()).await.unwrap();
         guard.release().await.unwrap();
     }
-    assert!(guarded(vain).await.unwrap().is_err());
+    assert!(step("the timeout", vain).await.unwrap().is_err());
     let owner = client.owner();
     let mutex = client.mutex("x").owner(&owner);
     let again = mutex.clone();
@@ -321,7 +338,7 @@ async fn a_latch_whose_name_has_braces_wakes_who_waits() {
     eventually("it listens", async || stats(&two).live == 1).await;
     let timer_wakeups = stats(&two).woken_by_timer;
     one.latch(name).count_down().await.unwrap();
-    guarded(waiting).await.unwrap().unwrap();
+    step("the waiter", waiting).await.unwrap().unwrap();
     assert_eq!(stats(&two).woken_by_timer, timer_wakeups);
 }
 
@@ -333,13 +350,13 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
     let server = &cluster.servers[master];
     for (sharded, publish) in [(true, "SPUBLISH"), (false, "PUBLISH")] {
         let client = async || {
-            let builder = builder().sharded_pubsub(sharded);
+            let builder = long_timeouts().sharded_pubsub(sharded);
             builder.connect(&cluster.url()).await.unwrap()
         };
         let (one, two) = (client().await, client().await);
         #[expect(clippy::async_yields_async, reason = "the caller joins the task later")]
         let wait = async || {
-            poll_until("the last waiter has unsubscribed", async || {
+            eventually("the last waiter has unsubscribed", async || {
                 server.channels().await.is_empty()
             })
             .await;
@@ -355,7 +372,7 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let waiting = wait().await;
         guard.release().await.unwrap();
-        let next = guarded(waiting).await.unwrap();
+        let next = step("the waiter", waiting).await.unwrap();
         next.release().await.unwrap();
 
         let foreign = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
@@ -365,7 +382,7 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
         server.query::<u64>(&["DEL", "x"]).await;
         let channel = "redisson_lock__channel:{x}";
         server.query::<u64>(&[publish, channel, "0"]).await;
-        let next = guarded(waiting).await.unwrap();
+        let next = step("the waiter", waiting).await.unwrap();
         next.release().await.unwrap();
         assert_eq!(stats(&two).woken_by_message, 2);
     }
@@ -385,24 +402,27 @@ async fn servers_are_reached_where_the_map_of_addresses_says() {
     let server = Cluster::of_one(&announce).await;
     let url = server.url().replace("redis:", "redis-cluster:");
     let place = format!("127.0.0.1:{}", server.port());
-    let lost = builder().call_timeout(Duration::from_millis(500));
+    let lost = long_timeouts().call_timeout(Duration::from_millis(500));
     let lost = lost.connect(&url).await.unwrap();
     let error = lost.mutex("x").try_lock().await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    let mapped = builder().map_addresses([(&format!("127.0.0.99:{port}"), &place)]);
+    let mapped = long_timeouts().map_addresses([(&format!("127.0.0.99:{port}"), &place)]);
     let client = mapped.connect(&url).await.unwrap();
     let guard = client.mutex("x").try_lock().await.unwrap().unwrap();
     guard.release().await.unwrap();
-    let error = builder().map_addresses([("a", "b:c")]).connect(&url).await;
+    let error = long_timeouts()
+        .map_addresses([("a", "b:c")])
+        .connect(&url)
+        .await;
     assert!(matches!(error, Err(Error::Config(_))), "{error:?}");
 }
 
 #[tokio::test]
 async fn a_server_is_called_as_it_wants_clients_to_call_it() {
     for (of, name, address) in [
-        ("ip", "nobody.invalid", "127.0.0.1"),
+        ("ip", "127.0.0.99", "127.0.0.1"),
         ("hostname", "localhost", "127.0.0.99"),
-        ("unknown-endpoint", "nobody.invalid", "127.0.0.99"),
+        ("unknown-endpoint", "127.0.0.99", "127.0.0.99"),
     ] {
         let server = Cluster::of_one(&[
             "--cluster-preferred-endpoint-type",

@@ -7,11 +7,11 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, Count, stats};
 use leasehold::{Client, Error, Refusal, Result};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{HANG, Random, Server, eventually, within};
+use leasehold_test::{HANG, Random, Server, eventually, long_timeouts, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{builder, connect, poll_until};
+use crate::support::connect;
 
 const MOMENT: Duration = Duration::from_millis(50);
 /// How long the clients bear a missing answer.
@@ -98,7 +98,7 @@ impl Cell {
         let proxy = Proxy::start(server.port()).await;
         // Who may not end its old connections at the server.
         let url = proxy.url().replace("redis://", "redis://barred@");
-        let builder = builder().response_timeout(SILENCE);
+        let builder = long_timeouts().response_timeout(SILENCE);
         let client = builder.connect(&url).await.unwrap();
         if step != Step::Set {
             server
@@ -123,7 +123,7 @@ impl Cell {
             stats(&client).left() == 0
                 && server.query::<Option<i64>>(&["GET", &name]).await == step.left(self.kept)
         };
-        poll_until(&format!("{name} counts once"), is_right).await;
+        eventually(&format!("{name} counts once"), is_right).await;
         client.close().await;
         if self.ending == Ending::Late {
             fault.resume();
@@ -237,7 +237,7 @@ async fn permits_stay_as_many_while_connections_fail_at_random() {
     for (client, proxy) in subjects {
         proxy.calm();
         let owes_nothing = async || stats(&client).left() == 0;
-        poll_until("a client owes nothing", owes_nothing).await;
+        eventually("a client owes nothing", owes_nothing).await;
         assert_eq!(client.close().await.unreleased, 0);
     }
     assert_eq!(semaphore.available_permits().await.unwrap(), PERMITS);

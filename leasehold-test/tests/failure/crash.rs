@@ -5,13 +5,12 @@ use std::time::Duration;
 use leasehold::{Client, PermitSemaphore};
 use leasehold_test::proxy::{Aim, Point, Then};
 use leasehold_test::{
-    Backend, Kind, Proxy, Random, Server, Taker, eventually, isolated_async, soak,
+    Backend, Kind, LONG, Proxy, Random, Server, Taker, eventually, isolated_async, long_timeouts,
+    soak, step,
 };
 use tokio::time::{Instant, sleep};
 
-use crate::support::{
-    LONG, assert_expires_within, builder, connect, guarded, poll_until, waiter_subscribed,
-};
+use crate::support::{assert_expires_within, connect, waiter_subscribed};
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const ROUNDS: usize = 20;
@@ -31,7 +30,7 @@ async fn killed_at_a_random_moment(url: &str, random: &mut Random, ttl: &str) {
 
 /// Acquires and releases the lock.
 async fn takes_over(client: &Client) {
-    let guard = guarded(client.mutex("m").lock()).await.unwrap();
+    let guard = step("the lock", client.mutex("m").lock()).await.unwrap();
     guard.release().await.unwrap();
 }
 
@@ -111,7 +110,7 @@ async fn a_holder_that_stood_still_past_its_lease_says_lost_first() {
     stopped.pause();
     assert_expires_within(&store, "m", REDIS_TTL).await;
     let client = store.client().await;
-    let guard = guarded(client.mutex("m").lock()).await.unwrap();
+    let guard = step("the lock", client.mutex("m").lock()).await.unwrap();
     // Told to release while it stood still: it must not say that it released.
     stopped.tell_release().await;
     stopped.resume();
@@ -127,7 +126,7 @@ async fn a_lease_counts_from_before_its_request() {
     let Backend::Redis(server) = &store else {
         unreachable!("it was asked for");
     };
-    let client = store.build(builder()).await;
+    let client = store.build(long_timeouts()).await;
     let (ttl, silence) = (LONG, Duration::from_secs(1));
     server.pause();
     let mutex = client.mutex("m").fixed_lease(ttl);
@@ -161,7 +160,12 @@ async fn a_grant_that_comes_after_its_lease_is_given_back_at_once() {
     assert_eq!(server.query::<u64>(&["PERSIST", "m"]).await, 1);
     sleep(lease).await;
     fault.resume();
-    guarded(acquiring).await.unwrap().release().await.unwrap();
+    step("the waiter", acquiring)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -341,7 +345,7 @@ async fn never_more_than_the_permits_are_at_work_while_holders_are_killed() {
         }
         // Nothing is lost, and nothing is there twice.
         let all = u16::try_from(PERMITS).unwrap();
-        let last = guarded(semaphore.acquire_many(all)).await;
+        let last = step("the permits", semaphore.acquire_many(all)).await;
         assert!(semaphore.try_acquire().await.unwrap().is_none());
         last.unwrap().release().await.unwrap();
         assert_eq!(semaphore.permits().await.unwrap(), 2);
@@ -380,7 +384,7 @@ async fn a_dead_reader_bars_writers_for_its_ttl_whatever_other_readers_do() {
         dead.kill().await;
         if let Backend::Redis(server) = &store {
             let key = format!("{{m}}:{hold}:rwlock_timeout:1");
-            poll_until("the dead reader's lease expires", async || {
+            eventually("the dead reader's lease expires", async || {
                 lock.read().await.unwrap().release().await.unwrap();
                 assert_expires_within(&store, &key, ttl).await;
                 server.query::<u64>(&["EXISTS", &key]).await == 0
@@ -411,7 +415,7 @@ async fn a_waiter_that_is_killed_at_the_head_of_a_fair_queue_is_passed_by() {
         queued(&client, 2).await;
         head.kill().await;
         guard.release().await.unwrap();
-        let next = guarded(next).await.unwrap();
+        let next = step("the waiter", next).await.unwrap();
         let took = begun.elapsed();
         // The default waiter TTL is 5 s.
         assert!(took > Duration::from_millis(4_900), "{took:?}");
@@ -435,10 +439,10 @@ async fn a_holder_that_is_killed_leaves_a_fair_lock_to_the_first_who_waits() {
         }
         assert_expires_within(&store, "m", ttl).await;
         holder.kill().await;
-        let first = guarded(waiters.remove(0)).await.unwrap();
+        let first = step("the waiter", waiters.remove(0)).await.unwrap();
         assert!(!waiters[0].is_finished());
         first.release().await.unwrap();
-        let second = guarded(waiters.remove(0)).await.unwrap();
+        let second = step("the waiter", waiters.remove(0)).await.unwrap();
         second.release().await.unwrap();
     }
 }

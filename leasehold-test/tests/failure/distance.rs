@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use leasehold::{Client, Memory, testing};
 use leasehold_test::proxy::{Lane, Pace, Proxy};
-use leasehold_test::{Server, within};
+use leasehold_test::{LONG, Server, eventually, step, within};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, advance, sleep, sleep_until, timeout};
 
-use crate::support::{LONG, connect, guarded, poll_until};
+use crate::support::connect;
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -116,7 +116,7 @@ async fn a_busy_lock_is_busy_for_each_who_gives_up() {
         let mutex = client.mutex("m");
         waiters.spawn(async move { mutex.try_lock_for(ms(3_000 + 8 * number)).await });
     }
-    for result in guarded(waiters.join_all()).await {
+    for result in step("the waiters", waiters.join_all()).await {
         assert!(result.unwrap().is_none());
     }
     // The later waiters reuse the reply that the first one received.
@@ -156,5 +156,5 @@ async fn a_silent_connection_is_replaced_however_short_a_call_may_be() {
     let guard = within("the lock", client.mutex("m").lock()).await.unwrap();
     // A release in the background is not limited by the call timeout.
     drop(guard);
-    poll_until("the lock is free", async || server.keys().await.is_empty()).await;
+    eventually("the lock is free", async || server.keys().await.is_empty()).await;
 }

@@ -1,10 +1,10 @@
 //! An address that leads to another server from one moment to the next.
 
 use leasehold::LeaseState;
-use leasehold_test::{HANG, Proxy, Server, eventually};
+use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, eventually, step};
 use tokio::time::timeout;
 
-use crate::support::{LONG, connect, guarded};
+use crate::support::connect;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_follow_the_commands_to_another_server() {
@@ -23,7 +23,7 @@ async fn subscriptions_follow_the_commands_to_another_server() {
     proxy.point_at(new.port());
     // The connection for commands is the first; that for the subscriptions stays as it is.
     proxy.cut(0);
-    let guard = guarded(waiter).await.unwrap();
+    let guard = step("the waiter", waiter).await.unwrap();
     assert_eq!(new.keys().await, ["x"]);
     guard.release().await.unwrap();
 }
@@ -44,7 +44,7 @@ async fn a_hold_is_lost_when_its_address_leads_to_a_server_without_it() {
 
 #[tokio::test]
 async fn a_replica_that_takes_over_breaks_exclusion() {
-    let mut master = Server::start_with(&["--repl-diskless-sync-delay", "0"]).await;
+    let mut master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
     let before = connect(&master.url()).await;

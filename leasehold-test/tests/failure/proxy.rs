@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use leasehold::Client;
 use leasehold_test::proxy::{Aim, Lane, Pace, Point, Proxy, Then};
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{LONG, Server, eventually, within};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisResult};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-
-use crate::support::LONG;
 
 const SOON: Duration = Duration::from_millis(200);
 

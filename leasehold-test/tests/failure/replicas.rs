@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use leasehold::testing::deadline;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, MutexGuard, Result, Wire};
-use leasehold_test::{Cluster, Group, HANG, Server, eventually, within};
+use leasehold_test::{
+    Cluster, Group, HANG, LONG, NO_SYNC_DELAY, Server, eventually, long_timeouts, step, within,
+};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::support::{LONG, builder, connect, guarded};
+use crate::support::connect;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A master and so many replicas that are in step with it.
 async fn servers(replicas: usize) -> (Server, Vec<Server>) {
-    let master = Server::start_with(&["--repl-diskless-sync-delay", "0"]).await;
+    let master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let mut all = vec![];
     for _ in 0..replicas {
@@ -26,7 +28,7 @@ async fn servers(replicas: usize) -> (Server, Vec<Server>) {
 
 /// For calls that are to fail soon.
 fn hasty(replicas: u32) -> ClientBuilder {
-    let builder = builder().call_timeout(3 * SECOND);
+    let builder = long_timeouts().call_timeout(3 * SECOND);
     builder.response_timeout(2 * SECOND).replicas(replicas)
 }
 
@@ -154,7 +156,7 @@ async fn a_renewal_that_no_replica_has_moves_no_deadline() {
     replicas[0].pause();
     eventually("another renewal has failed", uncertain).await;
     let before = deadline(&guard.lease());
-    guarded(guard.lost()).await;
+    step("the loss", guard.lost()).await;
     assert_eq!(deadline(&guard.lease()), before);
     assert!(guard.release().await.is_err());
 }
@@ -180,12 +182,12 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
     replicas[1].pause();
     let rounds = async |client: &Client| {
         for _ in 0..100 {
-            let guard = guarded(client.mutex("x").lock()).await.unwrap();
+            let guard = step("the lock", client.mutex("x").lock()).await.unwrap();
             guard.release().await.unwrap();
         }
     };
     // With this timeout, a `WAIT` for both replicas would outlast the hang guard.
-    let one = builder().response_timeout(LONG).replicas(1);
+    let one = long_timeouts().response_timeout(LONG).replicas(1);
     rounds(&one.connect(&master.url()).await.unwrap()).await;
     let both = single_wait(2).connect(&master.url()).await.unwrap();
     let error = both.mutex("x").try_lock().await.unwrap_err();
@@ -201,7 +203,7 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
 #[tokio::test]
 async fn many_wait_for_replicas_by_a_few_commands() {
     let (master, _replicas) = servers(1).await;
-    let builder = builder().replicas(1);
+    let builder = long_timeouts().replicas(1);
     let client = builder.connect(&master.url()).await.unwrap();
     let before = master.calls("wait").await;
     let mut taking = JoinSet::new();
@@ -245,7 +247,11 @@ fn name(number: usize) -> String {
 
 /// Takes many locks that so many replicas must have, and keeps them.
 async fn take_many(url: &str, replicas: u32) -> Vec<MutexGuard> {
-    let client = builder().replicas(replicas).connect(url).await.unwrap();
+    let client = long_timeouts()
+        .replicas(replicas)
+        .connect(url)
+        .await
+        .unwrap();
     let mut guards = vec![];
     for number in 0..50 {
         guards.push(client.mutex(&name(number)).ttl(LONG).lock().await.unwrap());
@@ -290,7 +296,9 @@ async fn whatever_all_replicas_have_outlives_its_master() {
 #[tokio::test]
 async fn who_cannot_wait_for_replicas_says_so() {
     let server = Server::start_with(&["--rename-command", "WAIT", ""]).await;
-    for url in [server.url(), "local:".to_owned()] {
+    let dir = tempfile::tempdir().unwrap();
+    let local = format!("local:{}", dir.path().join("locks").display());
+    for url in [server.url(), local] {
         let error = hasty(1).connect(&url).await.unwrap_err();
         assert!(matches!(error, Error::Config(_)), "{url}: {error:?}");
     }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Refusal};
-use leasehold_test::{Group, Port, Server, eventually};
+use leasehold_test::{Group, LONG, NO_SYNC_DELAY, Port, Server, eventually, long_timeouts, step};
 use tokio::time::timeout;
 
-use crate::support::{LONG, builder, connect, guarded};
+use crate::support::connect;
 
 /// Returns once the replicas have all that the master has.
 async fn replicated(group: &Group) {
@@ -26,14 +26,14 @@ async fn a_killed_master_is_followed_by_holders_and_waiters() {
     let before = group.master().await;
     group.servers[before].kill();
     group.has_another_master_than(before).await;
-    let other = guarded(one.mutex("y").lock()).await.unwrap();
+    let other = step("the lock", one.mutex("y").lock()).await.unwrap();
     other.release().await.unwrap();
     eventually("the hold is certain again", async || {
         guard.lease().state() == LeaseState::Held
     })
     .await;
     guard.release().await.unwrap();
-    let next = guarded(waiting).await.unwrap();
+    let next = step("the waiter", waiting).await.unwrap();
     next.release().await.unwrap();
 }
 
@@ -57,7 +57,9 @@ async fn a_change_by_hand_is_followed_at_once() {
     group.fail_over().await;
     let master = &group.servers[group.master().await];
     while master.query::<u64>(&["EXISTS", "x"]).await == 0 {
-        let guard = guarded(client.mutex("x").ttl(LONG).lock()).await.unwrap();
+        let guard = step("the lock", client.mutex("x").ttl(LONG).lock())
+            .await
+            .unwrap();
         let _left_there = guard.forget();
     }
 }
@@ -71,7 +73,7 @@ async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
     let mutex = client.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
     group.has_another_master_than(before).await;
-    let guard = guarded(waiting).await.unwrap();
+    let guard = step("the waiter", waiting).await.unwrap();
     group.servers[before].resume();
     guard.release().await.unwrap();
 }
@@ -93,7 +95,7 @@ async fn a_hold_that_the_new_master_does_not_have_is_lost() {
         }
     }
     group.fail_over().await;
-    guarded(guard.lost()).await;
+    step("the loss", guard.lost()).await;
 }
 
 #[tokio::test]
@@ -155,7 +157,7 @@ async fn passwords_of_servers_and_of_sentinels_are_used() {
 
 #[tokio::test]
 async fn of_several_servers_the_master_is_taken_wherever_it_stands() {
-    let mut master = Server::start_with(&["--repl-diskless-sync-delay", "0"]).await;
+    let mut master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
     let url = format!("redis://127.0.0.1:{},127.0.0.1:{port}/", replica.port());
@@ -194,7 +196,7 @@ async fn fo_01_a_master_that_was_demoted_is_left() {
     assert_eq!(master.query::<u64>(&["EXISTS", "x"]).await, 1);
     guard.release().await.unwrap();
     contended.release().await.unwrap();
-    let next = guarded(waiting).await.unwrap();
+    let next = step("the waiter", waiting).await.unwrap();
     next.release().await.unwrap();
 }
 
@@ -225,7 +227,7 @@ async fn fo_02_a_stale_replica_is_not_believed() {
     let closed = Port::reserve();
     let port = closed.number().to_string();
     old.query::<()>(&["REPLICAOF", "127.0.0.1", &port]).await;
-    let next = guarded(waiting).await.unwrap();
+    let next = step("the waiter", waiting).await.unwrap();
     assert_eq!(new.query::<u64>(&["EXISTS", "x"]).await, 1);
     next.release().await.unwrap();
     let told = timeout(ttl, known.lost()).await;
@@ -237,7 +239,7 @@ async fn fo_02_a_stale_replica_is_not_believed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_server_of_a_list_hides_no_other() {
     let group = Group::pair().await;
-    let builder = builder().response_timeout(Duration::from_millis(500));
+    let builder = long_timeouts().response_timeout(Duration::from_millis(500));
     let client = builder.connect(&group.url()).await.unwrap();
     let [old, new] = group.servers.as_slice() else {
         panic!("there are two servers");
@@ -251,7 +253,7 @@ async fn a_silent_server_of_a_list_hides_no_other() {
     })
     .await;
     new.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
-    let guard = guarded(waiting).await.unwrap();
+    let guard = step("the waiter", waiting).await.unwrap();
     guard.release().await.unwrap();
     old.resume();
 }

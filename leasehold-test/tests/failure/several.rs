@@ -8,13 +8,14 @@ use leasehold::{Client, Member, MultiLock, Mutex, MutexGuard};
 use leasehold_test::proxy::{Aim, Point, Then};
 use leasehold_test::taker::mixed;
 use leasehold_test::{
-    Backend, HANG, Kind, Proxy, Random, Server, Taker, eventually, isolated_async, within,
+    Backend, HANG, Kind, LONG, Proxy, Random, Server, Taker, eventually, isolated_async,
+    long_timeouts, step, within,
 };
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep};
 
-use crate::support::{LONG, assert_expires_within, builder, connect, guarded, poll_until};
+use crate::support::{assert_expires_within, connect};
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const NAMES: [&str; 3] = ["{t}:a", "{t}:b", "{t}:c"];
@@ -28,8 +29,8 @@ fn taker(url: &str, names: [&str; 3], options: &[&str]) -> Taker {
     Taker::spawn(TAKER, url, names[0], &options)
 }
 
-/// Kills a process that holds all, and others in the midst of taking and giving back. The next
-/// caller must acquire all locks each time.
+/// Kills one process that holds all the locks, and others while they acquire or release them. The
+/// next caller must acquire all locks each time.
 async fn kills(kind: Kind, ttl: &str) {
     let store = Backend::start(kind).await;
     let (url, next) = (store.url().unwrap(), store.client().await);
@@ -45,7 +46,9 @@ async fn kills(kind: Kind, ttl: &str) {
             for name in NAMES {
                 assert_expires_within(&store, name, ttl).await;
             }
-            let guard = guarded(next.multi_lock(NAMES).lock()).await.unwrap();
+            let guard = step("the lock", next.multi_lock(NAMES).lock())
+                .await
+                .unwrap();
             guard.release().await.unwrap();
         }
     }
@@ -96,7 +99,9 @@ async fn killed_half_way(kind: Kind, ttl: Duration) {
         assert_expires_within(&store, name, &millis).await;
     }
     busy.release().await.unwrap();
-    let guard = guarded(mixed(&client, NAMES, LONG).lock()).await.unwrap();
+    let guard = step("the lock", mixed(&client, NAMES, LONG).lock())
+        .await
+        .unwrap();
     guard.release().await.unwrap();
 }
 
@@ -172,7 +177,7 @@ async fn as_redisson(client: Client, rounds: usize) {
             guard.release().await.unwrap();
         }
     }
-    // None had to wait until Redisson's limit was over again and again.
+    // Repeated timeouts would mean that the two clients keep deadlocking.
     assert!(timeouts < 9, "{timeouts} timeouts");
 }
 
@@ -188,13 +193,13 @@ async fn as_we_do(locks: MultiLock, rounds: usize) {
 async fn redissons_multi_lock_and_ours_never_stand_in_each_others_way() {
     let store = Backend::start(Kind::Redis).await;
     let (java, ours) = store.clients().await;
-    let step = ours.multi_lock(NAMES);
+    let atomic = ours.multi_lock(NAMES);
     let single = MultiLock::of(NAMES.map(|name| ours.mutex(name).fenced()));
     let all = async {
         tokio::join!(
             as_redisson(java.clone(), 30),
             as_redisson(java, 30),
-            as_we_do(step, 30),
+            as_we_do(atomic, 30),
             as_we_do(single, 30),
         )
     };
@@ -205,14 +210,14 @@ async fn redissons_multi_lock_and_ours_never_stand_in_each_others_way() {
 async fn struck() -> (Server, Proxy, Client, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let builder = builder().response_timeout(Duration::from_secs(1));
+    let builder = long_timeouts().response_timeout(Duration::from_secs(1));
     let one = builder.connect(&proxy.url()).await.unwrap();
     let two = connect(&server.url()).await;
     (server, proxy, one, two)
 }
 
 async fn nothing_is_left(server: &Server, client: &Client) {
-    poll_until("nothing is owed", async || stats(client).left() == 0).await;
+    eventually("nothing is owed", async || stats(client).left() == 0).await;
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
@@ -233,7 +238,9 @@ async fn without_an_answer(point: Point, then: Then, kept: bool) {
         taking.abort();
         let _ = taking.await;
     }
-    let next = guarded(two.multi_lock(NAMES).lock()).await.unwrap();
+    let next = step("the lock", two.multi_lock(NAMES).lock())
+        .await
+        .unwrap();
     fault.resume();
     next.release().await.unwrap();
     nothing_is_left(&server, &one).await;
@@ -265,7 +272,7 @@ async fn a_copy_that_arrives_after_the_release_keeps_no_lock() {
     let barred: Vec<_> = barred.split(' ').collect();
     server.query::<()>(&barred).await;
     let url = proxy.url().replace("redis://", "redis://barred@");
-    let builder = builder().response_timeout(Duration::from_secs(1));
+    let builder = long_timeouts().response_timeout(Duration::from_secs(1));
     let one = builder.connect(&url).await.unwrap();
     let acquire = Aim::script("multi_acquire");
     let fault = proxy.plan(acquire, Point::BeforeExecution, Then::Mute);
@@ -324,7 +331,7 @@ async fn a_lock_that_went_while_its_answer_was_lost_costs_another_try() {
 #[tokio::test]
 async fn a_server_that_is_gone_keeps_no_lock_of_another() {
     let (here, there) = (Server::start().await, Server::start().await);
-    let builder = builder().call_timeout(Duration::from_secs(2));
+    let builder = long_timeouts().call_timeout(Duration::from_secs(2));
     let far = builder.connect(&there.url()).await.unwrap();
     let near = connect(&here.url()).await;
     let locks = MultiLock::of([
@@ -369,7 +376,7 @@ async fn locks_that_were_handed_over_stay_until_the_last_process_ends() {
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        let next = guarded(two.multi_lock(NAMES).lock()).await;
+        let next = step("the lock", two.multi_lock(NAMES).lock()).await;
         next.unwrap().release().await.unwrap();
     })
     .await;

@@ -1,50 +1,16 @@
 //! Clients and waits that do not depend on the speed of the machine.
 
-use std::panic::Location;
-use std::time::Duration;
+use leasehold::Client;
+use leasehold_test::{Backend, eventually, long_timeouts};
 
-use leasehold::{Client, ClientBuilder};
-use leasehold_test::{Backend, HANG};
-use tokio::time::{Instant, sleep, timeout};
-
-/// A TTL so long that neither its expiry nor its first renewal can end a [`guarded`] wait.
-pub(crate) const LONG: Duration = Duration::from_secs(600);
-
-/// Returns a builder whose timeouts exceed [`HANG`]. A test shortens only those that must fire.
-pub(crate) fn builder() -> ClientBuilder {
-    Client::builder()
-        .connect_timeout(HANG * 3)
-        .response_timeout(HANG * 3)
-        .call_timeout(HANG * 3)
-}
-
-/// Connects with the timeouts of [`builder`].
+/// Connects with [`long_timeouts`].
 pub(crate) async fn connect(url: &str) -> Client {
-    builder().connect(url).await.unwrap()
-}
-
-/// Awaits one step, and fails the test after [`HANG`].
-#[track_caller]
-pub(crate) fn guarded<T>(step: impl Future<Output = T>) -> impl Future<Output = T> {
-    let (caller, step) = (Location::caller(), Box::pin(step));
-    async move {
-        let result = timeout(HANG, step).await;
-        result.unwrap_or_else(|_| panic!("the step at {caller} hangs"))
-    }
-}
-
-/// Like `eventually`, with an interval that lets hundreds of tasks poll at the same time.
-pub(crate) async fn poll_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let start = Instant::now();
-    while !condition().await {
-        assert!(start.elapsed() < HANG, "timed out waiting until {what}");
-        sleep(Duration::from_millis(50)).await;
-    }
+    long_timeouts().connect(url).await.unwrap()
 }
 
 /// Waits until a waiter, in any process, has subscribed to the only lock in the store.
 pub(crate) async fn waiter_subscribed(store: &Backend) {
-    poll_until("a waiter has subscribed", async || match store {
+    eventually("a waiter has subscribed", async || match store {
         Backend::Redis(server) => {
             let channels = server.channels().await;
             channels.iter().any(|name| name.starts_with("redisson"))

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use leasehold::{Client, RedLock, RedLockGuard, Wire};
 use leasehold_test::time::soon;
-use leasehold_test::{Driver, HANG, Library, Peer, Server, Thing};
+use leasehold_test::{DURABLE, Driver, HANG, Library, Peer, Server, Thing};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::scene::OURS;
 use crate::table;
 
-/// They write everything to their disks before they answer, and so count at once.
-const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 /// The lease on both sides. It ends in none of these tests.
 const TTL: Duration = Duration::from_secs(30);
 /// The per-node timeout. A busy machine can exceed the default of one second.

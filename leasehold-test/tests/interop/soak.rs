@@ -1,6 +1,6 @@
-//! Processes of several libraries want one lock, and some of them stop and die.
+//! Processes that use different libraries contend for one lock while some are paused or killed.
 //!
-//! Their holds make one history on the machine's clock, which the checkers judge.
+//! The test records their holds in one history, using the machine's clock, and checks it.
 //! A run ends after a fixed number of faults and holds; `SOAK` adds a minimum length in seconds.
 
 use std::collections::BTreeMap;

@@ -1,10 +1,8 @@
 //! Ways to a server: Unix sockets, labels, prefixes. Against real servers.
 
 use leasehold::{Client, Error, Refusal};
-use leasehold_test::{HANG, Server, eventually};
+use leasehold_test::{HANG, Server, TTL, eventually};
 use tokio::time::timeout;
-
-use crate::support::TTL;
 
 #[tokio::test]
 async fn a_unix_socket_is_used_with_database_user_and_password() {
@@ -61,7 +59,9 @@ async fn a_unix_socket_is_used_with_database_user_and_password() {
         "{wrong:?}"
     );
     assert!(!format!("{wrong} {wrong:?}").contains("hunter2"));
-    let nobody = Client::connect("unix:///nowhere/socket").await.unwrap_err();
+    let dir = tempfile::tempdir().unwrap();
+    let unix = format!("unix://{}", dir.path().join("missing").display());
+    let nobody = Client::connect(&unix).await.unwrap_err();
     assert!(matches!(nobody, Error::Unavailable { .. }), "{nobody:?}");
 }
 

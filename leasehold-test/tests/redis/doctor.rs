@@ -6,12 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use leasehold::{Client, Error, Examined, Finding, Refusal, Severity, Topic};
 use leasehold_test::server::ask;
-use leasehold_test::{Cluster, Group, Port, Server, eventually};
-
-use crate::support::{NO_SYNC_DELAY, WAIT};
-
-/// Keeps all that it is told.
-const SOUND: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+use leasehold_test::{Cluster, DURABLE, Group, NO_SYNC_DELAY, Port, Server, WAIT, eventually};
 
 async fn examine(url: &str) -> Vec<Examined> {
     Client::builder().examine(url).await.unwrap()
@@ -40,7 +35,7 @@ async fn cure(server: &Server, finding: &Finding) {
 
 #[tokio::test]
 async fn nothing_is_found_at_a_sound_server_and_nothing_is_changed() {
-    let server = Server::start_with(&SOUND).await;
+    let server = Server::start_with(&DURABLE).await;
     let before: u64 = server.query(&["LASTSAVE"]).await;
     let all = examine(&server.url()).await;
     assert_eq!(all.len(), 1, "{all:#?}");
@@ -63,7 +58,7 @@ async fn nothing_is_found_at_a_sound_server_and_nothing_is_changed() {
 #[tokio::test]
 async fn a_server_that_deletes_locks_is_found_and_cured() {
     let policy = ["--maxmemory-policy", "volatile-lru"];
-    let server = Server::start_with(&[&SOUND[..], &policy].concat()).await;
+    let server = Server::start_with(&[&DURABLE[..], &policy].concat()).await;
     let all = examine(&server.url()).await;
     assert_eq!(
         severity(&all, &server, Topic::Eviction),
@@ -111,7 +106,7 @@ async fn what_a_restart_forgets_is_told() {
 
 #[tokio::test]
 async fn a_server_that_takes_no_writes_or_soon_no_more_is_found() {
-    let server = Server::start_with(&SOUND).await;
+    let server = Server::start_with(&DURABLE).await;
     let used: String = server.query(&["INFO", "memory"]).await;
     let used = used
         .lines()
@@ -132,10 +127,10 @@ async fn a_server_that_takes_no_writes_or_soon_no_more_is_found() {
 
 #[tokio::test]
 async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
-    let master = Server::start_with(&[&SOUND[..], &NO_SYNC_DELAY].concat()).await;
+    let master = Server::start_with(&[&DURABLE[..], &NO_SYNC_DELAY].concat()).await;
     let port = master.port().to_string();
     let of = ["--replicaof", "127.0.0.1", &port];
-    let replica = Server::start_with(&[&SOUND[..], &of].concat()).await;
+    let replica = Server::start_with(&[&DURABLE[..], &of].concat()).await;
     eventually("the replica follows", async || {
         let info: String = master.query(&["INFO", "replication"]).await;
         let link: String = replica.query(&["INFO", "replication"]).await;
@@ -182,7 +177,7 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
 async fn what_a_server_does_not_know_is_found() {
     for (command, severity) in [("GETEX", Severity::Warning), ("EVALSHA", Severity::Error)] {
         let rename = ["--rename-command", command, ""];
-        let server = Server::start_with(&[&SOUND[..], &rename].concat()).await;
+        let server = Server::start_with(&[&DURABLE[..], &rename].concat()).await;
         let all = examine(&server.url()).await;
         let finding = found(&all, &server, Topic::Commands).unwrap();
         assert_eq!(finding.severity, severity);
@@ -193,7 +188,7 @@ async fn what_a_server_does_not_know_is_found() {
 
 #[tokio::test]
 async fn each_right_that_is_missing_is_named() {
-    let server = Server::start_with(&SOUND).await;
+    let server = Server::start_with(&DURABLE).await;
     let mut raw = server.connection().await;
     let page = include_str!("../../../leasehold/src/manual/connecting.md");
     let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
@@ -250,7 +245,7 @@ async fn each_right_that_is_missing_is_named() {
 
 #[tokio::test]
 async fn sentinels_that_are_too_few_are_found() {
-    let mut group = Group::start_with(&SOUND, &[]).await;
+    let mut group = Group::start_with(&DURABLE, &[]).await;
     let all = examine(&group.url()).await;
     assert_eq!(all.len(), 4, "the sentinels, and three servers: {all:#?}");
     assert_eq!(all[0].findings, vec![]);
@@ -285,7 +280,7 @@ async fn sentinels_that_are_too_few_are_found() {
 
 #[tokio::test]
 async fn slots_without_a_server_and_masters_without_a_replica_are_found() {
-    let mut cluster = Cluster::start_with(3, &SOUND).await;
+    let mut cluster = Cluster::start_with(3, &DURABLE).await;
     let all = examine(&cluster.url()).await;
     assert_eq!(all.len(), 7, "the cluster, and six servers: {all:#?}");
     let expected = |finding: &Finding| {
@@ -330,7 +325,8 @@ async fn a_server_that_cannot_be_looked_at_is_an_error() {
     let url = format!("redis://127.0.0.1:{}/", closed.number());
     let error = examine(&url).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    assert!(matches!(examine("http://a").await, Err(Error::Config(_))));
+    let http = url.replace("redis:", "http:");
+    assert!(matches!(examine(&http).await, Err(Error::Config(_))));
 }
 
 #[tokio::test]

@@ -7,16 +7,14 @@ use futures_util::future::join_all;
 use leasehold::testing::stats;
 use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{HANG, Random, Server, eventually, in_time, within};
+use leasehold_test::{DURABLE, HANG, Random, Server, eventually, in_time, step, within};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::support::{red_lock, step};
+use crate::support::red_lock;
 
 const MANY: usize = 64;
 const WIRES: [Wire; 2] = [Wire::Redisson, Wire::Plain];
-/// A server that writes everything to its disk before it answers, and so counts at once.
-const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
 async fn three() -> (Vec<Server>, Vec<Client>) {
     let (mut servers, mut clients) = (vec![], vec![]);

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId, Refusal, Token};
-use leasehold_test::{Backend, Kind, Server, eventually};
-
-use crate::support::TTL;
+use leasehold_test::{Backend, Kind, Server, TTL, eventually};
 
 const KEY: &str = "redisson_lock_token:{m}";
 

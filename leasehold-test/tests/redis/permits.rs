@@ -20,14 +20,15 @@ use leasehold::testing::{self, Call, PermitCall};
 use leasehold::{Client, Error, PermitSemaphore, Refusal};
 use leasehold_test::proxy::{Aim, Point, Then};
 use leasehold_test::time::TEST_TIMEOUT;
-use leasehold_test::{HANG, Proxy, Random, Server, eventually, soak, within};
+use leasehold_test::{
+    HANG, Kind, LONG, NO_SYNC_DELAY, Proxy, Random, Server, TTL, WAIT, assert_timed_out,
+    eventually, flush_retries, long_timeouts, soak, step, within,
+};
 use redis::RedisResult;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{
-    LONG, NO_SYNC_DELAY, TTL, WAIT, flush_retries, long_timeouts, raw_connection, step,
-};
+use crate::support::raw_connection;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The end that Redisson gives to a permit without a lease.
@@ -218,7 +219,7 @@ async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
     let before = server.calls("evalsha").await;
     let (begun, wait) = (Instant::now(), WAIT);
     assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
-    assert!(begun.elapsed() >= wait);
+    assert_timed_out(Kind::Redis, begun, wait);
     let asked = server.calls("evalsha").await - before;
     assert!(asked <= 3, "it asked {asked} times");
     let waiter = tokio::spawn({

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use leasehold::testing::{self, Call, stats};
 use leasehold::{Client, Error, HoldId, Mutex, Wire};
 use leasehold_test::server::ask;
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{Server, TTL, WAIT, eventually, step, waiters_parked, within};
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
 
-use crate::support::{TTL, WAIT, step, until_waiting};
+use crate::support::raw_subscriber;
 
 const CHANNEL: &str = "leasehold_plain:{m}";
 
@@ -216,23 +217,36 @@ async fn a_waiter_polls_every_250_ms_and_at_expiry() {
 async fn our_own_release_wakes_a_waiter_by_an_announcement() {
     let (server, one, _) = start().await;
     let two = Client::connect(&server.url()).await.unwrap();
-    // A poll may precede a notification, but not in every round.
-    for _ in 0..5 {
-        let guard = plain(&one).lock().await.unwrap();
-        let mutex = plain(&two);
-        let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        let looks = stats(&two).woken_to_look;
-        eventually("it looks", async || stats(&two).woken_to_look > looks + 3).await;
-        until_waiting(&two, 1).await;
-        guard.release().await.unwrap();
-        within("the waiter", waiter)
-            .await
-            .unwrap()
-            .release()
-            .await
-            .unwrap();
-    }
-    assert!(stats(&two).woken_by_message > 0);
+    let guard = plain(&one).lock().await.unwrap();
+    let mutex = plain(&two);
+    let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    let subscribed = async || server.subscribers(CHANNEL).await == 1;
+    eventually("the waiter is subscribed", subscribed).await;
+    let mut subscriber = raw_subscriber(&server.url(), CHANNEL).await;
+    // A poll can precede the notification, so the next test checks the cause on a paused clock.
+    guard.release().await.unwrap();
+    step("the notification", subscriber.next()).await.unwrap();
+    let guard = within("the waiter", waiter).await.unwrap();
+    guard.release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_notification_wakes_a_waiter_between_polls() {
+    let memory = leasehold::Memory::new();
+    let [holder, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
+    let guard = plain(&holder).lock().await.unwrap();
+    let mutex = plain(&waiter);
+    let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
+    eventually("the waiter has polled", async || {
+        stats(&waiter).woken_to_look > 3
+    })
+    .await;
+    waiters_parked(&waiter).await;
+    // Let a poll that is due at this instant finish first.
+    tokio::task::yield_now().await;
+    guard.release().await.unwrap();
+    let _next = step("the waiter", waiting).await.unwrap();
+    assert_eq!(stats(&waiter).woken_by_message, 1);
 }
 
 #[tokio::test]

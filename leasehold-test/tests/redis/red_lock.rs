@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, LeaseState, RedLock, Wire, testing};
-use leasehold_test::{HANG, Server, eventually, within};
+use leasehold_test::{
+    DURABLE, HANG, LONG, Server, TTL, WAIT, eventually, long_timeouts, step, within,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::support::{LONG, TTL, WAIT, long_timeouts, red_lock, step};
+use crate::support::red_lock;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// A server that writes everything to its disk before it answers, and so counts at once.
-const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
 async fn servers(count: usize, args: &[&str]) -> Vec<Server> {
     let mut servers = vec![];
@@ -252,13 +252,33 @@ async fn one_at_a_time_has_it_and_everybody_gets_on() {
     eventually("nothing is left", none).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_waits_is_woken_by_the_release() {
-    let servers = servers(3, &DURABLE).await;
-    let (one, two) = (clients(&servers).await, clients(&servers).await);
-    // The waiter also polls, and after a stall a poll can precede the notification.
-    let notified = crate::smoke::notified_handovers(&one, &two, 5).await;
-    assert!(notified >= 3, "{notified} of 5");
+    let memories = [(); 3].map(|()| leasehold::Memory::new());
+    let connect = || {
+        memories
+            .each_ref()
+            .map(|memory| Client::builder().memory(memory))
+    };
+    let (holder, waiter) = (connect(), connect());
+    for round in 1..=5 {
+        let guard = red_lock(&holder, "x").lock().await.unwrap();
+        // The paused clock advances only when every task is idle.
+        sleep(SECOND / 100).await;
+        let lock = red_lock(&waiter, "x");
+        let waiting = tokio::spawn(async move { lock.lock().await.unwrap() });
+        sleep(SECOND / 100).await;
+        assert!(!waiting.is_finished());
+        guard.release().await.unwrap();
+        let guard = step("the waiter", waiting).await.unwrap();
+        let stats = waiter.iter().map(testing::stats);
+        assert_eq!(
+            stats.map(|stats| stats.woken_by_message).sum::<u64>(),
+            round
+        );
+        guard.release().await.unwrap();
+        sleep(SECOND / 100).await;
+    }
 }
 
 #[tokio::test]

@@ -5,14 +5,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, RedLock};
 use leasehold_test::proxy::{Lane, Pace};
-use leasehold_test::{Proxy, Random, Server, eventually, within};
+use leasehold_test::{
+    DURABLE, Proxy, Random, Server, TTL, eventually, long_timeouts, step, within,
+};
 use tokio::time::{Instant, sleep};
 
-use crate::support::{TTL, long_timeouts, red_lock, step};
+use crate::support::red_lock;
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
 async fn servers(count: usize, args: &[&str]) -> Vec<Server> {
     let mut servers = vec![];

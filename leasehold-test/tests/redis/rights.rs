@@ -11,11 +11,9 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use leasehold::{Client, Error, Lease, Refusal, Result, Wire, testing};
 use leasehold_test::server::ask;
-use leasehold_test::{HANG, Server};
+use leasehold_test::{HANG, LONG, Server, WAIT, flush_retries, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use tokio::time::timeout;
-
-use crate::support::{LONG, WAIT, flush_retries, long_timeouts};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LEASE: Duration = Duration::from_secs(3);

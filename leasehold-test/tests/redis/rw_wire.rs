@@ -17,10 +17,8 @@ use std::time::Duration;
 use leasehold::testing::{self, Call, RwCall};
 use leasehold::{Client, Error, Memory};
 use leasehold_test::proxy::{Aim, Point, Then};
-use leasehold_test::{HANG, Proxy, Server};
+use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, waiters_parked};
 use tokio::time::{Instant, sleep};
-
-use crate::support::{PAST_TTL, TTL, until_waiting};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
@@ -317,7 +315,7 @@ async fn our_reader_that_goes_spares_a_java_reader() {
     bench.java(JAVA_READ, A, "30000").await;
     let lock = waiting.rw_lock("rw");
     let next = tokio::spawn(async move { lock.write().await.unwrap() });
-    until_waiting(&waiting, 1).await;
+    waiters_parked(&waiting).await;
     assert_eq!(bench.java(JAVA_READ_UNLOCK, A, "").await, Some(1));
     next.await.unwrap().release().await.unwrap();
     assert_eq!(testing::stats(&waiting).woken_by_timer, 0);

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use leasehold::testing;
-use leasehold_test::{Backend, Kind, Server};
+use leasehold_test::{Backend, Kind, NO_SYNC_DELAY, Server};
 
-use crate::support::{NO_SYNC_DELAY, raw_connection};
+use crate::support::raw_connection;
 
 /// The leading comment, and what follows it.
 fn parts(text: &str) -> (String, String) {

@@ -1,9 +1,10 @@
 //! Basic locking on each multi-server deployment. The `failure` suite covers failover.
 
+use futures_util::StreamExt;
 use leasehold::{Client, testing};
-use leasehold_test::{Cluster, Group, Server, eventually};
+use leasehold_test::{Cluster, DURABLE, Group, LONG, Server, eventually, step, waiters_parked};
 
-use crate::support::{LONG, flush_retries, red_lock, step, until_waiting};
+use crate::support::{raw_subscriber, red_lock};
 
 /// Checks acquisition, exclusion and wake-up for the lock "x", which must be stored on `master`.
 async fn check_mutex(url: &str, master: &Server) {
@@ -15,7 +16,7 @@ async fn check_mutex(url: &str, master: &Server) {
     let mutex = waiter.mutex("x");
     assert!(mutex.try_lock().await.unwrap().is_none());
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    until_waiting(&waiter, 1).await;
+    waiters_parked(&waiter).await;
     assert!(!waiting.is_finished());
 
     guard.release().await.unwrap();
@@ -55,43 +56,40 @@ async fn red_lock_excludes_a_second_client_and_wakes_it_on_release() {
     let (mut servers, mut holder, mut waiter) = (vec![], vec![], vec![]);
     for _ in 0..3 {
         // Only a durable server counts towards the quorum immediately after it starts.
-        let server = Server::start_with(&["--appendonly", "yes", "--appendfsync", "always"]).await;
+        let server = Server::start_with(&DURABLE).await;
         holder.push(Client::connect(&server.url()).await.unwrap());
         waiter.push(Client::connect(&server.url()).await.unwrap());
         servers.push(server);
     }
-    // The waiter also polls, and after a stall a poll can precede the notification.
-    assert!(notified_handovers(&holder, &waiter, 3).await > 0);
-}
+    let channel = "redisson_lock__channel:{x}";
+    let guard = step("the holder", red_lock(&holder, "x").lock())
+        .await
+        .unwrap();
+    let everywhere = async || guard.hold_ids().len() == holder.len();
+    eventually("every server granted the lock", everywhere).await;
 
-/// Passes a RedLock from `holder` to `waiter` repeatedly. Returns the number of rounds in which a
-/// notification woke the waiter.
-pub(crate) async fn notified_handovers(holder: &[Client], waiter: &[Client], rounds: u32) -> u32 {
-    let stats = || waiter.iter().map(testing::stats);
-    let messages = || stats().map(|stats| stats.woken_by_message).sum::<u64>();
-    let mut notified = 0;
-    for _ in 0..rounds {
-        let guard = step("the holder", red_lock(holder, "x").lock())
-            .await
-            .unwrap();
-        let everywhere = async || guard.hold_ids().len() == holder.len();
-        eventually("every server granted the lock", everywhere).await;
-
-        let lock = red_lock(waiter, "x");
-        assert!(step("try_lock", lock.try_lock()).await.unwrap().is_none());
-        let waiting = tokio::spawn(async move { lock.lock().await.unwrap() });
-        let subscribed = async || stats().any(|stats| stats.live > 0);
-        eventually("the waiter is subscribed", subscribed).await;
-        for client in waiter {
-            flush_retries(client).await;
+    let lock = red_lock(&waiter, "x");
+    assert!(step("try_lock", lock.try_lock()).await.unwrap().is_none());
+    let waiting = tokio::spawn(async move { lock.lock().await.unwrap() });
+    eventually("the waiter is subscribed", async || {
+        let mut count = 0;
+        for server in &servers {
+            count += server.subscribers(channel).await;
         }
-        assert!(!waiting.is_finished());
-
-        let before = messages();
-        guard.release().await.unwrap();
-        let guard = step("the waiter", waiting).await.unwrap();
-        notified += u32::from(messages() > before);
-        guard.release().await.unwrap();
+        count > 0
+    })
+    .await;
+    let mut subscribers = vec![];
+    for server in &servers {
+        subscribers.push(raw_subscriber(&server.url(), channel).await);
     }
-    notified
+    assert!(!waiting.is_finished());
+
+    // A poll can precede the notification, so `red_lock.rs` checks the cause on a paused clock.
+    guard.release().await.unwrap();
+    for subscriber in &mut subscribers {
+        step("the notification", subscriber.next()).await.unwrap();
+    }
+    let guard = step("the waiter", waiting).await.unwrap();
+    guard.release().await.unwrap();
 }

@@ -11,11 +11,9 @@ use std::path::Path;
 use futures_util::future::join_all;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, Refusal};
 use leasehold_test::authority::{Authority, Pair};
-use leasehold_test::{Cluster, Group, HANG, Server, eventually};
+use leasehold_test::{Cluster, Group, HANG, Port, Server, WAIT, eventually, long_timeouts, step};
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
-
-use crate::support::{WAIT, long_timeouts, step};
 
 /// A server that speaks TLS on a port of its own.
 struct Tls {
@@ -300,7 +298,8 @@ async fn certificates_that_cannot_be_read_or_used_are_bad_settings() {
         Err(Error::Config(words)) => words,
         other => panic!("{other:?}"),
     };
-    let url = "rediss://127.0.0.1:1/";
+    let closed = Port::reserve();
+    let url = &format!("rediss://127.0.0.1:{}/", closed.number());
     let builder = Client::builder;
     bad(builder().ca_certificate("no certificate"), url).await;
     bad(builder().ca_certificate(pair.key.as_str()), url).await;
@@ -310,7 +309,10 @@ async fn certificates_that_cannot_be_read_or_used_are_bad_settings() {
     bad(builder().client_certificate(certificate, certificate), url).await;
     let foreign = other.key.as_str();
     bad(builder().client_certificate(certificate, foreign), url).await;
-    for url in ["redis://127.0.0.1:1/", "unix:///run/s", "local:/tmp"] {
+    let dir = tempfile::tempdir().unwrap();
+    let unix = format!("unix://{}", dir.path().join("missing").display());
+    let local = format!("local:{}", dir.path().join("locks").display());
+    for url in &[url.replace("rediss:", "redis:"), unix, local] {
         // Who sets certificates must not get a connection without TLS.
         let words = bad(trusting(&authority), url).await;
         assert!(words.contains("certificates are set"), "{url}: {words}");

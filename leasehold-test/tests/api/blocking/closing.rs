@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use leasehold::{Error, LeaseState};
+use leasehold_test::{PAST_TTL, TTL};
 
 use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, eventually, ms, work};
-use crate::timing::{PAST_TTL, TTL};
 
 everywhere! {
     every_call_after_the_close_says_closed,

@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use leasehold::{Backoff, Error, LeaseState, Wait};
+use leasehold_test::{PAST_TTL, TTL};
 
 use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, ms, now, work};
-use crate::timing::{LEASE, PAST_TTL, TTL, busy_timeout};
+use crate::timing::{LEASE, busy_timeout};
 
 everywhere! {
     two_clients_exclude_each_other,
@@ -250,7 +251,7 @@ fn bad_input_is_a_config_error(bench: &Bench) {
         client.mutex("m").ttl(ms(1)).lock().err(),
         client.mutex("m").fixed_lease(ms(0)).lock().err(),
         client.mutex("m").outage(ms(0)).lock().err(),
-        leasehold::blocking::Client::connect("ftp://x").err(),
+        leasehold::blocking::Client::connect("ftp://").err(),
     ];
     for (number, error) in bad.iter().enumerate() {
         assert!(

@@ -57,8 +57,10 @@ fn check_panic_locations() {
         let (mutex, interrupt) = (client.mutex("m"), Interrupt::new());
         let guard = client.mutex("held").fixed_lease(SOON).lock().unwrap();
         let lease = guard.lease();
-        blames_this_line(&runtime, || drop(Client::connect("local:/nowhere")));
-        blames_this_line(&runtime, || drop(Client::builder().connect("local:/nowhere")));
+        let dir = tempfile::tempdir().unwrap();
+        let local = format!("local:{}", dir.path().join("locks").display());
+        blames_this_line(&runtime, || drop(Client::connect(&local)));
+        blames_this_line(&runtime, || drop(Client::builder().connect(&local)));
         blames_this_line(&runtime, || drop(client.list("*")));
         blames_this_line(&runtime, || drop(mutex.lock()));
         blames_this_line(&runtime, || drop(mutex.lock_interruptibly(&interrupt)));

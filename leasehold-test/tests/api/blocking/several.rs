@@ -2,10 +2,11 @@
 
 use leasehold::blocking::{Client, Interrupt, Member, MultiLock};
 use leasehold::{Error, LeaseState};
+use leasehold_test::TTL;
 
 use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, eventually, work};
-use crate::timing::{TTL, busy_timeout};
+use crate::timing::busy_timeout;
 
 everywhere! {
     threads_take_locks_of_every_kind_and_client_together,

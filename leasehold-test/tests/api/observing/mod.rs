@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, MutexGuard, RedLock};
-use leasehold_test::{Server, eventually, isolated_async, within};
+use leasehold_test::{Server, TTL, eventually, isolated_async, waiters_parked, within};
 use tokio::task::JoinHandle;
 
-use crate::timing::{REPLY_TIMEOUT, TTL, waiters_parked};
+use crate::timing::REPLY_TIMEOUT;
 use recorder::Recorder;
 use subscriber::Subscriber;
 

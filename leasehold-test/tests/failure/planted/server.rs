@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
 use leasehold_test::proxy::{self, Aim, Point, Then};
-use leasehold_test::{Proxy, Server, eventually, within};
+use leasehold_test::{LONG, Proxy, Server, eventually, long_timeouts, step, within};
 use tokio::time::{Instant, sleep};
 
-use crate::support::{LONG, builder, connect, guarded, poll_until};
+use crate::support::connect;
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -67,18 +67,18 @@ async fn a_silent_server_renews_nothing() {
     sleep(3 * SECOND).await;
     let left = guard.lease().remaining();
     assert!(left.is_zero(), "the lease went on without the server");
-    guarded(guard.lost()).await;
+    step("the loss", guard.lost()).await;
 }
 
 #[tokio::test]
 async fn a_hold_outlives_a_renewal_without_an_answer() {
     let server = Server::start().await;
-    let builder = builder().response_timeout(500 * MILLI);
+    let builder = long_timeouts().response_timeout(500 * MILLI);
     let client = builder.connect(&server.url()).await.unwrap();
     let guard = client.mutex("x").ttl(6 * SECOND).lock().await.unwrap();
     let lease = guard.lease();
     server.pause();
-    poll_until("a renewal times out", async || {
+    eventually("a renewal times out", async || {
         lease.state() == LeaseState::Uncertain
     })
     .await;
@@ -100,7 +100,7 @@ async fn a_loss_behind_a_cut_connection_is_told_at_once() {
     }
     let state = guard.lease().state();
     assert_ne!(state, LeaseState::Held, "the new connection was trusted");
-    guarded(guard.lost()).await;
+    step("the loss", guard.lost()).await;
 }
 
 #[tokio::test]

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use leasehold::testing::stats;
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{HANG, Server, within};
+use leasehold_test::{HANG, Server, eventually, long_timeouts, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
 use crate::points::{LEASE, SILENCE};
-use crate::support::{builder, connect, poll_until};
+use crate::support::connect;
 
 /// Strikes one of its two requests. If the caller stays, it reads in the end and others may, too;
 /// if it goes, nothing is left.
 async fn struck(server: Arc<Server>, script: &str, (point, then): (Point, Then), kept: bool) {
     let what = format!("{script} {point:?} {then:?} {kept}");
     let proxy = Proxy::start(server.port()).await;
-    let builder = builder().response_timeout(SILENCE);
+    let builder = long_timeouts().response_timeout(SILENCE);
     let subject = builder.connect(&proxy.url()).await.unwrap();
     let others = connect(&server.url()).await;
     let others = others.rw_lock(&what);
@@ -40,7 +40,7 @@ async fn struck(server: Arc<Server>, script: &str, (point, then): (Point, Then),
     let next = next.unwrap_or_else(|_| panic!("{what}: nobody lets go"));
     next.unwrap().release().await.unwrap();
     let done = async || stats(&subject).left() == 0;
-    poll_until(&format!("nothing is left: {what}"), done).await;
+    eventually(&format!("nothing is left: {what}"), done).await;
 }
 
 #[tokio::test]

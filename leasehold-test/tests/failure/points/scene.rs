@@ -6,13 +6,13 @@ use leasehold::testing::{make_fair, make_side, stats};
 use leasehold::{Client, Error, HoldId, Mutex, MutexGuard, Result};
 use leasehold_test::proxy::{Aim, Fault, Point, Proxy, Then};
 use leasehold_test::server::ask;
-use leasehold_test::{HANG, Server};
+use leasehold_test::{HANG, Server, eventually, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use tokio::time::{sleep, timeout};
 
 use crate::points::rival::{Book, Rival};
 use crate::points::{Cell, Ending, Flavour, MOMENT, Step, act};
-use crate::support::{builder, connect, poll_until};
+use crate::support::connect;
 
 /// The subject is behind the proxy, all others are not.
 pub(crate) struct Scene {
@@ -39,7 +39,7 @@ impl Scene {
             Flavour::Barred => proxy.url().replace("redis://", "redis://barred@"),
             _ => proxy.url(),
         };
-        let builder = builder().response_timeout(cell.response_timeout());
+        let builder = long_timeouts().response_timeout(cell.response_timeout());
         let builder = builder.call_timeout(cell.patience());
         let subject = builder.connect(&url).await.unwrap();
         let others = connect(&server.url()).await;
@@ -105,7 +105,7 @@ impl Scene {
             self.rival().gets_in(&self.what).await;
         }
         let forgotten = format!("nothing is left in the client: {}", self.what);
-        poll_until(&forgotten, async || stats(&self.subject).left() == 0).await;
+        eventually(&forgotten, async || stats(&self.subject).left() == 0).await;
     }
 
     /// Takes what has to be held before the step. Returns the guard that the step is done with.
@@ -209,7 +209,7 @@ impl Scene {
         if answered {
             assert!(agree().await, "{}: the answer is wrong", self.what);
         } else {
-            poll_until(&format!("{} is finished", self.what), agree).await;
+            eventually(&format!("{} is finished", self.what), agree).await;
         }
     }
 

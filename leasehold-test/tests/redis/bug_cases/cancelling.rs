@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Error, testing};
-use leasehold_test::{Backend, HANG, Port, Server, eventually};
+use leasehold_test::{Backend, HANG, Port, Server, eventually, long_timeouts, step};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::bug_cases::on_stores;
-use crate::support::{long_timeouts, step};
 
 on_stores! {
     memory: Memory [ac_04_tasks_are_no_owners, ac_08_a_cancelled_scope_still_releases]

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error, MutexGuard, Wire, testing};
 use leasehold_test::proxy::{Aim, Lane, Pace, Point, Proxy, Then};
-use leasehold_test::{HANG, Server, eventually, within};
+use leasehold_test::{HANG, Server, TTL, WAIT, eventually, long_timeouts, step, within};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::support::{TTL, WAIT, long_timeouts, step};
 
 const LEASE: Duration = Duration::from_secs(60);
 

@@ -4,25 +4,32 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, Refusal, testing};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{Backend, HANG, Server};
+use leasehold_test::{
+    Backend, HANG, Server, WAIT, eventually, long_timeouts, step, waiters_parked,
+};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::bug_cases::{on_server, on_stores};
-use crate::support::{WAIT, long_timeouts, step, until_waiting};
 
 on_stores! {
     memory: Memory [
-        sm_04_of_ten_who_set_one_does, sm_17_a_semaphore_may_go_under_its_users,
-        lt_04_a_latch_that_many_count_down_is_gone, lt_06_no_round_is_missed_for_long,
+        sm_04_of_ten_who_set_one_does,
+        sm_17_a_semaphore_may_go_under_its_users: current_thread,
+        lt_04_a_latch_that_many_count_down_is_gone,
+        lt_06_no_round_is_missed_for_long: current_thread,
     ]
     local: Local [
-        sm_04_of_ten_who_set_one_does, sm_17_a_semaphore_may_go_under_its_users,
-        lt_04_a_latch_that_many_count_down_is_gone, lt_06_no_round_is_missed_for_long,
+        sm_04_of_ten_who_set_one_does,
+        sm_17_a_semaphore_may_go_under_its_users: current_thread,
+        lt_04_a_latch_that_many_count_down_is_gone,
+        lt_06_no_round_is_missed_for_long: current_thread,
     ]
     redis: Redis [
-        sm_04_of_ten_who_set_one_does, sm_17_a_semaphore_may_go_under_its_users,
-        lt_04_a_latch_that_many_count_down_is_gone, lt_06_no_round_is_missed_for_long,
+        sm_04_of_ten_who_set_one_does,
+        sm_17_a_semaphore_may_go_under_its_users: current_thread,
+        lt_04_a_latch_that_many_count_down_is_gone,
+        lt_06_no_round_is_missed_for_long: current_thread,
     ]
 }
 
@@ -30,7 +37,7 @@ on_server! {
     sm_07_more_permits_than_an_int_holds_are_permits,
     om_01_a_full_server_takes_permits_back,
     lt_02_who_cannot_subscribe_waits_all_the_same,
-    ps_17_odd_announcements_of_permits_wake_for_a_look_at_most,
+    ps_17_odd_announcements_of_permits_wake_for_a_look_at_most: current_thread,
 }
 
 async fn sm_04_of_ten_who_set_one_does(backend: Backend) {
@@ -83,7 +90,7 @@ async fn sm_17_a_semaphore_may_go_under_its_users(backend: Backend) {
     semaphore.acquire_many(3).await.unwrap();
     let waiting = b.semaphore("s");
     let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
-    until_waiting(&b, 1).await;
+    waiters_parked(&b).await;
     assert!(semaphore.delete().await.unwrap());
     assert!(!semaphore.release_if_exists(1).await.unwrap());
     assert!(semaphore.try_set_permits(3).await.unwrap());
@@ -140,7 +147,7 @@ async fn lt_06_no_round_is_missed_for_long(backend: Backend) {
             let latch = others.latch("l");
             waiters.spawn(async move { latch.try_wait_for(HANG).await.unwrap() });
         }
-        until_waiting(&others, 1).await;
+        waiters_parked(&others).await;
         latch.count_down().await.unwrap();
         latch.try_set(1).await.unwrap();
         tokio::task::yield_now().await;
@@ -156,7 +163,9 @@ async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Serv
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     latch.try_set(1).await.unwrap();
     let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
-    until_waiting(&client, 2).await;
+    let subscribed = async || testing::stats(&client).live == 2;
+    eventually("both waiters are subscribed", subscribed).await;
+    waiters_parked(&client).await;
     for channel in ["redisson_sc:{s}", "redisson_countdownlatch__channel__{l}"] {
         for odd in ["", "text", "\u{0}\u{1}", "-4", "99999999999", " 1 "] {
             server.query::<u64>(&["PUBLISH", channel, odd]).await;

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use leasehold::fair::Fair;
 use leasehold::{Client, Mutex, MutexGuard, testing};
-use leasehold_test::{HANG, Random, Server, eventually};
+use leasehold_test::{
+    HANG, Kind, LONG, Random, Server, TTL, WAIT, assert_lost_at_renewal, assert_timed_out,
+    eventually, waiters_parked,
+};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::bug_cases::on_server;
-use crate::support::{LONG, TTL, WAIT, assert_found_missing, until_waiting};
 
 const MILLI: Duration = Duration::from_millis(1);
 const QUEUE: &str = "redisson_lock_queue:{x}";
@@ -28,7 +30,7 @@ on_server! {
     fq_14_a_grant_that_meets_a_time_out_is_given_back,
     fq_15_first_come_first_served_but_for_re_entry,
     fq_16_hundreds_of_waiters_do_not_freeze_the_queue,
-    fu_01_a_broken_lock_passes_the_dead_by,
+    fu_01_a_broken_lock_passes_the_dead_by: current_thread,
     ck_01_a_java_client_with_a_wrong_clock_stops_nobody,
 }
 
@@ -111,14 +113,13 @@ async fn fq_03_every_contender_gets_its_answer_by_its_own_deadline(server: Serve
         tries.push(tokio::spawn(async move {
             let begun = Instant::now();
             let got = mutex.try_lock_for(2 * WAIT).await.unwrap();
-            (got.is_none(), begun.elapsed())
+            assert!(got.is_none());
+            // Timeouts that ran consecutively within a client would add up to two minutes.
+            assert_timed_out(Kind::Redis, begun, 2 * WAIT);
         }));
     }
     for tried in tries {
-        let (busy, took) = tried.await.unwrap();
-        assert!(busy && took >= 2 * WAIT, "{took:?}");
-        // Timeouts that ran consecutively within a client would add up to two minutes.
-        assert!(took < HANG, "{took:?}");
+        tried.await.unwrap();
     }
     eventually("the queue is empty", async || standing(&server).await == 0).await;
     held.release().await.unwrap();
@@ -280,13 +281,13 @@ async fn fu_01_a_broken_lock_passes_the_dead_by(server: Server) {
     assert!(server.query::<bool>(&["PEXPIRE", "x", "600000"]).await);
     dead_waiter(&a, LONG).await;
     let next = waits(&server, without_timers(&b)).await;
-    until_waiting(&b, 1).await;
+    waiters_parked(&b).await;
     let expire = ["ZADD", "leasehold_waiting:{x}", "1", STRANGER];
     assert_eq!(server.query::<u64>(&expire).await, 0);
     assert!(operator.fair_mutex("x").force_unlock().await.unwrap());
     let next = timeout(HANG, next).await.expect("B has it at once");
     timeout(HANG, held.lost()).await.expect("A is told");
-    assert_found_missing(held.release().await);
+    assert_lost_at_renewal(held.release().await);
     next.unwrap().release().await.unwrap();
     assert!(!operator.fair_mutex("x").force_unlock().await.unwrap());
     no_key_is_left(&server).await;

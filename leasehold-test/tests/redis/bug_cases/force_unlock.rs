@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use leasehold::testing;
-use leasehold_test::{Backend, eventually};
+use leasehold_test::{Backend, assert_lost_at_renewal, eventually, limit};
 use tokio::time::{Instant, timeout};
 
-use crate::bug_cases::{on_stores, time_limit, waiter};
-use crate::support::assert_found_missing;
+use crate::bug_cases::{kind_of, on_stores, waiter};
 
 const TTL: Duration = Duration::from_secs(3);
 
 on_stores! {
-    memory: Memory [fu_03_a_broken_lock_stays_with_its_next_holder]
-    local: Local [fu_03_a_broken_lock_stays_with_its_next_holder]
-    redis: Redis [fu_03_a_broken_lock_stays_with_its_next_holder]
+    memory: Memory [fu_03_a_broken_lock_stays_with_its_next_holder: current_thread]
+    local: Local [fu_03_a_broken_lock_stays_with_its_next_holder: current_thread]
+    redis: Redis [fu_03_a_broken_lock_stays_with_its_next_holder: current_thread]
 }
 
 async fn fu_03_a_broken_lock_stays_with_its_next_holder(backend: Backend) {
@@ -31,15 +30,15 @@ async fn fu_03_a_broken_lock_stays_with_its_next_holder(backend: Backend) {
 
     let begun = Instant::now();
     assert!(operator.mutex("x").force_unlock().await.unwrap());
-    let held = timeout(time_limit(&backend, Duration::ZERO), waiting).await;
+    let held = timeout(limit(kind_of(&backend), Duration::ZERO), waiting).await;
     let held = held.expect("B is woken at once").unwrap();
     assert_eq!(testing::stats(&b).woken_by_timer, 0);
-    let told = time_limit(&backend, TTL / 3);
+    let told = limit(kind_of(&backend), TTL / 3);
     timeout(told.saturating_sub(begun.elapsed()), guards[0].lost())
         .await
         .expect("A is told within a third of the TTL");
     for guard in guards {
-        assert_found_missing(guard.release().await);
+        assert_lost_at_renewal(guard.release().await);
         eventually("nothing of it is left", async || {
             let left = testing::stats(&a);
             (left.watched, left.owed) == (0, 0)

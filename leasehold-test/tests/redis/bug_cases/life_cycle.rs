@@ -1,12 +1,11 @@
 //! LC: a client that is closed says nothing more, and leaves what it says that it leaves.
 
 use leasehold::{Error, testing};
-use leasehold_test::Backend;
+use leasehold_test::{Backend, TTL, flush_retries, limit};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::bug_cases::{on_stores, time_limit};
-use crate::support::{TTL, flush_retries};
+use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
     memory: Memory [lc_01_nothing_happens_after_close, lc_04_close_gives_back_what_it_holds]
@@ -61,7 +60,7 @@ async fn lc_01_nothing_happens_after_close(backend: Backend) {
             .unwrap();
     }
     assert!(
-        closed.elapsed() < time_limit(&backend, TTL),
+        closed.elapsed() < limit(kind_of(&backend), TTL),
         "{:?}",
         closed.elapsed()
     );

@@ -7,9 +7,18 @@ use tokio::time::timeout;
 use crate::bug_cases::{on_stores, waiter};
 
 on_stores! {
-    memory: Memory [kn_08_separators_in_names_mean_nothing, kn_09_every_byte_of_a_name_counts]
-    local: Local [kn_08_separators_in_names_mean_nothing, kn_09_every_byte_of_a_name_counts]
-    redis: Redis [kn_08_separators_in_names_mean_nothing, kn_09_every_byte_of_a_name_counts]
+    memory: Memory [
+        kn_08_separators_in_names_mean_nothing,
+        kn_09_every_byte_of_a_name_counts: current_thread,
+    ]
+    local: Local [
+        kn_08_separators_in_names_mean_nothing,
+        kn_09_every_byte_of_a_name_counts: current_thread,
+    ]
+    redis: Redis [
+        kn_08_separators_in_names_mean_nothing,
+        kn_09_every_byte_of_a_name_counts: current_thread,
+    ]
 }
 
 async fn kn_08_separators_in_names_mean_nothing(backend: Backend) {

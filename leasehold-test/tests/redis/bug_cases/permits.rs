@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
-use leasehold_test::{Backend, Server, eventually, within};
+use leasehold_test::{Backend, LONG, Server, TTL, eventually, step, waiters_parked, within};
 use tokio::time::sleep;
 
 use crate::bug_cases::{on_server, on_stores};
-use crate::support::{LONG, TTL, step, until_waiting};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// A server that remembers every command.
@@ -26,7 +25,7 @@ on_stores! {
 
 on_server! {
     tt_01_a_permit_has_a_lease_of_sane_length_or_none,
-    ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look,
+    ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look: current_thread,
     ck_02_no_client_tells_the_time_of_day with ALL_IS_LOGGED,
 }
 
@@ -88,7 +87,7 @@ async fn ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look(server: 
     let held = semaphore.acquire().await.unwrap();
     let waiting = semaphore.clone();
     let waiter = tokio::spawn(async move { waiting.acquire().await });
-    until_waiting(&client, 1).await;
+    waiters_parked(&client).await;
     let before = server.calls("evalsha").await;
     let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];
     for payload in odd {

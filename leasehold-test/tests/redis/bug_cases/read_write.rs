@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, HoldId, Refusal, testing};
-use leasehold_test::{Backend, HANG, Server, eventually};
+use leasehold_test::{Backend, HANG, PAST_TTL, Server, TTL, eventually};
 use tokio::time::sleep;
 
 use crate::bug_cases::keys::nothing_left;
 use crate::bug_cases::{on_server, on_stores};
-use crate::support::{PAST_TTL, TTL};
 
 on_stores! {
     memory: Memory [

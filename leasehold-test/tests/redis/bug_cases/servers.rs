@@ -4,24 +4,22 @@ use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Mutex, Refusal, testing};
 use leasehold_test::server::ask;
-use leasehold_test::{HANG, Server, eventually, within};
+use leasehold_test::{
+    DURABLE, HANG, PAST_TTL, Server, TTL, assert_lost_at_renewal, eventually, within,
+};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::bug_cases::keys::{kinds, nothing_left};
 use crate::bug_cases::{on_server, waiter};
-use crate::support::{PAST_TTL, TTL, assert_found_missing};
 
 on_server! {
     sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing,
     sc_01_a_lock_is_released_after_a_restart with DURABLE,
     om_01_a_full_server_renews_and_releases_every_kind,
     om_02_every_evicted_lock_is_a_loss_that_is_told,
-    kn_10_a_release_in_another_database_wakes_and_frees_nobody_here,
+    kn_10_a_release_in_another_database_wakes_and_frees_nobody_here: current_thread,
 }
-
-/// A server that forgets nothing by a restart.
-const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
 async fn client(server: &Server) -> Client {
     Client::connect(&server.url()).await.unwrap()
@@ -189,7 +187,7 @@ async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
         let there = ask::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
         assert_eq!(guard.is_held(), there, "{name}");
         if !there {
-            assert_found_missing(guard.release().await);
+            assert_lost_at_renewal(guard.release().await);
         }
     }
     ask::<u64>(&mut raw, &["DEL", "redisson_lock_token:{fenced}", "fenced"]).await;

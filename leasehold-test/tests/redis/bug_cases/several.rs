@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, MultiLock, testing};
-use leasehold_test::{Backend, HANG, Random, eventually};
+use leasehold_test::{Backend, HANG, LONG, Random, TTL, eventually, limit};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bug_cases::{on_stores, time_limit};
-use crate::support::{LONG, TTL};
+use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
     memory: Memory [
@@ -107,7 +106,7 @@ async fn mr_02_contenders_let_each_other_through(backend: Backend) {
     }
     all(tasks).await;
     let took = begun.elapsed();
-    assert!(took < time_limit(&backend, 2 * 48 * HOLD), "{took:?}");
+    assert!(took < limit(kind_of(&backend), 2 * 48 * HOLD), "{took:?}");
 }
 
 async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {

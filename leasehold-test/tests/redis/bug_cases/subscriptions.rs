@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use leasehold::{Client, Mutex, MutexGuard, Wire, testing};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{HANG, Random, Server, eventually, within};
+use leasehold_test::{
+    HANG, Kind, Random, Server, WAIT, assert_timed_out, eventually, flush_retries, long_timeouts,
+    step, waiters_parked, within,
+};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::support::{WAIT, long_timeouts, step, until_waiting};
 
 const LEASE: Duration = Duration::from_secs(60);
 const MOMENT: Duration = Duration::from_millis(20);
@@ -85,8 +86,7 @@ async fn ps_04_one_look_is_answered_where_subscriptions_are_not() {
     assert!(!fault.has_fired(), "a look subscribed");
     let (begun, limit) = (Instant::now(), WAIT);
     assert!(pair.wait(limit).await.unwrap().is_none());
-    let waited = begun.elapsed();
-    assert!(waited >= limit && waited < limit + HANG, "{waited:?}");
+    assert_timed_out(Kind::Redis, begun, limit);
     fault.fired().await;
     assert_eq!(testing::stats(&pair.waiter).listening, 0);
 }
@@ -108,8 +108,7 @@ async fn ps_07_who_gives_up_while_the_subscription_is_pending_spoils_nothing() {
         fault.fired().await;
         let others = [pair.wait(LEASE), pair.wait(LEASE)];
         assert!(first.await.unwrap().is_none());
-        let waited = begun.elapsed();
-        assert!(waited >= limit && waited < limit + HANG, "{waited:?}");
+        assert_timed_out(Kind::Redis, begun, limit);
         fault.resume();
         sleep(MOMENT).await;
         assert!(others.iter().all(|other| !other.is_finished()));
@@ -256,11 +255,15 @@ async fn ps_03_listeners_that_come_and_go_leave_nobody_deaf() {
     while tasks.join_next().await.transpose().unwrap().is_some() {}
     for (ours, theirs) in ours.iter().zip(&theirs) {
         let held = theirs.lock().await.unwrap();
-        let waiting = ours.clone();
-        let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
-        until_waiting(&pair.waiter, 1).await;
-        held.release().await.unwrap();
-        let guard = timeout(HANG, waiter).await.expect("it is woken").unwrap();
+        // The waiter shares this task, so that its retry precedes the release.
+        let release = async {
+            let subscribed = async || testing::stats(&pair.waiter).live == 1;
+            eventually("the waiter is subscribed", subscribed).await;
+            flush_retries(&pair.waiter).await;
+            held.release().await.unwrap();
+        };
+        let (guard, ()) = tokio::join!(step("the waiter", ours.lock()), release);
+        let guard = guard.unwrap();
         guard.release().await.unwrap();
         eventually("nobody listens", async || channels(&pair.server).await == 0).await;
     }
@@ -304,7 +307,7 @@ async fn ps_17_odd_announcements_wake_for_a_look_at_most() {
     let held = pair.hold("x").await;
     let waiter = pair.wait(LEASE);
     let channel = "redisson_lock__channel:{x}";
-    until_waiting(&pair.waiter, 1).await;
+    waiters_parked(&pair.waiter).await;
     let before = pair.server.calls("evalsha").await;
     let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];
     for payload in odd {

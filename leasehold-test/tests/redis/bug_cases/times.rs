@@ -3,27 +3,28 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, Wire, testing};
-use leasehold_test::{Backend, HANG, Server, eventually};
+use leasehold_test::{
+    Backend, HANG, Server, WAIT, assert_lost_at_renewal, assert_timed_out, eventually, limit, step,
+};
 use tokio::time::{Instant, timeout};
 
-use crate::bug_cases::{on_server, on_stores, time_limit, waiter};
-use crate::support::{WAIT, assert_found_missing, step};
+use crate::bug_cases::{kind_of, on_server, on_stores, waiter};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 on_stores! {
     memory: Memory [
-        tt_04_a_lock_without_an_end_is_waited_for_and_found_free,
+        tt_04_a_lock_without_an_end_is_waited_for_and_found_free: current_thread,
         tt_05_free_and_endless_are_told_apart,
     ]
     redis: Redis [
-        tt_04_a_lock_without_an_end_is_waited_for_and_found_free,
+        tt_04_a_lock_without_an_end_is_waited_for_and_found_free: current_thread,
         tt_05_free_and_endless_are_told_apart,
     ]
 }
 
 on_server! {
-    tt_03_a_release_writes_no_key_whatever_the_timeouts,
+    tt_03_a_release_writes_no_key_whatever_the_timeouts: current_thread,
     ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease,
 }
 
@@ -39,11 +40,7 @@ async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backe
 
         let (begun, asked) = (Instant::now(), backend.scripts_run().await);
         assert!(b.mutex("x").try_lock_for(WAIT).await.unwrap().is_none());
-        let took = begun.elapsed();
-        assert!(
-            took >= WAIT && took < time_limit(&backend, WAIT),
-            "{took:?}"
-        );
+        assert_timed_out(kind_of(&backend), begun, WAIT);
         if let Some(asked) = asked {
             let asked = backend.scripts_run().await.unwrap() - asked;
             assert!(asked <= 3, "{asked} calls");
@@ -56,7 +53,7 @@ async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backe
         } else {
             guard.release().await.unwrap();
         }
-        let held = timeout(time_limit(&backend, Duration::ZERO), waiting).await;
+        let held = timeout(limit(kind_of(&backend), Duration::ZERO), waiting).await;
         held.expect("C is woken").unwrap().release().await.unwrap();
     }
     assert_eq!(testing::stats(&c).woken_by_timer, 0);
@@ -161,7 +158,7 @@ async fn ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease(s
     let held = a.mutex("x").ttl(ttl).lock().await.unwrap();
     jump(&server, "x", 3600).await;
     step("the loss", held.lost()).await;
-    assert_found_missing(held.release().await);
+    assert_lost_at_renewal(held.release().await);
     assert_eq!(server.keys().await, Vec::<String>::new());
 
     let lease = 2 * SECOND;

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, Refusal, testing};
-use leasehold_test::{HANG, Server, eventually};
+use leasehold_test::{HANG, Server, TTL, eventually};
 use tokio::time::{Instant, timeout};
 
 use crate::bug_cases::keys::nothing_left;
 use crate::bug_cases::{on_server, waiter};
-use crate::support::TTL;
 
 on_server! {
-    au_01_a_release_that_may_not_be_announced_is_a_release,
-    au_02_a_lock_needs_no_key_but_its_own_to_be_released,
+    au_01_a_release_that_may_not_be_announced_is_a_release: current_thread,
+    au_02_a_lock_needs_no_key_but_its_own_to_be_released: current_thread,
 }
 
 /// A client of a user with these keys and channels, and one that may do everything.

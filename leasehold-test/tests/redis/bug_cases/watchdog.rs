@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{LeaseState, testing};
-use leasehold_test::{Backend, HANG, Random, Server, eventually};
+use leasehold_test::{
+    Backend, HANG, PAST_TTL, Random, Server, TTL, assert_lost_at_renewal, eventually, limit,
+    long_timeouts, step,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bug_cases::{on_server, on_stores, time_limit};
-use crate::support::{PAST_TTL, TTL, assert_found_missing, long_timeouts, step};
+use crate::bug_cases::{kind_of, on_server, on_stores};
 
 on_stores! {
     memory: Memory [
@@ -44,7 +46,7 @@ async fn wd_02_renewal_never_brings_a_vanished_lock_back(backend: Backend) {
     let (a, b) = backend.clients().await;
     let lost = a.mutex("x").ttl(TTL).lock().await.unwrap();
     backend.remove("x").await;
-    timeout(time_limit(&backend, TTL / 3), lost.lost())
+    timeout(limit(kind_of(&backend), TTL / 3), lost.lost())
         .await
         .expect("the loss is told");
     let renewals = testing::stats(&a).renewal_batches;
@@ -61,7 +63,7 @@ async fn wd_02_renewal_never_brings_a_vanished_lock_back(backend: Backend) {
         "a lost hold is renewed"
     );
 
-    assert_found_missing(lost.release().await);
+    assert_lost_at_renewal(lost.release().await);
     let again = a.mutex("x").ttl(TTL).lock().await.unwrap();
     backend.remove("x").await;
     let lease = Duration::from_secs(1);
@@ -79,7 +81,7 @@ async fn wd_02_renewal_never_brings_a_vanished_lock_back(backend: Backend) {
     let next = b.mutex("x").lock().await.unwrap();
     let waited = begun.elapsed();
     assert!(
-        waited < time_limit(&backend, lease),
+        waited < limit(kind_of(&backend), lease),
         "{waited:?}: somebody prolonged a foreign lease"
     );
     assert!(again.release().await.is_err());
@@ -240,6 +242,7 @@ async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     }
     let guards: Vec<_> = takers.join_all().await.into_iter().flatten().collect();
     let begun = Instant::now();
+    let renewals_before = server.calls("pexpire").await;
     let before = server.calls("evalsha").await;
     let deadline = |guard: &leasehold::MutexGuard| testing::deadline(&guard.lease());
     let deadlines: Vec<_> = guards.iter().map(deadline).collect();
@@ -247,6 +250,12 @@ async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
         eventually("the hold is renewed", async || deadline(guard) > first).await;
     }
     let commands = server.calls("evalsha").await - before;
+    let renewals = server.calls("pexpire").await - renewals_before;
+    // A full batch renews 100 holds. The margin allows for partial batches.
+    assert!(
+        commands <= renewals / 80,
+        "{commands} commands for {renewals} renewals"
+    );
     assert!(guards.iter().all(|guard| guard.is_held()));
     // With the record of the client. To list so many keys takes a busy server too long.
     assert_eq!(server.query::<u32>(&["DBSIZE"]).await, 10_001);

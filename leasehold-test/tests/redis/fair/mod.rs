@@ -18,10 +18,8 @@ use std::time::Duration;
 
 use bench::{ALLOWANCE, Bench, LEAD, LOCK, PLACE, QUEUE, SCORES, SIGNS, TTL, java, ours};
 use leasehold::{Client, Error, Refusal, testing};
-use leasehold_test::{HANG, eventually, within};
+use leasehold_test::{HANG, LONG, eventually, step, waiters_parked, within};
 use tokio::time::{Instant, timeout};
-
-use crate::support::{LONG, step, until_waiting};
 
 /// What a Java client waits that was not told how long.
 const ALWAYS: i64 = ALLOWANCE;
@@ -92,7 +90,7 @@ async fn a_java_client_that_died_keeps_its_place_until_its_score_has_passed() {
     let mutex = bench.client.fair_mutex(LOCK);
     let guard = mutex.clone().lock().await.unwrap();
     assert!(!bench.java("acquire", &java(1), 2_000, -TTL).await);
-    let mutex = mutex.keep_place(crate::support::TTL);
+    let mutex = mutex.keep_place(leasehold_test::TTL);
     let next = tokio::spawn(async move { mutex.lock().await });
     eventually("it stands there", async || bench.queue().await.len() == 2).await;
     guard.release().await.unwrap();
@@ -123,7 +121,7 @@ async fn leases_that_run_out_serve_all_in_order() {
     let mut waiters = vec![];
     for number in 1..4 {
         let mutex = bench.client.fair_mutex(LOCK).fixed_lease(LEASE);
-        let mutex = mutex.keep_place(crate::support::TTL);
+        let mutex = mutex.keep_place(leasehold_test::TTL);
         waiters.push(tokio::spawn(async move {
             // Times out before the 30 s lease of the first holder would expire.
             let got = mutex.try_lock_for(HANG).await.unwrap();
@@ -187,7 +185,7 @@ async fn a_hand_over_is_as_many_commands_as_without_a_queue() {
         for turn in 0..TURNS {
             let next = [&other, &bench.client][usize::from(turn % 2 == 1)];
             let waiting = tokio::spawn(lock(next.clone()));
-            until_waiting(next, 1).await;
+            waiters_parked(next).await;
             let before = bench.server.calls("evalsha").await;
             guard.release().await.unwrap();
             guard = step("the waiter", waiting).await.unwrap().unwrap();
@@ -201,7 +199,7 @@ async fn a_hand_over_is_as_many_commands_as_without_a_queue() {
 
 /// What a turn costs the server does not grow with the queue: not by a thousandth for each waiter.
 #[tokio::test]
-async fn a_thousand_waiters_make_no_turn_much_dearer() {
+async fn handover_command_count_is_independent_of_queue_length() {
     let (short, long) = (Bench::new().await, Bench::new().await);
     for (bench, count) in [(&short, 2), (&long, 1_000)] {
         let holds: Vec<_> = (0..count).map(ours).collect();
@@ -266,7 +264,7 @@ async fn a_queue_that_lost_a_key_heals() {
         let mut waiters = vec![];
         for number in 1..4 {
             let mutex = bench.client.fair_mutex(LOCK);
-            let mutex = mutex.keep_place(crate::support::TTL);
+            let mutex = mutex.keep_place(leasehold_test::TTL);
             waiters.push(tokio::spawn(async move {
                 let guard = mutex.lock().await.unwrap();
                 guard.release().await.unwrap();

@@ -19,10 +19,8 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId};
-use leasehold_test::{HANG, Server};
+use leasehold_test::{HANG, Server, WAIT, waiters_parked};
 use tokio::time::Instant;
-
-use crate::support::{WAIT, until_waiting};
 
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
@@ -298,7 +296,7 @@ async fn an_announcement_is_a_hint_and_no_grant() {
     let other = Client::connect(&server.url()).await.unwrap();
     let mutex = other.mutex("foo");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    until_waiting(&other, 1).await;
+    waiters_parked(&other).await;
     for (woken, payload) in ["0", "1", "", "x", "\u{1F512}", "-9223372036854775808"]
         .iter()
         .enumerate()

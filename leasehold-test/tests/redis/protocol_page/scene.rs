@@ -2,12 +2,10 @@
 
 use leasehold::testing::stats;
 use leasehold::{Client, Status};
-use leasehold_test::{Server, eventually, within};
+use leasehold_test::{Server, eventually, flush_retries, within};
 use redis::FromRedisValue;
 use redis::aio::MultiplexedConnection;
 use tokio::task::JoinHandle;
-
-use crate::support::flush_retries;
 
 /// Hold ids, each of another client.
 pub(crate) const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";

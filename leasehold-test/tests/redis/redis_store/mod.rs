@@ -12,7 +12,7 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState};
 use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{HANG, Server, eventually};
+use leasehold_test::{HANG, LONG, Server, eventually, step, waiters_parked};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisResult};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{LONG, raw_connection, step, until_waiting};
+use crate::support::raw_connection;
 
 const MILLI: Duration = Duration::from_millis(1);
 
@@ -142,7 +142,7 @@ async fn a_release_wakes_the_waiter_of_another_client_long_before_the_ttl() {
     let mut raw = raw(&server).await;
     let guard = holder.mutex("hand").lock().await.unwrap();
     let waiting = waiter(&other, "hand");
-    until_waiting(&other, 1).await;
+    waiters_parked(&other).await;
     guard.release().await.unwrap();
     let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     assert_eq!(stats(&other).woken_by_message, 1);
@@ -271,7 +271,7 @@ async fn a_waiter_is_woken_though_its_connection_dies_at_the_moment_of_the_relea
 async fn a_server_that_forgot_is_noticed_and_gives_new_locks() {
     let mut server = Server::start().await;
     let client = client(&server).await;
-    let mutex = client.mutex("forgot");
+    let mutex = client.mutex("forgot").ttl(LONG);
     let guard = mutex.lock().await.unwrap();
     server.kill();
     server.restart().await;

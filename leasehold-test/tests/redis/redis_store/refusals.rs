@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Refusal};
-use leasehold_test::{HANG, Port, Server, eventually};
+use leasehold_test::{HANG, Port, Server, WAIT, eventually};
 use tokio::time::{Instant, timeout};
 
 use super::{MILLI, Raw, client, commands, locks, raw, rejected_calls, subscribed, waiter};
-use crate::support::WAIT;
 
 /// The password must not be seen in anything that is shown.
 fn is_discreet(shown: &dyn std::fmt::Debug) {

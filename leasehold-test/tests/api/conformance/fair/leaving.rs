@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
-use leasehold_test::{Backend, HANG, Kind, Random, eventually};
+use leasehold_test::{Backend, HANG, Kind, Random, eventually, limit};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{nothing_is_left, settle, waiter};
-use crate::timing::{at_once, busy_timeout, limit, settles};
+use crate::timing::{at_once, busy_timeout, settles};
 
 /// As short as a place can be kept on a busy machine.
 const PLACE: Duration = Duration::from_secs(2);

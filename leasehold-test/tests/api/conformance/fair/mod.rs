@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use leasehold::fair::Fair;
 use leasehold::{Client, Mutex, MutexGuard, testing};
-use leasehold_test::{Backend, eventually};
+use leasehold_test::{Backend, eventually, waiters_parked};
 use tokio::task::JoinHandle;
-
-use crate::timing::waiters_parked;
 
 /// A waiter, once it stands in the queue and listens.
 async fn waiter(client: &Client, mutex: &Mutex<Fair>) -> JoinHandle<MutexGuard> {

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use leasehold::testing::stats;
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, Kind, LONG, limit};
 use tokio::time::{Instant, timeout};
 
 use super::{nothing_is_left, settle, waiter};
-use crate::timing::{LEASE, assert_no_timer_wake, at_once, limit};
+use crate::timing::{LEASE, assert_no_timer_wake, at_once};
 
 pub(super) async fn waiters_of_several_clients_go_in_the_order_of_their_coming(kind: Kind) {
     const WAITERS: usize = 12;
@@ -86,8 +86,9 @@ pub(super) async fn a_broken_lock_goes_to_the_first_who_waits(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
-    let first = waiter(&two, &two.fair_mutex("m")).await;
-    let second = waiter(&one, &one.fair_mutex("m")).await;
+    // No heartbeat can wake a waiter before the hang guard fires.
+    let first = waiter(&two, &two.fair_mutex("m").keep_place(LONG)).await;
+    let second = waiter(&one, &one.fair_mutex("m").keep_place(LONG)).await;
     assert!(two.fair_mutex("m").force_unlock().await.unwrap());
     let first = timeout(at_once(kind), first).await;
     let first = first.expect("it is woken at once").unwrap();

@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use leasehold::{Client, testing};
-use leasehold_test::{Backend, HANG, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, waiters_parked};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::timing::{
-    assert_no_timer_wake, assert_timed_out, at_once, busy_timeout, settles, waiters_parked,
-};
+use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
 /// So many who wait for `l`, and listen already.
 async fn waiters(client: &Client, count: usize) -> JoinSet<()> {

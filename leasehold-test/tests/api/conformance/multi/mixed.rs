@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Member, MultiLock};
-use leasehold_test::{Backend, Kind, Random, eventually};
+use leasehold_test::{
+    Backend, Kind, Random, TTL, assert_lost_at_renewal, assert_timed_out, eventually, limit,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::held;
-use crate::timing::{TTL, assert_lost_at_renewal, assert_timed_out, at_once, busy_timeout, limit};
+use crate::timing::{at_once, busy_timeout};
 
 /// A mutex, one with a queue, and a lock for each side of it.
 const NAMES: [&str; 4] = ["{t}:m", "{t}:f", "{t}:r", "{t}:w"];

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Client, Member, MultiLock, Wait};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, assert_timed_out, eventually, limit};
 use tokio::time::Instant;
 
 use super::{NAMES, each, held, ways};
-use crate::timing::{assert_timed_out, busy_timeout, limit};
+use crate::timing::busy_timeout;
 
 pub(super) async fn all_are_taken_and_given_back(kind: Kind) {
     let store = Backend::start(kind).await;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, eventually, limit};
 use tokio::time::Instant;
 
-use crate::timing::{LEASE, at_once, limit};
+use crate::timing::{LEASE, at_once};
 
 pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
     let store = Backend::start(kind).await;

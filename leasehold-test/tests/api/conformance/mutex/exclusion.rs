@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::Error;
-use leasehold_test::{Backend, Kind, Random, eventually};
+use leasehold_test::{Backend, Kind, Random, assert_timed_out, eventually};
 use tokio::time::Instant;
 
-use crate::timing::{assert_timed_out, at_once, busy_timeout};
+use crate::timing::{at_once, busy_timeout};
 
 pub(super) async fn two_clients_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, eventually, limit};
 use tokio::time::Instant;
 
-use crate::timing::{LEASE, PAST_TTL, TTL, assert_held, limit, may_have_expired};
+use crate::timing::{LEASE, assert_held, may_have_expired};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, eventually, limit};
 use tokio::time::{Instant, timeout};
 
-use crate::timing::{PAST_TTL, TTL, assert_held, assert_lost_at_renewal, limit};
+use crate::timing::assert_held;
 
 pub(super) async fn a_removed_lock_is_lost_within_a_third_of_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;

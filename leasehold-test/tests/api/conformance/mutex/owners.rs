@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard};
-use leasehold_test::{Backend, Kind, Random, eventually, isolated_async};
+use leasehold_test::{
+    Backend, Kind, PAST_TTL, Random, TTL, assert_lost_at_renewal, eventually, isolated_async,
+    limit, waiters_parked,
+};
 use tokio::time::{sleep, timeout};
 
-use crate::timing::{
-    PAST_TTL, TTL, assert_held, assert_lost_at_renewal, at_once, limit, waiters_parked,
-};
+use crate::timing::{assert_held, at_once};
 
 /// The count that anybody sees.
 async fn count(mutex: &Mutex) -> u64 {

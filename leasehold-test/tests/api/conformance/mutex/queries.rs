@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error};
-use leasehold_test::{Backend, Kind};
-
-use crate::timing::{PAST_TTL, TTL, assert_lost_at_renewal, limit};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, limit};
 
 pub(super) async fn a_status_tells_hold_count_and_time_left(kind: Kind) {
     let store = Backend::start(kind).await;

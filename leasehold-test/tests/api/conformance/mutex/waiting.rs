@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use leasehold::testing::{Stats, stats};
 use leasehold::{Backoff, Client, MutexGuard, Wait};
-use leasehold_test::{Backend, Kind, Random, eventually};
+use leasehold_test::{Backend, Kind, Random, eventually, limit, waiters_parked};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, limit, settles, waiters_parked};
+use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
 /// A waiter on `m` that listens already, so that the next release must wake it.
 async fn listening_waiter(client: &Client) -> JoinHandle<MutexGuard> {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use leasehold::Error;
-use leasehold_test::{Kind, eventually};
+use leasehold_test::{Kind, PAST_TTL, TTL, eventually};
 use tokio::time::sleep;
 
 use super::{of, semaphore};
-use crate::timing::{LEASE, PAST_TTL, TTL};
+use crate::timing::LEASE;
 
 const MILLI: Duration = Duration::from_millis(1);
 

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Permit};
-use leasehold_test::{Backend, HANG, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, limit, waiters_parked};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::{of, semaphore};
-use crate::timing::{
-    assert_no_timer_wake, assert_timed_out, at_once, busy_timeout, limit, waiters_parked,
-};
+use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use leasehold::{Error, RwLock};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, eventually, limit};
 use tokio::time::{Instant, sleep};
-
-use crate::timing::{PAST_TTL, TTL, limit};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -2,10 +2,10 @@
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
-use leasehold_test::{Backend, HANG, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually};
 use tokio::time::sleep;
 
-use crate::timing::{PAST_TTL, TTL, at_once, busy_timeout};
+use crate::timing::{at_once, busy_timeout};
 
 pub(super) async fn an_owner_reads_where_it_writes(kind: Kind) {
     let store = Backend::start(kind).await;

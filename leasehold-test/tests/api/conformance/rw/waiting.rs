@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, RwLock};
-use leasehold_test::{Backend, Kind, eventually};
+use leasehold_test::{Backend, Kind, eventually, limit, waiters_parked};
 use tokio::sync::Barrier;
 use tokio::time::Instant;
-
-use crate::timing::{limit, waiters_parked};
 
 fn woken_by_messages_alone(client: &Client) {
     let seen = stats(client);

@@ -5,13 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{Client, Error, testing};
-use leasehold_test::{Backend, HANG, Kind, eventually};
+use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, waiters_parked};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
-use crate::timing::{
-    assert_no_timer_wake, assert_timed_out, at_once, busy_timeout, waiters_parked,
-};
+use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
 /// Who waits for so many permits of `s`, and listens already.
 async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {

@@ -1,0 +1,59 @@
+//! Client settings, synchronization and assertions that the suites share.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use leasehold::testing::stats;
+use leasehold::{Client, ClientBuilder, Error};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::{LONG, eventually};
+
+/// Configures a client whose own timeouts cannot end a call before a hang guard does.
+pub fn long_timeouts() -> ClientBuilder {
+    Client::builder()
+        .connect_timeout(LONG)
+        .response_timeout(LONG)
+        .call_timeout(LONG)
+}
+
+/// Waits until the waiters of `client` have subscribed and made the retry that follows, so that
+/// only a notification or a timer can wake them.
+///
+/// # Panics
+///
+/// On a multi-thread runtime, where a retry could still be pending when this returns.
+pub async fn waiters_parked(client: &Client) {
+    let flavor = Handle::current().runtime_flavor();
+    assert_eq!(
+        flavor,
+        RuntimeFlavor::CurrentThread,
+        "waiters must run on the caller's thread"
+    );
+    eventually("every subscription is confirmed", async || {
+        let seen = stats(client);
+        seen.listening > 0 && seen.live == seen.listening
+    })
+    .await;
+    // Yield to the waiters: a query on the memory or local store may complete without yielding.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    flush_retries(client).await;
+}
+
+/// Waits for the retry that a waiter sends when its subscription is confirmed.
+///
+/// The first round trip lets the waiter run, and the second queues behind its request. That order
+/// is only guaranteed if the waiter shares a task or a single-threaded runtime with the caller.
+pub async fn flush_retries(client: &Client) {
+    for _ in 0..2 {
+        // An ACL error is a round trip too. The hash tag selects the cluster node of the lock "x".
+        let _ = client.mutex("{x}:unused").is_locked().await;
+    }
+}
+
+/// Asserts that a renewal detected the loss before the lease expired.
+#[track_caller]
+pub fn assert_lost_at_renewal<T: Debug>(result: leasehold::Result<T>) {
+    let detected = matches!(result, Err(Error::Lost("the store no longer has it")));
+    assert!(detected, "{result:?}");
+}
