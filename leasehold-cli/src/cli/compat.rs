@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clap::{Arg, CommandFactory};
+use clap::{Arg, Command, CommandFactory};
 
 use super::Cli;
 
@@ -13,29 +13,35 @@ fn syntax() -> BTreeSet<String> {
     let mut root = Cli::command();
     root.build();
     let mut lines = BTreeSet::new();
-    for arg in root.get_arguments() {
-        lines.extend(describe(arg).map(|line| format!("leasehold {line}")));
-    }
-    for command in root.get_subcommands() {
-        for name in command.get_all_aliases().chain([command.get_name()]) {
-            // One line for all of them, so that a newly required argument changes a released line.
-            let required = command.get_arguments().filter(|arg| arg.is_required_set());
-            let required: Vec<_> = required.map(name_of).collect();
-            lines.insert(format!("{name} requires [{}]", required.join(", ")));
-            for arg in command.get_arguments().filter(|arg| !arg.is_global_set()) {
-                lines.extend(describe(arg).map(|line| format!("{name} {line}")));
-            }
-        }
+    for (command, arg) in arguments(&root) {
+        lines.extend(describe(arg).map(|line| format!("{command} {line}")));
     }
     lines
 }
 
-fn name_of(arg: &Arg) -> String {
-    match (arg.get_long(), arg.get_short()) {
+/// Returns each argument with each name of the command that declares it.
+fn arguments(root: &Command) -> Vec<(&str, &Arg)> {
+    let mut all: Vec<_> = root
+        .get_arguments()
+        .map(|arg| (root.get_name(), arg))
+        .collect();
+    for command in root.get_subcommands() {
+        for name in command.get_all_aliases().chain([command.get_name()]) {
+            let own = command.get_arguments().filter(|arg| !arg.is_global_set());
+            all.extend(own.map(|arg| (name, arg)));
+        }
+    }
+    all
+}
+
+fn names(arg: &Arg) -> impl Iterator<Item = String> {
+    let name = match (arg.get_long(), arg.get_short()) {
         (Some(long), _) => format!("--{long}"),
         (None, Some(short)) => format!("-{short}"),
         (None, None) => format!("<{}>", arg.get_index().unwrap()),
-    }
+    };
+    let aliases = arg.get_all_aliases().into_iter().flatten();
+    aliases.map(|alias| format!("--{alias}")).chain([name])
 }
 
 fn describe(arg: &Arg) -> impl Iterator<Item = String> {
@@ -48,7 +54,14 @@ fn describe(arg: &Arg) -> impl Iterator<Item = String> {
     );
     properties.extend(arg.get_env().map(|name| format!("env {}", name.display())));
     properties.extend(arg.get_value_delimiter().map(|c| format!("delimiter {c}")));
-    properties.extend(arg.is_global_set().then(|| "global".to_owned()));
+    for (applies, property) in [
+        (arg.is_global_set(), "global"),
+        (!arg.is_required_set(), "optional"),
+        (arg.is_last_set(), "follows --"),
+        (arg.is_allow_negative_numbers_set(), "may be negative"),
+    ] {
+        properties.extend(applies.then(|| property.to_owned()));
+    }
     if arg.get_action().takes_values() {
         for value in arg.get_default_values() {
             properties.push(format!("default {}", value.display()));
@@ -61,11 +74,7 @@ fn describe(arg: &Arg) -> impl Iterator<Item = String> {
             );
         }
     }
-    let aliases = arg.get_all_aliases().into_iter().flatten();
-    let names = aliases
-        .map(|alias| format!("--{alias}"))
-        .chain([name_of(arg)]);
-    names.flat_map(move |name| {
+    names(arg).flat_map(move |name| {
         properties
             .clone()
             .into_iter()
@@ -81,4 +90,17 @@ fn the_released_syntax_is_still_accepted() {
         .filter(|line| !current.contains(*line))
         .collect();
     assert!(missing.is_empty(), "removed or changed: {missing:#?}");
+}
+
+#[test]
+fn no_released_command_requires_a_new_argument() {
+    let mut root = Cli::command();
+    root.build();
+    let is_released = |prefix: String| RELEASED.lines().any(|line| line.starts_with(&prefix));
+    for (command, arg) in arguments(&root) {
+        if arg.is_required_set() && is_released(format!("{command} ")) {
+            let known = names(arg).any(|name| is_released(format!("{command} {name} ")));
+            assert!(known, "{command} now requires {arg}");
+        }
+    }
 }

@@ -22,7 +22,7 @@ acquire '.größe/{a tag}:1'
 "$leasehold" counter counter set -42
 "$leasehold" counter --float float set 2.5
 
-# A waiter that is killed leaves its queue entry and its subscription.
+# A waiter that is killed leaves its queue entry.
 timeout --signal KILL 2 "$leasehold" run --kind fair fair -- true || true
 # A descendant that outlives the command leaves the hold file of a renewed lease.
 "$leasehold" run inherited -- sh -c 'sleep 2 &'

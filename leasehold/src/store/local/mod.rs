@@ -4,6 +4,8 @@
 //! A hold is tied to its process by an OS lock on a file of its own ([`hold`]). Waiters are woken
 //! by datagrams, and look for themselves a few times a second ([`wake`]).
 
+#[cfg(test)]
+mod compat;
 mod dir;
 mod file;
 mod hold;

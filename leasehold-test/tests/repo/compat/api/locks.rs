@@ -146,8 +146,7 @@ mod close_report {
 
     fn traits(
         this: lh::CloseReport,
-    ) -> impl Clone + Copy + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::CloseReport) {
@@ -270,8 +269,7 @@ mod holder {
 
     fn traits(
         this: lh::Holder,
-    ) -> impl Clone + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::Holder) {
@@ -347,8 +345,7 @@ mod member {
 
     fn traits(
         this: lh::Member,
-    ) -> impl Clone + Debug + From<lh::Mutex<lh::fair::Fair>> + From<lh::Mutex> + Send + Sync + Unpin
-    {
+    ) -> impl Clone + Debug + From<lh::FairMutex> + From<lh::Mutex> + Send + Sync + Unpin {
         this
     }
     fn variants(this: lh::Member) {
@@ -402,8 +399,7 @@ mod multi_hold {
 
     fn traits(
         this: lh::MultiHold,
-    ) -> impl Clone + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::MultiHold) {
@@ -917,8 +913,7 @@ mod status {
 
     fn traits(
         this: lh::Status,
-    ) -> impl Clone + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::Status) {
@@ -945,7 +940,7 @@ mod fair_fair {
 
     fn traits(
         this: lh::fair::Fair,
-    ) -> impl Clone + Copy + Debug + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe + lh::fair::Order
+    ) -> impl Copy + Debug + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe + lh::fair::Order
     {
         this
     }
@@ -962,7 +957,7 @@ mod fair_unfair {
 
     fn traits(
         this: lh::fair::Unfair,
-    ) -> impl Clone + Copy + Debug + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe + lh::fair::Order
+    ) -> impl Copy + Debug + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe + lh::fair::Order
     {
         this
     }

@@ -9,7 +9,6 @@
     dropping_copy_types,
     dropping_references,
     clippy::drop_non_drop,
-    clippy::implied_bounds_in_impls,
     clippy::semicolon_if_nothing_returned,
     reason = "this code is only type-checked"
 )]

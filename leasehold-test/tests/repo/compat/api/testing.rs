@@ -161,8 +161,7 @@ mod reply {
 
     fn traits(
         this: lh::testing::Reply,
-    ) -> impl Clone + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::testing::Reply) {
@@ -217,17 +216,7 @@ mod stats {
 
     fn traits(
         this: lh::testing::Stats,
-    ) -> impl Clone
-    + Copy
-    + Debug
-    + Default
-    + Eq
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Copy + Debug + Default + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::testing::Stats) {

@@ -14,9 +14,7 @@ use leasehold as lh;
 mod answer {
     use super::*;
 
-    fn traits(
-        this: lh::Answer,
-    ) -> impl Clone + Debug + Display + Send + Sync + Unpin + std::error::Error {
+    fn traits(this: lh::Answer) -> impl Clone + Send + Sync + Unpin + std::error::Error {
         this
     }
     fn variants(this: lh::Answer) {
@@ -37,17 +35,8 @@ mod backoff {
 
     fn traits(
         this: lh::Backoff,
-    ) -> impl Clone
-    + Debug
-    + Default
-    + Eq
-    + Hash
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Clone + Debug + Default + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     const fn exponential(first: Duration, most: Duration, factor: u32) -> lh::Backoff {
@@ -61,9 +50,7 @@ mod backoff {
 mod error {
     use super::*;
 
-    fn traits(
-        this: lh::Error,
-    ) -> impl Clone + Debug + Display + Send + Sync + Unpin + std::error::Error {
+    fn traits(this: lh::Error) -> impl Clone + Send + Sync + Unpin + std::error::Error {
         this
     }
     fn variants(this: lh::Error) {
@@ -101,8 +88,7 @@ mod examined {
 
     fn traits(
         this: lh::Examined,
-    ) -> impl Clone + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::Examined) {
@@ -120,8 +106,7 @@ mod finding {
 
     fn traits(
         this: lh::Finding,
-    ) -> impl Clone + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn fields(this: lh::Finding) {
@@ -141,18 +126,17 @@ mod hold_id {
     ) -> impl Clone
     + Debug
     + Display
-    + Eq
     + FromStr<Err = lh::Error>
     + Hash
     + Ord
-    + PartialEq
-    + PartialOrd
     + RefUnwindSafe
     + Send
     + Sync
     + Unpin
-    + UnwindSafe
-    + lh::Identity {
+    + UnwindSafe {
+        this
+    }
+    fn identity(this: lh::HoldId) -> impl lh::Identity {
         this
     }
     fn as_str(this: &lh::HoldId) -> &str {
@@ -167,8 +151,7 @@ mod lease_state {
 
     fn traits(
         this: lh::LeaseState,
-    ) -> impl Clone + Copy + Debug + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
         this
     }
     fn variants(this: lh::LeaseState) {
@@ -187,18 +170,8 @@ mod lock_kind {
 
     fn traits(
         this: lh::LockKind,
-    ) -> impl Clone
-    + Copy
-    + Debug
-    + Display
-    + Eq
-    + Hash
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Copy + Debug + Display + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     fn variants(this: lh::LockKind) {
@@ -235,17 +208,10 @@ mod owner {
 
     fn traits(
         this: lh::Owner,
-    ) -> impl Clone
-    + Debug
-    + Eq
-    + Hash
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe
-    + lh::Identity {
+    ) -> impl Clone + Debug + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
+        this
+    }
+    fn identity(this: lh::Owner) -> impl lh::Identity {
         this
     }
 }
@@ -255,17 +221,8 @@ mod refusal {
 
     fn traits(
         this: lh::Refusal,
-    ) -> impl Clone
-    + Debug
-    + Display
-    + Eq
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe
-    + std::error::Error {
+    ) -> impl Clone + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe + std::error::Error
+    {
         this
     }
     fn variants(this: lh::Refusal) {
@@ -290,20 +247,8 @@ mod severity {
 
     fn traits(
         this: lh::Severity,
-    ) -> impl Clone
-    + Copy
-    + Debug
-    + Display
-    + Eq
-    + Hash
-    + Ord
-    + PartialEq
-    + PartialOrd
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Copy + Debug + Display + Hash + Ord + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     fn variants(this: lh::Severity) {
@@ -324,20 +269,8 @@ mod token {
 
     fn traits(
         this: lh::Token,
-    ) -> impl Clone
-    + Copy
-    + Debug
-    + Display
-    + Eq
-    + Hash
-    + Ord
-    + PartialEq
-    + PartialOrd
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Copy + Debug + Display + Hash + Ord + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     const fn new(number: u64) -> lh::Token {
@@ -353,20 +286,8 @@ mod topic {
 
     fn traits(
         this: lh::Topic,
-    ) -> impl Clone
-    + Copy
-    + Debug
-    + Display
-    + Eq
-    + Hash
-    + Ord
-    + PartialEq
-    + PartialOrd
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Copy + Debug + Display + Hash + Ord + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     fn variants(this: lh::Topic) {
@@ -401,17 +322,8 @@ mod wait {
 
     fn traits(
         this: lh::Wait,
-    ) -> impl Clone
-    + Debug
-    + Default
-    + Eq
-    + Hash
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Clone + Debug + Default + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     fn variants(this: lh::Wait) {
@@ -428,18 +340,8 @@ mod wire {
 
     fn traits(
         this: lh::Wire,
-    ) -> impl Clone
-    + Copy
-    + Debug
-    + Default
-    + Eq
-    + Hash
-    + PartialEq
-    + RefUnwindSafe
-    + Send
-    + Sync
-    + Unpin
-    + UnwindSafe {
+    ) -> impl Copy + Debug + Default + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
         this
     }
     fn variants(this: lh::Wire) {
