@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use crate::group::{FAILOVER_TIMEOUT, LONG_SILENCE, SHORT_SILENCE, several};
+use crate::port::CLUSTER_BUS_OFFSET;
 use crate::{Server, eventually};
 
 const SLOTS: usize = 16_384;
-/// The cluster bus listens on the client port plus this offset.
-const BUS_PORT_OFFSET: u16 = 10_000;
 
 /// The servers of one cluster: first the masters, then as many replicas in the same order.
 #[derive(Debug)]
@@ -102,7 +101,7 @@ impl Cluster {
                     .filter(|other| other.port() != server.port())
                 {
                     let port = other.secure_port();
-                    if !nodes.contains(&format!("@{}", port + BUS_PORT_OFFSET)) {
+                    if !nodes.contains(&format!("@{}", port + CLUSTER_BUS_OFFSET)) {
                         complete = false;
                         let meet = ["CLUSTER", "MEET", "127.0.0.1", &port.to_string()];
                         server.query::<()>(&meet).await;

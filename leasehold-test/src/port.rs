@@ -1,16 +1,18 @@
 //! Loopback port reservation, shared between concurrent test processes.
 
 use std::hash::{BuildHasher, RandomState};
-use std::net::{Ipv4Addr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::net::TcpSocket;
 
 /// The first port. The range, and its cluster bus ports, lie below the ephemeral ports: otherwise a
 /// reconnecting client could be assigned the port of a server that is restarting.
 const FIRST: u16 = 10_000;
 const COUNT: u16 = 10_000;
 /// Redis Cluster opens its bus on the client port plus this offset.
-const CLUSTER_BUS_OFFSET: u16 = 10_000;
+pub(crate) const CLUSTER_BUS_OFFSET: u16 = 10_000;
 
 /// A free TCP port that no other test, in any process, receives until this value is dropped.
 ///
@@ -44,9 +46,6 @@ impl Port {
 
     fn try_reserve(number: u16) -> Option<Self> {
         let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
-        // Probe by connecting. A probing listener would be inherited by any child that another
-        // thread is spawning, and would keep the port busy until that child calls exec.
-        let unused = |port| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err();
         (unused(number) && unused(number + CLUSTER_BUS_OFFSET)).then_some(Self {
             number,
             _reservation: reservation,
@@ -58,6 +57,16 @@ impl Port {
     pub fn number(&self) -> u16 {
         self.number
     }
+}
+
+/// Returns `true` if a server could bind the TCP port.
+///
+/// The probe does not listen. A child that another thread is spawning would inherit the listener,
+/// and keep the port busy until it calls exec.
+fn unused(port: u16) -> bool {
+    let probe = TcpSocket::new_v4().expect("cannot create a socket");
+    probe.set_reuseaddr(true).expect("cannot set SO_REUSEADDR");
+    probe.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok()
 }
 
 #[cfg(test)]
