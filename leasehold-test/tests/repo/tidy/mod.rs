@@ -185,6 +185,24 @@ fn the_check_script_runs_every_test_binary() {
 }
 
 #[test]
+fn every_test_file_is_declared_as_a_module() {
+    for folder in ["leasehold-test/tests", "leasehold-cli/tests"] {
+        let sources: BTreeMap<_, _> = files(folder, "rs").into_iter().collect();
+        for path in sources.keys().filter(|path| !path.ends_with("/main.rs")) {
+            let module = path.trim_end_matches(".rs").trim_end_matches("/mod");
+            let Some((parent, name)) = module.rsplit_once('/') else {
+                continue;
+            };
+            let declared = ["/main.rs", "/mod.rs", ".rs"]
+                .iter()
+                .filter_map(|file| sources.get(&format!("{parent}{file}")))
+                .any(|text| text.contains(&format!("mod {name};")));
+            assert!(declared, "{folder}/{path} is never compiled");
+        }
+    }
+}
+
+#[test]
 fn public_signatures_name_no_foreign_type() {
     let foreign = dependencies(&read("leasehold/Cargo.toml"));
     assert!(foreign.contains("redis") && foreign.contains("tokio"));
