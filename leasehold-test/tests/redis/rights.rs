@@ -369,7 +369,7 @@ fn said(missing: &str) -> [Vec<&'static str>; 2] {
     [refused, poorly].map(|words| words.split_whitespace().collect())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn the_user_of_the_manual_does_everything_and_misses_each_right() {
     let server = Server::start().await;
     let user = manual_user(&mut server.connection().await).await;
@@ -440,7 +440,7 @@ async fn fair_turns(server: &Server) -> Result<()> {
     next?.release().await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn the_user_of_the_manual_takes_turns_on_a_fair_lock_or_is_told_what_is_missing() {
     let mut tests = vec![];
     for missing in ["nothing"].iter().chain(&FAIR) {
