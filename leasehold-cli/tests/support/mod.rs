@@ -137,11 +137,11 @@ impl Place {
 
     /// Lets `command` find the store, and the binary under test as `$LEASEHOLD`.
     ///
-    /// The command inherits neither ignored signals nor `LEASEHOLD_*` variables from the runner.
+    /// The command inherits neither ignored signals nor `LEASEHOLD_*` settings from the runner.
     pub(crate) fn settle(&self, command: &mut Command) {
         catch_ignored_signals();
         for (name, _) in std::env::vars_os() {
-            if name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
+            if name.as_encoded_bytes().starts_with(b"LEASEHOLD_") && name != "LEASEHOLD_FAULT" {
                 command.env_remove(name);
             }
         }
