@@ -33,8 +33,9 @@ const KEEPALIVE_PAUSE: Duration = Duration::from_secs(3);
 const KEEPALIVE_PROBES: u32 = 3;
 /// Sent bytes that the other host does not acknowledge for this long end the connection.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(15);
-/// How many commands may wait for the socket before their senders do.
-const QUEUE: usize = 1024;
+/// The capacity of the request queue: in effect unbounded. A full queue reserves each freed slot
+/// for the next waiting sender, so futures that are no longer polled would block all renewals.
+const QUEUE: usize = tokio::sync::Semaphore::MAX_PERMITS;
 
 /// Where a server is and how to log in. Shows no password.
 #[derive(Clone)]
