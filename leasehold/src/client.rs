@@ -1,8 +1,9 @@
 //! The client: wires a store to the engine.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use crate::engine::hub::Hub;
@@ -16,7 +17,8 @@ use crate::model::{ClientId, Examined, Name, Owner};
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
 use crate::store::redis::{RedisStore, Settings, Trust};
-use crate::store::{Events, Introduction, Store};
+use crate::store::url::{StoreUrl, Target};
+use crate::store::{Events, Introduction, Store, observe};
 
 /// A connection to one lock store. Cheap to clone; every clone is the same client.
 ///
@@ -49,7 +51,18 @@ use crate::store::{Events, Introduction, Store};
 #[derive(Clone)]
 pub struct Client {
     core: Arc<Core>,
-    directory: Option<PathBuf>,
+    identity: Arc<StoreIdentity>,
+}
+
+/// Which store a client uses, shared by its clones.
+#[derive(Default)]
+pub(crate) struct StoreIdentity {
+    /// `None` for the memory store.
+    pub(crate) url: Option<StoreUrl>,
+    /// Whether a RedLock has waited for the server to identify itself.
+    pub(crate) awaited: AtomicBool,
+    /// Whether a RedLock has warned that another member uses the same server.
+    pub(crate) warned: AtomicBool,
 }
 
 impl Client {
@@ -66,13 +79,13 @@ impl Client {
     /// | `local:` or `local:/path` | this machine only, in that directory |
     ///
     /// `valkey:` and `valkeys:` are the same as `redis:` and `rediss:`, also before `-sentinel` and
-    /// `-cluster`.
+    /// `-cluster`. The manual lists the [query parameters](crate::manual::connecting#parameters).
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for a URL that cannot be read, [`Error::Refused`] for a wrong password,
-    /// a missing right or a bad certificate, [`Error::Unavailable`] when the server cannot be
-    /// reached.
+    /// [`Error::Config`] for an invalid URL or a list of independent masters, [`Error::Refused`]
+    /// for a wrong password, a missing right or a bad certificate, [`Error::Unavailable`] when the
+    /// server cannot be reached.
     ///
     /// # Cancel safety
     ///
@@ -175,7 +188,10 @@ impl Client {
     /// The directory of a local store; none for the others.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {
-        self.directory.as_deref()
+        match &self.core.shared.store {
+            Store::Local(store) => Some(store.directory()),
+            Store::Memory(_) | Store::Redis(_) => None,
+        }
     }
 
     /// Closes the client: waiters end with [`Error::Closed`], queued releases are sent.
@@ -222,6 +238,10 @@ impl Client {
             self.core.debts.leave(&hold);
         }
         self.close().await
+    }
+
+    pub(crate) fn identity(&self) -> &StoreIdentity {
+        &self.identity
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -505,41 +525,32 @@ impl ClientBuilder {
     /// cannot be read or that the URL has no use for.
     pub async fn connect(self, url: &str) -> Result<Client> {
         self.check()?;
+        self.connect_to(url, parse_url(url)?).await
+    }
+
+    async fn connect_to(self, text: &str, url: StoreUrl) -> Result<Client> {
         let (hub, id) = (Arc::new(Hub::new()), ClientId::random());
         let introduction = Arc::new(presence::introduction(id, &self.label));
         let events = Arc::clone(&hub) as Arc<dyn Events>;
-        let (store, directory) = match url.split_once(':') {
-            Some(("local", _)) if self.trust.is_set() => {
+        let store = match &url.target {
+            Target::Local(_) if self.trust.is_set() => {
                 return Err(Error::config(
                     "certificates are set, but no server is named",
                 ));
             }
-            Some(("local", _)) if self.replicas > 0 => {
+            Target::Local(_) if self.replicas > 0 => {
                 return Err(Error::config(
                     "replicas are to be waited for, but no server is named",
                 ));
             }
-            Some(("local", path)) => {
-                let path = Some(path.strip_prefix("//").unwrap_or(path)).filter(|p| !p.is_empty());
-                let store = LocalStore::open(path.map(Path::new), events)?;
-                let directory = store.directory().to_owned();
-                (Store::Local(store), Some(directory))
-            }
-            Some((scheme, _)) if RedisStore::knows(scheme) => {
-                let settings = self.settings(&introduction);
-                let store = RedisStore::connect(url, settings, events).await?;
-                (Store::Redis(store), None)
-            }
+            Target::Local(path) => Store::Local(LocalStore::open(path.as_deref(), events)?),
             _ => {
-                return Err(Error::config(
-                    "the URL must begin with redis:, rediss:, redis-sentinel:, \
-                     redis-cluster:, valkey:, valkeys:, unix: \
-                     or local:",
-                ));
+                let settings = self.settings(&url, &introduction)?;
+                Store::Redis(RedisStore::connect(text, settings, events).await?)
             }
         };
         store.introduce(&introduction).await;
-        Ok(self.start(store, hub, id, introduction, directory))
+        Ok(self.start(store, hub, id, introduction, Some(url)))
     }
 
     /// A client on a store in this process; clients on the same [`Memory`] contend.
@@ -566,7 +577,7 @@ impl ClientBuilder {
         hub: Arc<Hub>,
         id: ClientId,
         introduction: Arc<Introduction>,
-        directory: Option<PathBuf>,
+        url: Option<StoreUrl>,
     ) -> Client {
         let limits = Limits {
             call: self.call_timeout,
@@ -582,23 +593,26 @@ impl ClientBuilder {
         };
         Client {
             core: Core::start(store, hub, limits, identity),
-            directory,
+            identity: Arc::new(StoreIdentity {
+                url,
+                ..StoreIdentity::default()
+            }),
         }
     }
 
     /// What a client of these settings brings along to a server.
-    fn settings(&self, introduction: &Arc<Introduction>) -> Settings {
-        Settings {
+    fn settings(&self, url: &StoreUrl, introduction: &Arc<Introduction>) -> Result<Settings> {
+        Ok(Settings {
             connect_timeout: self.connect_timeout,
             response_timeout: self.response_timeout,
             replicas: self.replicas,
-            trust: self.trust.clone(),
+            trust: self.trust.with_files(&url.options)?,
             addresses: self.addresses.clone(),
             sharded: self.sharded,
             lazy: self.lazy,
             name: self.connection_name(),
             introduction: Arc::clone(introduction),
-        }
+        })
     }
 
     /// Looks whether the store that `url` names is safe for locks, as [`Client::examine`] does for
@@ -610,13 +624,13 @@ impl ClientBuilder {
     /// As [`connect`](Self::connect), but for a server that can be reached and not be used.
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
         self.check()?;
-        let scheme = url.split(':').next().unwrap_or_default();
-        if RedisStore::knows(scheme) {
+        let (text, url) = (url, parse_url(url)?);
+        if !url.is_local() {
             let nobody = Arc::new(presence::introduction(ClientId::random(), ""));
-            let settings = self.settings(&nobody);
-            return RedisStore::examine_at(url, &settings, &self.prefix).await;
+            let settings = self.settings(&url, &nobody)?;
+            return RedisStore::examine_at(text, &settings, &self.prefix).await;
         }
-        let client = self.connect(url).await?;
+        let client = self.connect_to(text, url).await?;
         let found = client.examine().await;
         client.close().await;
         found
@@ -656,4 +670,13 @@ impl ClientBuilder {
             .map(drop)
             .map_err(|_| Error::config("the braces of the prefix break the slots of names"))
     }
+}
+
+/// Parses a URL and logs its warnings.
+fn parse_url(text: &str) -> Result<StoreUrl> {
+    let url: StoreUrl = text.parse()?;
+    for warning in url.warnings() {
+        observe::config_warning(warning);
+    }
+    Ok(url)
 }

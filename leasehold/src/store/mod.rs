@@ -12,6 +12,7 @@ pub(crate) mod local;
 pub(crate) mod memory;
 pub(crate) mod observe;
 pub(crate) mod redis;
+pub(crate) mod url;
 
 use std::pin::Pin;
 use std::sync::Arc;

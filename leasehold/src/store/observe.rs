@@ -84,3 +84,8 @@ pub(crate) fn silent(server: &impl Display) {
         "the server is silent, connecting anew"
     );
 }
+
+/// Reports a setting that is ignored or unwise. The CLI prints the events of this target.
+pub(crate) fn config_warning(message: &str) {
+    tracing::warn!(target: "leasehold::config", "{message}");
+}

@@ -22,7 +22,19 @@ impl Detours {
     pub(super) fn parse(pairs: &[(String, String)]) -> Result<Self> {
         let read = |(from, to): &(String, String)| Ok((Place::parse(from)?, Place::parse(to)?));
         let all: Result<Vec<_>> = pairs.iter().map(read).collect();
-        Ok(Self(all?.into()))
+        let all = all?;
+        for (from, to) in &all {
+            let is_same = |other: &Place| {
+                other.port == from.port && other.host.eq_ignore_ascii_case(&from.host)
+            };
+            if all.iter().any(|other| is_same(&other.0) && other.1 != *to) {
+                return Err(Error::config(format!(
+                    "an address of {:?} is mapped to two destinations; remove one of them",
+                    from.host
+                )));
+            }
+        }
+        Ok(Self(all.into()))
     }
 
     /// Where the server is reached that is said to be there.
@@ -55,12 +67,12 @@ impl Place {
             .map_or(host, |host| host.trim_end_matches(']'));
         let port = port.map(str::parse).transpose();
         match port {
-            Ok(port) if !host.is_empty() && port != Some(0) && !host.contains(['/', '@']) => {
+            Ok(port) if !host.is_empty() && port != Some(0) && !host.contains(['/', '@', '=']) => {
                 let host = host.to_owned();
                 Ok(Self { host, port })
             }
             // As in a URL, a password may stand in it.
-            _ if text.contains(['/', '@']) => Err(Error::config(
+            _ if text.contains(['/', '@', '=']) => Err(Error::config(
                 "a URL cannot be mapped, only an address: host or host:port",
             )),
             _ => Err(Error::config(format!(
@@ -104,6 +116,12 @@ mod tests {
     }
 
     #[test]
+    fn contradictory_mappings_are_refused() {
+        assert!(map(&[("a:1", "b"), ("A:1", "c")]).is_err());
+        assert!(map(&[("a:1", "b"), ("a:1", "b"), ("a:2", "c")]).is_ok());
+    }
+
+    #[test]
     fn what_is_no_address_is_refused() {
         for bad in [
             "",
@@ -113,6 +131,7 @@ mod tests {
             "host:0",
             "host:70000",
             "redis://host:7",
+            "host,password=secret",
         ] {
             assert!(map(&[(bad, "host")]).is_err(), "{bad:?}");
             assert!(map(&[("host", bad)]).is_err(), "{bad:?}");

@@ -1,16 +1,15 @@
-//! From a URL to a connection: look-up, connect, socket options, TLS, log-in, under one limit.
+//! From an address to a connection: look-up, connect, socket options, TLS, log-in, under one limit.
 
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, ConnectionAddr, IntoConnectionInfo, ProtocolVersion};
-use redis::{PushInfo, RedisConnectionInfo};
+use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, RedisConnectionInfo};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -23,6 +22,7 @@ use super::tls::{self, Tls};
 use super::{Settings, error};
 use crate::error::{Error, Result};
 use crate::model::Moment;
+use crate::store::url::{Credentials, Host, StoreUrl};
 use crate::store::{Clock, Introduction};
 
 /// A silent connection is probed after this long.
@@ -79,55 +79,46 @@ pub(super) struct Connection {
 }
 
 impl Endpoint {
-    /// Reads a URL. The URL may hold a password, so nothing of it is repeated in an error.
-    pub(super) fn parse(url: &str, settings: &Settings) -> Result<Self> {
-        check_marks(url)?;
-        let (scheme, rest) = url.split_once(':').unwrap_or_default();
-        let secure = ["rediss", "valkeys"].contains(&scheme);
-        // TLS is ours: the parser that follows reads the rest of such a URL as any other.
-        let plain = match scheme {
-            "unix" => url.to_owned(),
-            _ => format!("redis:{rest}"),
+    pub(super) fn tcp(host: &Host, url: &StoreUrl, settings: &Settings) -> Result<Self> {
+        let tls = (url.options.tls == Some(true)).then(|| Tls::new(&host.name, &settings.trust));
+        let place = Place::Tcp {
+            host: host.name.clone(),
+            port: host.port,
+            tls: tls.transpose()?,
         };
-        let info = plain
-            .into_connection_info()
-            .map_err(|bad| Error::config(description(&bad)))?;
-        let place = match info.addr() {
-            ConnectionAddr::Tcp(host, port) => Place::Tcp {
-                tls: secure
-                    .then(|| Tls::new(host, &settings.trust))
-                    .transpose()?,
-                host: host.clone(),
-                port: *port,
-            },
-            ConnectionAddr::Unix(path) => Place::Unix(path.clone()),
-            _ => return Err(Error::config("the URL names no server that can be reached")),
-        };
-        if !secure && settings.trust.is_set() {
+        Self::new(place, url, settings)
+    }
+
+    pub(super) fn unix(path: &Path, url: &StoreUrl, settings: &Settings) -> Result<Self> {
+        Self::new(Place::Unix(path.to_owned()), url, settings)
+    }
+
+    fn new(place: Place, url: &StoreUrl, settings: &Settings) -> Result<Self> {
+        if url.options.tls != Some(true) && settings.trust.is_set() {
             return Err(Error::config(
                 "certificates are set, but only a rediss: URL uses TLS",
             ));
         }
-        let mut login = info
-            .redis_settings()
-            .clone()
-            .set_protocol(ProtocolVersion::RESP3)
-            .set_lib_name("leasehold", env!("CARGO_PKG_VERSION"));
-        if login.username().is_some() && login.password().is_none() {
-            // A user that needs no password still has to be named in the handshake.
-            login = login.set_password("");
-        }
-        if login.db() < 0 {
-            return Err(Error::config("the database number is negative"));
-        }
         Ok(Self {
             place,
-            login,
+            login: login(&url.options.credentials).set_db(url.database()),
             limit: settings.connect_timeout,
             detours: Detours::parse(&settings.addresses)?,
             name: settings.name.clone(),
             introduction: Arc::clone(&settings.introduction),
         })
+    }
+
+    /// The same address with other credentials and no database.
+    pub(super) fn to_sentinel(&self, credentials: &Credentials) -> Self {
+        Self {
+            login: login(credentials),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn connect_timeout(&self) -> Duration {
+        self.limit
     }
 
     /// Another server, which is said to be there, to be used in the same way.
@@ -278,42 +269,18 @@ fn set_options(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// What follows these marks would be taken for a host and a port, and be shown as such.
-fn check_marks(url: &str) -> Result<()> {
-    let (front, query) = url.split_once('?').unwrap_or((url, ""));
-    let unix = url.starts_with("unix:");
-    // Behind the host stands a number: an @ there ends a password that was cut in two.
-    let path = front.splitn(4, '/').nth(3).unwrap_or_default();
-    if url.contains('#') || (!unix && (path.contains('@') || query.contains('@'))) {
-        return Err(Error::config(
-            "the URL cannot be used: in a user name or password, write / as %2F, # as %23, \
-             ? as %3F",
-        ));
+fn login(credentials: &Credentials) -> RedisConnectionInfo {
+    let mut login = RedisConnectionInfo::default()
+        .set_protocol(ProtocolVersion::RESP3)
+        .set_lib_name("leasehold", env!("CARGO_PKG_VERSION"));
+    if let Some(username) = &credentials.username {
+        // A user that needs no password still has to be named in the handshake.
+        login = login.set_username(username).set_password("");
     }
-    let known = |pair: &str| {
-        let key = pair.split('=').next().unwrap_or_default();
-        ["", "db", "user", "pass", "protocol"].contains(&key)
-    };
-    // A word that is passed over might have been a password.
-    if unix && !query.split('&').all(known) {
-        return Err(Error::config(
-            "the URL cannot be used: behind the path of a socket stand db, user and pass only",
-        ));
+    if let Some(password) = &credentials.password {
+        login = login.set_password(password);
     }
-    Ok(())
-}
-
-/// What is wrong with a URL, in the parser's fixed words; what follows them may quote the URL.
-fn description(bad: &redis::RedisError) -> String {
-    let text = bad.to_string();
-    let fixed = match text.split(" - ").next().unwrap_or_default() {
-        words if words.ends_with("did not parse") => {
-            "it must read redis://[user:password@]host[:port][/database], with @ in a password \
-             as %40"
-        }
-        words => words,
-    };
-    format!("the URL cannot be used: {fixed}")
+    login
 }
 
 impl fmt::Display for Endpoint {
@@ -337,6 +304,7 @@ mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
     use crate::op::record::{Card, WriteRecord};
+    use crate::store::redis::url::Servers;
 
     fn parse(url: &str) -> Result<Endpoint> {
         let card = Card {
@@ -357,7 +325,10 @@ mod tests {
             name: "test".to_owned(),
             introduction: Arc::new(Introduction::new(record)),
         };
-        Endpoint::parse(url, &settings)
+        match Servers::new(&url.parse()?, &settings)? {
+            Servers::Listed(mut endpoints) => Ok(endpoints.remove(0)),
+            other => panic!("{other:?}"),
+        }
     }
 
     #[test]
@@ -432,16 +403,13 @@ mod tests {
             "redis://ann:hunter2@host/hunter2",
             "redis://:hunter2@/",
             "redis://ann:hunter2@host/-1",
-            "redis://host/?protocol=hunter2",
             "unix:///run/s?pass=hunter2&db=x",
-            "unix:///run/s?password=hunter2",
             "unix:///run/s?user=ann&pass=1#hunter2",
             "unix://hunter2/s",
             "rediss://ann:hunter2@host/hunter2",
             "redis://ann:hunter2/3@host/",
             "redis://ann:6379/hunter2@host/",
             "redis://:6379/hunter2@host/0",
-            "rediss://:hunter2@host/#insecure",
             "rediss://:x@host..hunter2/",
             "redis://ann:1#hunter2@host/",
             "redis://ann:1?hunter2@host/",

@@ -5,12 +5,18 @@ use std::error::Error as StdError;
 use tokio::net::TcpStream;
 
 use crate::error::{Error, Result};
+use crate::store::url::Options;
 
 /// Nothing can be set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {}
 
 impl Trust {
+    /// Certificate files require a TLS URL, which [`Tls::new`] rejects.
+    pub(crate) fn with_files(&self, _options: &Options) -> Result<Self> {
+        Ok(self.clone())
+    }
+
     #[expect(clippy::unused_self, reason = "the one with TLS looks")]
     pub(crate) fn is_set(&self) -> bool {
         false

@@ -3,6 +3,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
@@ -16,6 +17,7 @@ use tokio_rustls::rustls::{
 
 use super::error;
 use crate::error::{Error, Refusal, Result};
+use crate::store::url::Options;
 
 /// Whom a client trusts and how it shows who it is, as it was set. Shows no key.
 #[derive(Clone, Default)]
@@ -31,6 +33,24 @@ impl Trust {
 
     pub(crate) fn set_identity(&mut self, certificate: Vec<u8>, key: Vec<u8>) {
         self.identity = Some((certificate, key));
+    }
+
+    /// Adds the certificate files that a URL names.
+    pub(crate) fn with_files(&self, options: &Options) -> Result<Self> {
+        let mut trust = self.clone();
+        if let Some(file) = &options.ca_file {
+            set_from_url(
+                &mut trust.authority,
+                read(file, "ssl_ca_certs")?,
+                "ssl_ca_certs",
+            )?;
+        }
+        if let Some(file) = &options.cert_file {
+            let key_file = options.key_file.as_ref().unwrap_or(file);
+            let identity = (read(file, "ssl_certfile")?, read(key_file, "ssl_keyfile")?);
+            set_from_url(&mut trust.identity, identity, "ssl_certfile")?;
+        }
+        Ok(trust)
     }
 
     /// Whether anything was set, so that a connection without TLS cannot be meant.
@@ -87,6 +107,25 @@ impl fmt::Debug for Trust {
             .field("identity", &self.identity.is_some())
             .finish()
     }
+}
+
+fn read(file: &Path, parameter: &str) -> Result<Vec<u8>> {
+    std::fs::read(file).map_err(|error| {
+        Error::config(format!(
+            "cannot read the file in URL parameter {parameter:?}: {error}"
+        ))
+    })
+}
+
+fn set_from_url<T: PartialEq>(setting: &mut Option<T>, value: T, parameter: &str) -> Result<()> {
+    if setting.as_ref().is_some_and(|earlier| *earlier != value) {
+        return Err(Error::config(format!(
+            "URL parameter {parameter:?} contradicts the certificate that is configured outside \
+             the URL; keep only one of them"
+        )));
+    }
+    *setting = Some(value);
+    Ok(())
 }
 
 fn certificates(pem: &[u8], whose: &str) -> Result<Vec<CertificateDer<'static>>> {
