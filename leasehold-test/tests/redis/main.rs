@@ -18,6 +18,7 @@ mod plain_wire;
 mod protocol_page;
 mod red_lock;
 mod red_lock_cases;
+mod red_lock_members;
 mod redis_store;
 mod rights;
 mod rw_wire;

@@ -190,11 +190,6 @@ async fn two_clients_of_one_server_are_refused() {
     let servers = servers(2, &DURABLE).await;
     let mut clients = clients(&servers).await;
     clients.push(Client::connect(&servers[0].url()).await.unwrap());
-    // The check skips a server that is slow to identify itself, so cache the identities first.
-    for client in &clients {
-        let guard = RedLock::new([client], "warm-up").lock().await.unwrap();
-        guard.release().await.unwrap();
-    }
     let refused = RedLock::new(&clients, "x").lock().await.unwrap_err();
     assert!(matches!(refused, Error::Config(_)), "{refused}");
     let none = async || having(&servers, "x").await == 0;

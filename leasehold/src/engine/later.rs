@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 
 use crate::model::Moment;
@@ -21,6 +22,7 @@ pub(crate) trait Late: Send + Sync {
 #[derive(Debug)]
 pub(crate) struct Later {
     clock: Clock,
+    runtime: Option<runtime::Id>,
     queue: mpsc::UnboundedSender<(Moment, Weak<dyn Late>)>,
 }
 
@@ -36,7 +38,17 @@ impl Later {
                 late.upgrade().into_iter().for_each(Self::begin);
             }
         });
-        Self { clock, queue }
+        let runtime = Handle::try_current().ok().map(|handle| handle.id());
+        Self {
+            clock,
+            runtime,
+            queue,
+        }
+    }
+
+    /// Whether both start their tasks on the same runtime.
+    pub(crate) fn shares_runtime_with(&self, other: &Self) -> bool {
+        self.runtime == other.runtime
     }
 
     /// Begins at once, on the caller's runtime, if that of the client has ended.
@@ -48,7 +60,7 @@ impl Later {
     }
 
     /// Begins at once, on the caller's runtime.
-    pub(crate) fn begin(late: Arc<dyn Late>) {
+    fn begin(late: Arc<dyn Late>) {
         task::spawn(late.run());
     }
 }

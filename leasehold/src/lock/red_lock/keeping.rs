@@ -12,7 +12,7 @@ use super::asking::Questions;
 use super::node::{Node, Reply};
 use super::taking::{Taken, raise};
 use crate::engine::bond::Kept;
-use crate::engine::later::{Late, Later};
+use crate::engine::later::Late;
 use crate::engine::several::background;
 use crate::engine::{Held, Hold, Quorum};
 use crate::error::Answer;
@@ -28,6 +28,9 @@ const HEARD: Duration = Duration::from_secs(1);
 
 /// A RedLock that is held. A task keeps it up, but for the first moments: most locks are given back
 /// before there is anything to do.
+///
+/// Each runtime of the members gets such a task. One holds the [`Refill`]; the others stand by to
+/// take it over if that task's runtime shuts down.
 pub(super) struct Keeping {
     nodes: Arc<[Arc<Node>]>,
     pub(super) clock: Clock,
@@ -36,13 +39,21 @@ pub(super) struct Keeping {
     taken: Moment,
     kept: Kept<Parts>,
     over: Notify,
+    /// Notified when a task drops the [`Refill`].
+    vacant: Notify,
+}
+
+/// The exclusive right to refill the quorum. Dropping it passes the work to a standby task.
+struct Refill {
+    keeping: Arc<Keeping>,
+    open: Open,
 }
 
 /// What is given back at the end.
 struct Parts {
     /// The holds with the numbers of their servers.
     holds: Vec<(usize, Held)>,
-    /// What the task works with, until it begins.
+    /// What the task works with. `None` while a [`Refill`] has it.
     open: Option<Open>,
 }
 
@@ -56,12 +67,7 @@ struct Open {
 
 impl Keeping {
     /// Keeps up what was taken, until it is [ended](Self::end) or too few are left.
-    pub(super) fn start(
-        later: &Later,
-        nodes: Arc<[Arc<Node>]>,
-        clock: Clock,
-        taken: Taken,
-    ) -> Arc<Self> {
+    pub(super) fn start(nodes: Arc<[Arc<Node>]>, clock: Clock, taken: Taken) -> Arc<Self> {
         let (now, size) = (clock.now(), nodes.len());
         let mut counted = Vec::with_capacity(size);
         let mut holds = Vec::with_capacity(size);
@@ -89,13 +95,26 @@ impl Keeping {
             taken: now,
             kept: Kept::new(Parts { holds, open }),
             over: Notify::new(),
+            vacant: Notify::new(),
         });
         if needs_task {
-            Later::begin(Arc::clone(&keeping) as Arc<dyn Late>);
+            // Pending requests have timers on the caller's runtime, so they are polled there.
+            background(
+                keeping
+                    .claim_refill()
+                    .map(Refill::run)
+                    .into_iter()
+                    .collect(),
+            );
         } else {
             keeping.take_in();
-            let late = Arc::downgrade(&keeping);
-            later.put_off(late as Weak<dyn Late>);
+        }
+        for (index, node) in keeping.nodes.iter().enumerate() {
+            let mut earlier = keeping.nodes[..index].iter();
+            if !earlier.any(|other| other.later().shares_runtime_with(node.later())) {
+                let late = Arc::downgrade(&keeping);
+                node.later().put_off(late as Weak<dyn Late>);
+            }
         }
         keeping
     }
@@ -139,23 +158,38 @@ impl Keeping {
         });
     }
 
-    async fn keep_up(&self) {
-        // Made before the look, so that no end comes between.
+    fn claim_refill(self: &Arc<Self>) -> Option<Refill> {
+        let open = self.kept.with(|parts| parts.as_mut()?.open.take())?;
+        let keeping = Arc::clone(self);
+        Some(Refill { keeping, open })
+    }
+
+    /// Returns once the lock has been released or lost.
+    async fn ended(&self) {
+        // Created before the check, so that no notification is missed.
         let over = self.over.notified();
-        let open = |parts: &mut Option<Parts>| parts.as_mut()?.open.take();
-        let open = self.kept.with(open);
-        let Some(open) = open else { return };
-        tokio::select! {
-            () = over => return,
-            () = self.fill(open) => {}
+        if self.kept.with(|parts| parts.is_some()) {
+            over.await;
         }
-        if !planted(Fault::RestStays) {
-            drop(self.end());
+    }
+
+    /// Refills the quorum as soon as no other task does.
+    async fn keep_up(self: Arc<Self>) {
+        loop {
+            let vacant = self.vacant.notified();
+            if let Some(refill) = self.claim_refill() {
+                return refill.run().await;
+            }
+            tokio::select! {
+                biased;
+                () = self.ended() => return,
+                () = vacant => {}
+            }
         }
     }
 
     /// Has all servers join that do not have the lock. Returns when too few have it.
-    async fn fill(&self, mut open: Open) {
+    async fn fill(&self, open: &mut Open) {
         let (mut pause, mut look) = (SOON, self.clock.now());
         let mut ended = pin!(self.quorum.ended());
         loop {
@@ -163,14 +197,14 @@ impl Keeping {
                 biased;
                 () = &mut ended => return,
                 Some(reply) = open.asked.next() => self.kept.with(|parts| match parts {
-                    Some(parts) => parts.holds.extend(self.join(&mut open, reply)),
+                    Some(parts) => parts.holds.extend(self.join(open, reply)),
                     // It was given back in the meantime.
                     None => drop(reply),
                 }),
                 () = self.clock.sleep_until(look) => {
-                    self.believe(&mut open);
+                    self.believe(open);
                     let period = self.period();
-                    let next = match self.ask_again(&mut open) {
+                    let next = match self.ask_again(open) {
                         true => pause.min(period),
                         false => period,
                     };
@@ -246,6 +280,34 @@ impl Keeping {
     }
 }
 
+impl Refill {
+    async fn run(mut self) {
+        tokio::select! {
+            biased;
+            () = self.keeping.ended() => return,
+            () = self.keeping.fill(&mut self.open) => {}
+        }
+        if !planted(Fault::RestStays) {
+            drop(self.keeping.end());
+        }
+    }
+}
+
+impl Drop for Refill {
+    fn drop(&mut self) {
+        self.keeping.kept.with(|parts| {
+            if let Some(parts) = parts {
+                // Pending requests cannot move to another runtime. The next task sends new ones.
+                parts.open = Some(Open {
+                    asked: Questions::new(self.keeping.size()),
+                    doubtful: std::mem::take(&mut self.open.doubtful),
+                });
+            }
+        });
+        self.keeping.vacant.notify_waiters();
+    }
+}
+
 impl Open {
     fn doubt(&mut self, answer: &Answer, hold: &Arc<Hold>, now: Moment) {
         if let Answer::Forgetful(doubt) = answer {
@@ -263,6 +325,6 @@ impl Wake for Keeping {
 
 impl Late for Keeping {
     fn run(self: Arc<Self>) -> Boxed<'static, ()> {
-        Box::pin(async move { self.keep_up().await })
+        Box::pin(self.keep_up())
     }
 }

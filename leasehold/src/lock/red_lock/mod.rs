@@ -1,6 +1,7 @@
 //! One lock on several independent servers.
 
 mod asking;
+mod distinct;
 mod guard;
 mod keeping;
 mod node;
@@ -9,7 +10,6 @@ mod taking;
 
 use std::borrow::Borrow;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::client::Client;
 use crate::engine::several::background;
 use crate::error::{Answer, Error, Result};
 use crate::model::{LeaseTerm, Moment, Wire, majority};
-use crate::store::Clock;
 
+use distinct::DistinctServers;
 pub use guard::RedLockGuard;
 use keeping::Keeping;
 use node::Node;
@@ -49,6 +49,11 @@ const LONGEST: Duration = Duration::from_secs(30);
 ///
 /// One client for each, from one to nine. They must not replicate each other. An even number
 /// bears no more failures than the odd one below it. All who use a name must use the same servers.
+///
+/// Two clients of the same server and database are an error. Two databases of one server are
+/// accepted with a [warning](crate::manual::connecting#warnings), because they fail together. To
+/// recognise one server under two addresses, a client's first acquisition waits up to 250 ms for a
+/// server that replies later than the others.
 ///
 /// # Restarts
 ///
@@ -95,8 +100,7 @@ pub struct RedLock {
     members: Vec<Mutex>,
     longest: Duration,
     answer: Option<Duration>,
-    /// Set once the clients were seen to have different servers.
-    apart: Arc<AtomicBool>,
+    distinct: Arc<DistinctServers>,
     /// Made when first needed. A setter begins anew.
     nodes: Nodes,
 }
@@ -108,14 +112,16 @@ impl RedLock {
     /// The lock of that name on the servers of these clients.
     #[must_use]
     pub fn new<C: Borrow<Client>>(clients: impl IntoIterator<Item = C>, name: &str) -> Self {
-        let clients = clients.into_iter();
-        let member = |client: C| client.borrow().mutex(name);
+        let clients: Vec<Client> = clients
+            .into_iter()
+            .map(|client| client.borrow().clone())
+            .collect();
         Self {
             name: name.into(),
-            members: clients.map(member).collect(),
+            members: clients.iter().map(|client| client.mutex(name)).collect(),
             longest: LONGEST,
             answer: None,
-            apart: Arc::default(),
+            distinct: Arc::new(DistinctServers::new(clients)),
             nodes: Arc::default(),
         }
     }
@@ -200,7 +206,7 @@ impl RedLock {
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for settings that cannot work, and for two clients of one server.
+    /// [`Error::Config`] for settings that cannot work, and for two clients of one database.
     /// [`Error::NoQuorum`] when too few servers answered for the [`outage`](Self::outage), or so
     /// many refuse that it is in vain. [`Error::Closed`].
     ///
@@ -335,15 +341,12 @@ impl RedLock {
         let answer = self.check(term)?;
         let clock = member.handle.core.shared.clock;
         let limits = (answer, member.handle.outage);
-        if !self.apart.load(Ordering::Relaxed) {
-            let apart = are_apart(&nodes, clock).await?;
-            self.apart.store(apart, Ordering::Relaxed);
-        }
+        self.distinct.check_before_round(&nodes, clock).await?;
         let taking = Taking::new(Arc::clone(&nodes), clock, limits, wait);
-        let Some(taken) = taking.run().await? else {
+        let Some(taken) = taking.run(&self.distinct).await? else {
             return Ok(None);
         };
-        let kept = Keeping::start(&member.handle.core.later, nodes, clock, taken);
+        let kept = Keeping::start(nodes, clock, taken);
         Ok(Some(RedLockGuard::new(&self.name, self.longest, kept)))
     }
 
@@ -369,23 +372,6 @@ impl RedLock {
             false => Ok(answer),
         }
     }
-}
-
-/// Sees to it that no server is there twice. Whether all have said which they are: nobody is waited
-/// for who is away.
-async fn are_apart(nodes: &[Arc<Node>], clock: Clock) -> Result<bool> {
-    let end = clock.now().after(GRACE);
-    let asked = nodes.iter().map(|node| node.store(end));
-    let mut asked = asked.collect::<FuturesUnordered<_>>();
-    let mut known = vec![];
-    while let Some(Some(store)) = clock.limit(end, asked.next()).await {
-        let Some(store) = store else { continue };
-        if known.contains(&store) {
-            return Err(Error::config("two of the clients have the same server"));
-        }
-        known.push(store);
-    }
-    Ok(known.len() == nodes.len())
 }
 
 fn no_server() -> Error {

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use crate::engine::ballot::Ballot;
 use crate::engine::bid::{Bid, Said, Word};
+use crate::engine::later::Later;
 use crate::engine::observe::Vote;
 use crate::engine::{Grant, Held, Patience, Request, Votes};
 use crate::error::{Answer, Result};
 use crate::lock::Mutex;
 use crate::model::{LeaseTerm, Moment, Origin, Ttl};
 use crate::planted::{Fault, planted};
-use crate::store::Boxed;
+use crate::store::{Boxed, Clock};
 
 /// The lock on one server, as one call asks for it.
 pub(super) struct Node {
@@ -116,13 +117,23 @@ impl Node {
         }))
     }
 
-    /// What tells the server from others; none if it does not say so by then, or is not connected.
-    pub(super) async fn store(&self, until: Moment) -> Option<u64> {
+    /// Starts tasks on the runtime of this member's client.
+    pub(super) fn later(&self) -> &Later {
+        &self.mutex.handle.core.later
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.mutex.handle.core.shared.store.is_there()
+    }
+
+    /// Identifies the server. Without a `deadline`, it returns only a cached identity.
+    pub(super) async fn server_id(&self, clock: Clock, deadline: Option<Moment>) -> Option<u64> {
         let store = &self.mutex.handle.core.shared.store;
-        match store.is_there() {
-            true => store.origin(&self.request.name, until).await.store,
-            false => None,
-        }
+        let Some(deadline) = deadline else {
+            return store.known_origin()?.store;
+        };
+        let origin = store.origin(&self.request.name, deadline);
+        clock.limit(deadline, origin).await?.store
     }
 
     /// Asks for the lock.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::asking::Questions;
+use super::distinct::DistinctServers;
 use super::node::{Node, Reply};
 use super::returning::Returns;
 use crate::engine::chance::random;
@@ -173,11 +174,22 @@ impl Taking {
     }
 
     /// The lock, or none if it was busy. What is held when this is dropped is given back.
-    pub(super) async fn run(mut self) -> Result<Option<Taken>> {
+    pub(super) async fn run(mut self, distinct: &DistinctServers) -> Result<Option<Taken>> {
         let (mut first, mut was_busy) = (None, false);
         loop {
             let waited = first.is_some();
             let round = self.round(first.take()).await;
+            let deadline = self.clock.now().after(self.answer).min(self.limit);
+            let voted = |number: usize| {
+                round.replies[number]
+                    .as_ref()
+                    .is_some_and(|reply| !matches!(reply.answer, Answer::Failed(_)))
+            };
+            let checked = distinct.check_after_round(&self.nodes, self.clock, voted, deadline);
+            if let Err(error) = checked.await {
+                self.give_back(round).await;
+                return Err(error);
+            }
             let refusal = match self.won(round.votes(), round.given()).await {
                 Ok(Some(won)) => return Ok(Some(round.taken(won))),
                 Ok(None) => round.refusal(was_busy && !self.clock.is_before(self.limit)),
