@@ -1,13 +1,15 @@
 //! Where the locks are, and where that is written.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cli::Global;
+use leasehold::StoreUrl;
+
+use crate::cli::{Global, may_contain_password};
 use crate::config::Wrong;
 use crate::output;
 
@@ -15,6 +17,7 @@ use crate::output;
 const LONGEST: u64 = 65_536;
 /// The permission to read for users other than the owner and the group.
 const OTHERS: u32 = 0o004;
+const DIRECTORY: &str = "LEASEHOLD_DIR";
 const URL: &str = "LEASEHOLD_URL";
 const URL_FILE: &str = "LEASEHOLD_URL_FILE";
 
@@ -23,6 +26,10 @@ const URL_FILE: &str = "LEASEHOLD_URL_FILE";
 pub(crate) struct Place {
     /// None if nobody said: this machine. Several of servers that know nothing of each other.
     pub(crate) urls: Vec<String>,
+    /// The same URLs, parsed.
+    pub(crate) parsed: Vec<StoreUrl>,
+    /// The absolute form of `LEASEHOLD_DIR`.
+    directory: Option<PathBuf>,
     /// Where the URLs were read, if others can read it there, too.
     file: Option<PathBuf>,
     pub(crate) prefix: String,
@@ -58,11 +65,18 @@ impl Place {
             (urls, Some(file)) if urls.is_empty() => (read(&file)?, lasting(&file)),
             (urls, _) => (urls, None),
         };
-        let local = |url: &String| url.starts_with("local:");
-        let distributed = !said.is_empty() && !said.iter().any(local);
+        // A variable that a template left empty must not turn into "this machine only".
+        if said.iter().any(String::is_empty) {
+            return Err("the URL is empty".into());
+        }
+        let parsed = parse(&said)?;
+        let distributed = !parsed.is_empty() && !parsed.iter().any(StoreUrl::is_local);
+        // CMD would resolve a relative `local:` path in the file against its own directory.
+        let is_relative = |(url, text): (&StoreUrl, &String)| {
+            url.is_local() && url.without_passwords() != text.as_str()
+        };
+        let file = file.filter(|_| !parsed.iter().zip(&said).any(is_relative));
         match said.as_slice() {
-            // A variable that a template left empty must not turn into "this machine only".
-            urls if urls.iter().any(String::is_empty) => Err("the URL is empty".into()),
             [_, _, ..] if !distributed => {
                 Err("this machine is no server beside others: name one URL".into())
             }
@@ -73,10 +87,12 @@ impl Place {
             ),
             _ => Ok(Self {
                 urls: said,
+                parsed,
+                directory: variable(DIRECTORY).map(PathBuf::from).map(absolute),
                 file,
                 prefix: global.prefix.unwrap_or_default(),
-                cacert: global.cacert,
-                identity: global.cert.zip(global.key),
+                cacert: global.cacert.map(absolute),
+                identity: global.cert.map(absolute).zip(global.key.map(absolute)),
                 addresses: global.map_address,
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
@@ -94,10 +110,15 @@ impl Place {
             (URL_FILE, self.file.as_ref().map(OsString::from)),
         ];
         if !self.urls.is_empty() {
-            let urls: Vec<_> = self.urls.iter().map(|url| without_password(url)).collect();
-            environment.push((URL, Some(urls.join("\n").into())));
+            let urls: Vec<_> = self
+                .parsed
+                .iter()
+                .map(StoreUrl::without_passwords)
+                .collect();
+            environment.push((URL, Some(urls.join(OsStr::new("\n")))));
         }
         let files = [
+            (DIRECTORY, self.directory.as_ref()),
             ("LEASEHOLD_CACERT", self.cacert.as_ref()),
             (
                 "LEASEHOLD_CERT",
@@ -133,6 +154,21 @@ impl Place {
     }
 }
 
+fn parse(urls: &[String]) -> Result<Vec<StoreUrl>, Wrong> {
+    let parse = |(url, position): (&String, usize)| {
+        url.parse::<StoreUrl>().map_err(|error| match urls.len() {
+            1 => error.to_string(),
+            count => format!("URL {position} of {count}: {error}"),
+        })
+    };
+    urls.iter().zip(1..).map(parse).collect()
+}
+
+/// Makes `path` absolute. A path that cannot be resolved, such as an empty one, is left unchanged.
+fn absolute(path: PathBuf) -> PathBuf {
+    std::path::absolute(&path).unwrap_or(path)
+}
+
 /// The path by which CMD can read the file again; none for a pipe, which is empty by then.
 fn lasting(file: &Path) -> Option<PathBuf> {
     file.is_file()
@@ -153,6 +189,11 @@ fn read(path: &Path) -> Result<Vec<String>, Wrong> {
     if path.as_os_str().is_empty() {
         return Err("the file with the URL has no name".into());
     }
+    if may_contain_password(&path.to_string_lossy()) && !path.exists() {
+        return Err(format!(
+            "--url-file and {URL_FILE} take a file name; for a URL, use --url or {URL}"
+        ));
+    }
     let wrong = |why: String| format!("{}: {why}", path.display());
     let unreadable = |error: io::Error| wrong(error.to_string());
     let file = File::open(path).map_err(unreadable)?;
@@ -165,47 +206,13 @@ fn read(path: &Path) -> Result<Vec<String>, Wrong> {
     if urls.len() > 1 && urls.iter().any(String::is_empty) {
         return Err(wrong("it has a line without a URL".into()));
     }
-    if mode & OTHERS != 0 && urls.iter().any(|url| without_password(url) != *url) {
+    let has_password = |url: &String| url.parse().is_ok_and(|url: StoreUrl| url.has_password());
+    if mode & OTHERS != 0 && urls.iter().any(has_password) {
         output::complain(&wrong(
             "it has a password, and every user can read it".into(),
         ));
     }
     Ok(urls)
-}
-
-/// `url` without what opens doors: what CMD may see of it. Empty if that cannot be told.
-///
-/// A `leasehold` that CMD starts then fails to log in, or calls the URL empty, instead of falling
-/// back to this machine.
-fn without_password(url: &str) -> String {
-    if url.starts_with("local:") {
-        return url.to_owned();
-    }
-    let url = url.split('#').next().unwrap_or_default();
-    let (url, query) = url.split_once('?').unwrap_or((url, ""));
-    let harmless = |pair: &&str| {
-        let key = pair.split('=').next().unwrap_or_default();
-        ["db", "user", "protocol"].contains(&key)
-    };
-    let query: Vec<&str> = query.split('&').filter(harmless).collect();
-    let url = without_login(url);
-    if url.is_empty() || query.is_empty() {
-        return url;
-    }
-    format!("{url}?{}", query.join("&"))
-}
-
-fn without_login(url: &str) -> String {
-    let Some((before, host)) = url.rsplit_once('@') else {
-        return url.to_owned();
-    };
-    let Some((scheme, login)) = before.split_once("://") else {
-        return String::new();
-    };
-    match login.split_once(':').map_or(login, |(user, _)| user) {
-        "" => format!("{scheme}://{host}"),
-        user => format!("{scheme}://{user}@{host}"),
-    }
 }
 
 #[cfg(test)]
@@ -261,7 +268,7 @@ mod tests {
             ("redis://h:1/0", "redis://h:1/0"),
             ("redis://:secret@h/0", "redis://h/0"),
             ("redis://user:secret@h", "redis://user@h"),
-            ("redis://user:se@cr/et@h", "redis://user@h"),
+            ("redis://user:se@cr%2Fet@h", "redis://user@h"),
             ("redis://h?password=secret", "redis://h"),
             (
                 "rediss://u:secret@h/3?protocol=resp3",
@@ -277,9 +284,10 @@ mod tests {
                 "redis-sentinel://u@h:1,i/locks/3",
             ),
             ("local:/a?b@c", "local:/a?b@c"),
-            ("secret@h", ""),
+            ("unix:///run/a@b/s", "unix:///run/a@b/s"),
         ] {
-            assert_eq!(without_password(url), seen, "{url}");
+            let parsed: StoreUrl = url.parse().unwrap();
+            assert_eq!(parsed.without_passwords(), seen, "{url}");
         }
     }
 }

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod compat;
 mod counts;
+mod parse;
 mod taking;
 
 use std::ffi::OsString;
@@ -13,6 +14,7 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
+pub(crate) use parse::may_contain_password;
 use taking::RUN_NOTES;
 pub(crate) use taking::{Acquire, Form, Kind, Patience, RUN_USAGE, Run};
 
@@ -32,11 +34,14 @@ pub(crate) struct Global {
     /// The store: redis://[user:password@]host[:port][/database], rediss: for the same under TLS,
     /// unix:///socket[?db=1&user=name&pass=word], or local:[/directory].
     ///
+    /// Server URLs accept the parameters db, username, password, ssl, ssl_ca_certs, ssl_certfile
+    /// and ssl_keyfile. An unsupported parameter causes a warning.
+    ///
     /// Several servers: redis://host,host of which one is the master,
     /// redis-sentinel://host,host/SERVICE, redis-cluster://host,host; under TLS with rediss.
     ///
-    /// Said several times, for servers that know nothing of each other: `run` takes the lock from
-    /// most of them, so that some may fail (RedLock). All before the command, or all behind it.
+    /// Repeat --url for independent servers: `run` then acquires the lock on a majority of them
+    /// (RedLock). Put every --url on the same side of the subcommand.
     ///
     /// Without it, and without --url-file, LEASEHOLD_URL_FILE and LEASEHOLD_URL, locks are those of
     /// this user on this machine, in LEASEHOLD_DIR or a directory of the user. A store that is
@@ -335,10 +340,22 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 /// A time with units, or as flock(1) takes it: a number of seconds.
 fn time(text: &str) -> Result<Duration, String> {
     let wrong =
-        |error: String| format!("{error}; write it as 10s, 1m 30s, or 0.5 for half a second");
+        |error: String| format!("{error}; write it as 10s, 1m30s, or 0.5 for half a second");
     if !text.contains(|each: char| !each.is_ascii_digit() && each != '.') {
         let seconds: f64 = text.parse().map_err(|_| wrong("no number".to_owned()))?;
         return Duration::try_from_secs_f64(seconds).map_err(|error| wrong(error.to_string()));
+    }
+    // humantime would read `5M` as five months, and `1 30s` as 130 seconds.
+    if text
+        .split(|c: char| !c.is_alphabetic())
+        .any(|unit| unit == "M")
+    {
+        return Err("the unit M is ambiguous; write m for minutes, or months".to_owned());
+    }
+    let is_digit = |c: char| c.is_ascii_digit();
+    let mut pairs = text.split_whitespace().zip(text.split_whitespace().skip(1));
+    if pairs.any(|(left, right)| left.ends_with(is_digit) && right.starts_with(is_digit)) {
+        return Err(wrong("a number has no unit".to_owned()));
     }
     humantime::parse_duration(text).map_err(|error| wrong(error.to_string()))
 }

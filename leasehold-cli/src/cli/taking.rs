@@ -22,7 +22,10 @@ before it ends; also when leasehold itself hangs or is killed. Descendants that 
 command has ended by itself are left alone. On this machine they keep the lock until they end, as
 with flock(1), and leasehold is silent about it; on a server they do not.
 
-Times are written as 500ms, 10s, 5m, 1h 30m, or as a number of seconds. Exit codes: see
+If the command exits after TERM, INT, HUP or QUIT, or is killed by a signal, leasehold keeps and
+renews the lock until all its descendants have exited. Those that the signal missed get TERM.
+
+Times are written as 500ms, 10s, 5m, 1h30m, or as a number of seconds. Exit codes: see
 leasehold --help.";
 
 #[derive(Debug, Args)]

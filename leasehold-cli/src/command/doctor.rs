@@ -1,14 +1,15 @@
 //! `leasehold doctor`.
 
-use leasehold::{Examined, Finding, Severity};
+use leasehold::{Error, Examined, Finding, Severity, StoreUrl};
 use serde_json::{Value, json};
 
 use super::{Failure, builder, connect};
 use crate::exit::Exit;
-use crate::output::{escaped, say};
+use crate::output::{complain, escaped, say};
 use crate::place::Place;
 
 pub(super) async fn doctor(place: &Place, as_json: bool) -> Result<Exit, Failure> {
+    check_red_lock(&place.parsed)?;
     let mut examined = vec![];
     for url in &place.urls {
         examined.extend(builder(place, "")?.examine(url).await?);
@@ -32,6 +33,27 @@ pub(super) async fn doctor(place: &Place, as_json: bool) -> Result<Exit, Failure
         Some(worst) if worst >= Severity::Warning => Exit::Warned,
         _ => Exit::Success,
     })
+}
+
+/// Checks whether several URLs make a RedLock that tolerates the failure of a server.
+fn check_red_lock(urls: &[StoreUrl]) -> Result<(), Error> {
+    for (second, url) in urls.iter().enumerate() {
+        let earlier = urls[..second].iter().enumerate();
+        for (first, other) in earlier.filter(|(_, other)| other.shares_server_with(url)) {
+            let pair = format!("URLs {} and {}", first + 1, second + 1);
+            if url.database() == other.database() {
+                let message = format!("{pair} are the same server; name each server once");
+                return Err(Error::Config(message));
+            }
+            complain(&format!(
+                "warning: {pair} are databases of one server and fail together"
+            ));
+        }
+    }
+    if urls.len() == 2 {
+        complain("warning: a RedLock on two servers needs both; use three to tolerate a failure");
+    }
+    Ok(())
 }
 
 /// One server for people: a line, and three for each finding.

@@ -16,6 +16,7 @@ mod taking;
 mod unlock;
 mod wait;
 mod waiting;
+mod warnings;
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -32,6 +33,7 @@ use reaching::reach;
 
 /// Runs the command in a runtime of its own.
 pub(crate) fn run(config: Config) -> Exit {
+    warnings::install();
     // Renewals must go on while the main thread waits for a slow terminal.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -11,6 +11,7 @@
 mod support;
 
 mod compat;
+mod configuration;
 mod connections;
 mod doctor;
 mod forms;

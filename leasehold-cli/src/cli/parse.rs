@@ -1,0 +1,146 @@
+//! Parses the command line, and rejects input that clap would silently misread.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, CommandFactory, Error, FromArgMatches};
+use leasehold::StoreUrl;
+
+use super::{Cli, Global};
+
+impl Cli {
+    /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
+    pub(crate) fn try_parse() -> Result<Self, Error> {
+        let args = &Vec::from_iter(std::env::args_os());
+        let matches = Self::command().try_get_matches_from(args).map_err(redact)?;
+        let mut cli = Self::from_arg_matches(&matches)?;
+        keep_leading_options(args, &mut cli.global)?;
+        if let Some(run) = matches.subcommand_matches("run") {
+            reject_split_values(args, run)?;
+        }
+        Ok(cli)
+    }
+}
+
+/// Whether a misplaced argument looks like a connection string, which no message may quote.
+pub(crate) fn may_contain_password(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    ["://", "pass=", "password="]
+        .iter()
+        .any(|mark| text.contains(mark))
+}
+
+fn redact(mut error: Error) -> Error {
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidValue,
+        ContextKind::InvalidSubcommand,
+    ] {
+        if error
+            .get(kind)
+            .is_some_and(|value| may_contain_password(&value.to_string()))
+        {
+            error.insert(kind, ContextValue::String("<URL>".to_owned()));
+            let tip = "to select a store, use --url <URL>".into();
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+        }
+    }
+    error
+}
+
+/// Checks the global options before the subcommand. Clap discards them if the same option follows
+/// the subcommand, and does not detect conflicts between the two positions.
+fn keep_leading_options(args: &[OsString], global: &mut Global) -> Result<(), Error> {
+    let leading = Global::augment_args(clap::Command::new("leasehold"))
+        .allow_external_subcommands(true)
+        .ignore_errors(true)
+        .try_get_matches_from(args)?;
+    let mut urls = leading.get_many::<String>("url").unwrap_or_default();
+    if urls.any(|url| !global.url.contains(url)) {
+        return Err(usage(
+            "--url differs before and after the subcommand; put every --url on the same side",
+        ));
+    }
+    let file = leading.get_one::<PathBuf>("url_file");
+    if file.is_some() && file != global.url_file.as_ref() {
+        return Err(usage(
+            "--url-file is given twice; list every URL in one file",
+        ));
+    }
+    if global.url_file.is_some() && !global.url.is_empty() {
+        return Err(usage(
+            "--url cannot be used with --url-file; remove one of them",
+        ));
+    }
+    if leading.value_source("map_address") == Some(ValueSource::CommandLine) {
+        let pairs = leading.get_many::<(String, String)>("map_address");
+        for pair in pairs.unwrap_or_default() {
+            if !global.map_address.contains(pair) {
+                global.map_address.push(pair.clone());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Rejects an option value that continues into the lock names, as in `--lease 1h 30m job`.
+fn reject_split_values(args: &[OsString], run: &ArgMatches) -> Result<(), Error> {
+    let names: Vec<&String> = run.get_many("names").unwrap_or_default().collect();
+    // A single name is required, so it cannot be the rest of a value.
+    if names.len() < 2 {
+        return Ok(());
+    }
+    for (position, index) in run.indices_of("names").unwrap_or_default().enumerate() {
+        let name = names[position];
+        for (id, value) in values_at(run, index - 1) {
+            // The index of a global option may refer to the arguments before the subcommand.
+            let is_adjacent = |pair: &[OsString]| {
+                pair[0].to_string_lossy().ends_with(value) && pair[1] == name.as_str()
+            };
+            if !args.windows(2).any(is_adjacent) {
+                continue;
+            }
+            if id == "url" && name.contains("://") && name.parse::<StoreUrl>().is_ok() {
+                return Err(usage("--url takes one URL; repeat --url for each server"));
+            }
+            if run.try_get_one::<Duration>(id).is_ok()
+                && let Some(joined) = join_duration(value, &names[position..])
+            {
+                let option = id.replace('_', "-");
+                return Err(usage(&format!(
+                    "{name:?} after --{option} {value} would be read as a lock name; \
+                     write --{option} {joined}, or put the lock names before the option"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the ID and value of each argument with the given clap index.
+fn values_at(matches: &ArgMatches, index: usize) -> impl Iterator<Item = (&str, &str)> {
+    matches.ids().filter_map(move |id| {
+        let id = id.as_str();
+        let position = matches.indices_of(id)?.position(|each| each == index)?;
+        Some((id, matches.get_raw(id)?.nth(position)?.to_str()?))
+    })
+}
+
+/// Returns the longest duration that consists of `value` and some of the following words.
+fn join_duration(value: &str, following: &[&String]) -> Option<String> {
+    let (mut spaced, mut longest) = (value.to_owned(), None);
+    for word in following {
+        spaced = format!("{spaced} {}", word.to_lowercase());
+        if super::time(&spaced).is_ok() {
+            longest = Some(spaced.replace(' ', ""));
+        }
+    }
+    longest
+}
+
+fn usage(message: &str) -> Error {
+    Error::raw(ErrorKind::ArgumentConflict, format!("{message}\n"))
+}

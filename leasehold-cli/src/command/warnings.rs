@@ -1,0 +1,50 @@
+//! Prints the library's configuration warnings on stderr.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::sync::{Mutex, PoisonError};
+
+use tracing::field::Field;
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Metadata, Subscriber};
+
+use crate::output;
+
+/// Starts printing warnings. Each is printed once, however often the command retries connecting.
+pub(super) fn install() {
+    // This fails only if a subscriber is already installed.
+    let _ = tracing::subscriber::set_global_default(Printer::default());
+}
+
+#[derive(Default)]
+struct Printer {
+    printed: Mutex<BTreeSet<String>>,
+}
+
+impl Subscriber for Printer {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event() && metadata.target() == "leasehold::config"
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        event.record(&mut |_: &Field, message: &dyn Debug| {
+            let line = format!("warning: {message:?}");
+            let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
+            if printed.insert(line.clone()) {
+                output::complain(&line);
+            }
+        });
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
