@@ -9,6 +9,7 @@
 mod interleavings;
 mod quorum_model;
 mod stores;
+mod urls;
 
 /// Returns `thorough` if `LEASEHOLD_THOROUGH=1`, and `default` otherwise.
 fn iterations(default: usize, thorough: usize) -> usize {

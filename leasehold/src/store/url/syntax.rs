@@ -96,7 +96,7 @@ fn server(scheme: &str, topology: Topology, base: &str) -> Result<StoreUrl> {
         None if is_socket && base.starts_with('/') => ("", base),
         None => return Err(invalid(format!("it must begin with {scheme}://"))),
     };
-    if !is_socket && base.contains(',') && base.contains("://") {
+    if !is_socket && has_second_scheme(base) {
         return Err(invalid(
             "it contains a second scheme; list a master and its replicas as redis://host1,host2, \
              or use a RedLock with one URL for each independent server",
@@ -125,6 +125,14 @@ fn server(scheme: &str, topology: Topology, base: &str) -> Result<StoreUrl> {
         redacted: format!("{scheme}://{user}{at}{list}{path}").into(),
         warnings: Vec::new(),
     })
+}
+
+fn has_second_scheme(base: &str) -> bool {
+    let mut later = base
+        .split(',')
+        .skip(1)
+        .filter_map(|piece| piece.split_once("://"));
+    later.any(|(scheme, _)| parse_scheme(scheme).is_ok())
 }
 
 /// Returns the target and the rest of the path.
