@@ -13,6 +13,7 @@ mod errands;
 mod fair;
 mod fencing;
 mod golden;
+mod host_lists;
 mod permits;
 mod plain_wire;
 mod protocol_page;

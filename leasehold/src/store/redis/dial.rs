@@ -49,6 +49,8 @@ pub(super) struct Endpoint {
     pub(super) name: String,
     /// What is said of this client on a connection for commands.
     pub(super) introduction: Arc<Introduction>,
+    /// Set once the client has selected it as the only master of its host list.
+    pub(super) was_selected: Arc<AtomicBool>,
 }
 
 /// A host and a port. A server of a cluster may also be known by another name.
@@ -106,6 +108,7 @@ impl Endpoint {
             detours: Detours::parse(&settings.addresses)?,
             name: settings.name.clone(),
             introduction: Arc::clone(&settings.introduction),
+            was_selected: Arc::default(),
         })
     }
 

@@ -1,6 +1,9 @@
 //! Finds the one of several servers that is the master, and notices when it is none any more.
 
+mod unique;
+
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redis::Value;
@@ -13,6 +16,7 @@ use super::pubsub::Kind;
 use super::reply::text;
 use super::{error, script};
 use crate::error::{Error, Refusal, Result};
+use crate::model::Moment;
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
 use crate::store::{Clock, Introduction};
@@ -42,24 +46,43 @@ pub(super) struct Peer {
 ///
 /// Fails once each of them has failed. Until then who has failed is asked again: one that is silent
 /// must not hide for long that another one has become the master.
+///
+/// A client's first connection also fails if there are several masters, so it gives the other hosts
+/// a third of the connect timeout to reply. A reconnection does not wait, because leases are
+/// running out and the old master may never reply.
 pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
+    let is_reconnect = masters
+        .iter()
+        .any(|endpoint| endpoint.was_selected.load(Ordering::Relaxed));
     let mut dials = JoinSet::new();
     for endpoint in masters {
         dials.spawn(try_one(Arc::clone(endpoint), Duration::ZERO));
     }
     let mut failed: Vec<(Arc<Endpoint>, Error)> = vec![];
-    while let Some(dialled) = dials.join_next().await {
-        let (endpoint, error) = match dialled {
-            Ok(Ok(dialled)) => return Ok(dialled),
-            Ok(Err(why)) => why,
-            Err(ended) => return Err(Error::unavailable(ended.to_string())),
-        };
-        failed.retain(|(other, _)| !Arc::ptr_eq(other, &endpoint));
-        failed.push((Arc::clone(&endpoint), error));
-        if failed.len() == masters.len() {
-            break;
+    let (mut candidates, mut deadline) = (vec![], Moment::NEVER);
+    while candidates.len() + failed.len() < masters.len()
+        && let Some(Some(joined)) = Clock::Boot.limit(deadline, dials.join_next()).await
+    {
+        match joined.map_err(|ended| Error::unavailable(ended.to_string()))? {
+            Ok(dialled) if is_reconnect => return Ok(dialled),
+            Ok(dialled) => {
+                failed.retain(|(other, _)| !Arc::ptr_eq(other, &dialled.endpoint));
+                let wait = dialled.endpoint.connect_timeout() / 3;
+                deadline = deadline.min(Clock::Boot.now().after(wait));
+                candidates.push(dialled);
+            }
+            Err((endpoint, error)) => {
+                failed.retain(|(other, _)| !Arc::ptr_eq(other, &endpoint));
+                failed.push((Arc::clone(&endpoint), error));
+                dials.spawn(try_one(endpoint, AGAIN));
+            }
         }
-        dials.spawn(try_one(endpoint, AGAIN));
+    }
+    drop(dials);
+    if !candidates.is_empty() {
+        let master = unique::select(candidates).await?;
+        master.endpoint.was_selected.store(true, Ordering::Relaxed);
+        return Ok(master);
     }
     // What does not pass by itself first.
     failed.sort_by_key(|(_, error)| error.is_retryable());
