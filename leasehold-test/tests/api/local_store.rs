@@ -448,7 +448,7 @@ async fn a_worker_that_is_blocked_keeps_no_lock_file_from_others() {
     file.lock().unwrap();
     let mutex = a.mutex("{x}2");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    while hold_files(dir.path()) == 0 {
+    while testing::stats(&a).lines == 0 {
         tokio::task::yield_now().await;
     }
     file.unlock().unwrap();

@@ -1,12 +1,15 @@
 //! The directory: which one, and whether it can be trusted.
 
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
+use super::hold::{failed, is_at};
+use super::reserve;
 use crate::error::{Error, Result};
 
 /// The environment variable that names another directory.
@@ -39,8 +42,65 @@ const NETWORKED: [(u32, &str); 18] = [
     (0xBACB_ACBC, "a VMware folder"),
 ];
 
+/// The mode of new files. systemd-tmpfiles does not remove files that have the sticky bit, which
+/// protects them while no client is running.
+pub(super) const FILE_MODE: u32 = 0o1600;
+
+/// The store's directory, with a shared OS lock that makes systemd-tmpfiles skip it.
+#[derive(Debug)]
+pub(super) struct Directory {
+    path: PathBuf,
+    handle: Mutex<Handle>,
+}
+
+#[derive(Debug)]
+struct Handle {
+    file: File,
+    locked: bool,
+}
+
+impl Directory {
+    pub(super) fn open(explicit: Option<&Path>) -> Result<Self> {
+        let path = open(explicit)?;
+        let handle = Mutex::new(Handle::open(&path)?);
+        Ok(Self { path, handle })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether the path still leads to the directory that passed the checks.
+    pub(super) fn is_current(&self) -> bool {
+        let mut handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        // A cleaner may have had the directory locked when it was opened.
+        handle.locked = handle.locked || handle.file.try_lock_shared().is_ok();
+        is_at(&handle.file, &self.path)
+    }
+
+    /// Recreates the directory if it is missing, and repeats the checks: another user may have
+    /// created one at the same path.
+    pub(super) fn reopen(&self) -> Result<()> {
+        open(Some(&self.path)).map_err(|error| match error {
+            Error::Config(message) => Error::unavailable(message),
+            other => other,
+        })?;
+        *self.handle.lock().unwrap_or_else(PoisonError::into_inner) = Handle::open(&self.path)?;
+        Ok(())
+    }
+}
+
+impl Handle {
+    fn open(path: &Path) -> Result<Self> {
+        let file = reserve::open_unreserved(|| File::open(path))
+            .map_err(|error| failed(&format!("cannot open {}", path.display()), error))?;
+        let locked = file.try_lock_shared().is_ok();
+        Ok(Self { file, locked })
+    }
+}
+
 /// Finds, makes and checks the directory; makes what belongs in it.
-pub(super) fn open(explicit: Option<&Path>) -> Result<PathBuf> {
+fn open(explicit: Option<&Path>) -> Result<PathBuf> {
     let dir = choose(explicit, std::env::var_os(VARIABLE).as_deref())?;
     for part in [holds(&dir), sockets(&dir)] {
         make(&part).map_err(|error| refused(&part, &format!("cannot be made: {error}")))?;
@@ -101,7 +161,7 @@ fn have(dir: &Path, make: impl FnOnce(&Path) -> io::Result<()>) -> Result<PathBu
 }
 
 /// Makes a directory for this user alone, unless something of that name is there.
-fn make(dir: &Path) -> io::Result<()> {
+pub(super) fn make(dir: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         // On a read-only file system that is the answer even when the directory is there.

@@ -1,21 +1,23 @@
 //! Lock files: entering one, reading it, replacing what stands in it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::dir::FILE_MODE;
 use super::hold::{failed, is_at};
+use super::reserve::TransientFile;
 use super::slots::Slots;
 use crate::error::{Error, Result};
 use crate::model::Moment;
 use crate::op::State;
-use crate::store::Clock;
+use crate::store::{Clock, Outcome};
 
 /// How often a busy file is tried again at once. Most are busy for some microseconds.
 const AT_ONCE: u32 = 8;
@@ -43,10 +45,20 @@ pub(super) struct Record {
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     pub(super) waiters: BTreeMap<String, BTreeSet<String>>,
+    /// Whether only clients that read the token floor have written the file. Stored as a newline
+    /// after the JSON, which released clients accept and omit when they write.
+    #[serde(skip)]
+    pub(super) uses_floor: bool,
 }
 
 impl Record {
-    fn is_empty(&self) -> bool {
+    /// Reads a file without locking it. A concurrent write can cause a `Protocol` error.
+    pub(super) fn peek(path: &Path, boot: &str) -> Result<Option<Self>> {
+        let read = |file| Session::load(path, file)?.record(boot);
+        open(path, false)?.map(read).transpose()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
         self.state.is_empty() && self.waiters.is_empty()
     }
 
@@ -99,7 +111,7 @@ pub(super) fn is_lock_file(name: &str) -> bool {
 #[derive(Debug)]
 pub(super) struct Session {
     path: PathBuf,
-    file: File,
+    file: TransientFile,
     bytes: Vec<u8>,
     slots: Slots,
 }
@@ -120,6 +132,13 @@ pub(super) enum Unkept {
     Refused(Error),
     /// The old or the new one stands.
     Unknown(Error),
+}
+
+impl Unkept {
+    pub(super) fn into_error(self) -> Error {
+        let (Self::Refused(error) | Self::Unknown(error)) = self;
+        error
+    }
 }
 
 impl Session {
@@ -165,18 +184,20 @@ impl Session {
         }
     }
 
-    fn load(path: &Path, mut file: File) -> Result<Self> {
-        let regular = file
-            .metadata()
-            .map_err(|error| trouble(path, error))?
-            .is_file();
-        if !regular {
+    fn load(path: &Path, file: TransientFile) -> Result<Self> {
+        let metadata = file.metadata().map_err(|error| trouble(path, error))?;
+        if !metadata.is_file() {
             return Err(Error::protocol(format!("{} is no file", path.display())));
         }
         let mut bytes = vec![];
-        file.read_to_end(&mut bytes)
+        (&*file)
+            .read_to_end(&mut bytes)
             .map_err(|error| trouble(path, error))?;
         let slots = Slots::read(&bytes).map_err(|error| located(path, error))?;
+        if metadata.permissions().mode() & 0o7777 == 0o600 {
+            // Released clients create files without the sticky bit. Some systems refuse to set it.
+            let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
+        }
         Ok(Self {
             path: path.to_owned(),
             file,
@@ -187,8 +208,10 @@ impl Session {
 
     /// What stands in the file; of what was written before this boot, what outlives that.
     pub(super) fn record(&self, boot: &str) -> Result<Record> {
+        let uses_floor = self.payload().last().is_none_or(|last| *last == b'\n');
         let fresh = || Record {
             boot: boot.to_owned(),
+            uses_floor,
             ..Record::default()
         };
         if self.payload().is_empty() {
@@ -197,7 +220,10 @@ impl Session {
         let record: Record = serde_json::from_slice(self.payload())
             .map_err(|error| located(&self.path, Error::protocol(error.to_string())))?;
         Ok(if record.boot == boot {
-            record
+            Record {
+                uses_floor,
+                ..record
+            }
         } else {
             Record {
                 state: record.state.outlive(),
@@ -222,8 +248,11 @@ impl Session {
         if record.is_empty() && fs::remove_file(&self.path).is_ok() {
             return Ok(0);
         }
-        let payload = serde_json::to_vec(record)
+        let mut payload = serde_json::to_vec(record)
             .map_err(|error| Unkept::Refused(Error::protocol(error.to_string())))?;
+        if record.uses_floor {
+            payload.push(b'\n');
+        }
         if payload == self.payload() {
             return Ok(self.generation());
         }
@@ -240,6 +269,14 @@ impl Session {
         Ok(self.generation().max(1) + 1)
     }
 
+    /// Ends the session without a change, and removes the file if it never had a record.
+    pub(super) fn refuse<T>(self, error: Error) -> Outcome<T> {
+        if self.payload().is_empty() {
+            let _ = fs::remove_file(&self.path);
+        }
+        Outcome::Refused(error)
+    }
+
     fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
         let offset = u64::try_from(offset).unwrap_or(u64::MAX);
         self.file.write_all_at(bytes, offset)
@@ -250,11 +287,15 @@ impl Session {
     }
 }
 
-fn open(path: &Path, create: bool) -> Result<Option<File>> {
+fn open(path: &Path, create: bool) -> Result<Option<TransientFile>> {
     let no_link = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
     let mut options = OpenOptions::new();
-    options.read(true).write(true).create(create).mode(0o600);
-    match options.custom_flags(no_link).open(path) {
+    options
+        .read(true)
+        .write(true)
+        .create(create)
+        .mode(FILE_MODE);
+    match TransientFile::open(path, options.custom_flags(no_link)) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound && !create => Ok(None),
         Err(error) if path.is_symlink() || path.is_dir() => {

@@ -1,11 +1,17 @@
 //! Hold files: an OS lock that the kernel frees when the last process with it has ended.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::collections::{BTreeSet, HashMap};
+use std::fs::{self, File, FileTimes, OpenOptions, TryLockError};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, UNIX_EPOCH};
 
+use super::dir::{self, FILE_MODE};
+use super::file::is_lock_file;
+use super::reserve::{self, TransientFile};
+use super::standby::Standby;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Now, Ttl};
 use crate::op::queue::Keys;
@@ -16,11 +22,19 @@ use crate::op::{Operation, State, fair, mutex, permit, plain, rw};
 const UNFINISHED: &str = ".new";
 /// How often a hold file is made anew when a sweep takes it away before it is locked.
 const TRIES: usize = 100;
+/// The length of a hold file's first line. The second line is the name of its lock file.
+const BOND_LEN: u64 = 41;
+/// The minimum time between two checks that a hold file still exists.
+const REFRESH_INTERVAL_MS: u64 = 1_000;
+
+/// The holds that a client has or is acquiring.
+type Registry = Mutex<HashMap<HoldId, Weak<HoldFile>>>;
 
 /// The hold files of a directory.
 #[derive(Clone, Debug)]
 pub(super) struct Holds {
     dir: PathBuf,
+    own: Arc<Registry>,
 }
 
 /// The file whose OS lock keeps a hold alive.
@@ -29,9 +43,35 @@ pub(super) struct Holds {
 /// looks next frees the hold.
 #[derive(Debug)]
 pub(crate) struct HoldFile {
+    id: HoldId,
+    registry: Arc<Registry>,
     path: PathBuf,
     bond: Bond,
-    file: Mutex<Option<File>>,
+    phase: Mutex<Phase>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The hold has not been granted, and has no file.
+    Pending,
+    Locked {
+        file: File,
+        /// Whether another process may have a copy of the descriptor.
+        shared: bool,
+        refreshed_ms: u64,
+        standby: Option<Arc<Standby>>,
+    },
+    /// A transfer found no other process with the file open. The TTL applies until the release.
+    Unlocked,
+    /// The file was removed, or belongs to other processes.
+    Closed,
+}
+
+/// A hold file that no process has locked.
+#[derive(Debug)]
+pub(super) struct Stale {
+    /// The lock file that may list the hold. Released clients do not record it.
+    pub(super) lock_file: Option<String>,
 }
 
 /// What the OS lock means for the lease; stands in the hold file.
@@ -54,40 +94,56 @@ enum Pulse {
 
 impl Holds {
     pub(super) fn new(dir: PathBuf) -> Self {
-        Self { dir }
-    }
-
-    /// Makes and locks the hold file.
-    pub(super) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<HoldFile> {
-        let bond = Bond::new(term);
-        let path = self.path(hold);
-        let file = self
-            .make(&path, bond)
-            .map_err(|error| failed("a hold file cannot be made", error))?;
-        Ok(HoldFile {
-            path,
-            bond,
-            file: Mutex::new(Some(file)),
-        })
-    }
-
-    /// Under its own name a hold file is locked from the first moment, so nobody takes it for
-    /// that of a dead holder.
-    fn make(&self, path: &Path, bond: Bond) -> io::Result<File> {
-        for attempt in 0..TRIES {
-            let mut unfinished = path.as_os_str().to_owned();
-            unfinished.push(format!(".{attempt}{UNFINISHED}"));
-            let mut options = OpenOptions::new();
-            options.read(true).write(true).create(true).mode(0o600);
-            let file = options.open(&unfinished)?;
-            let finished = finish(&file, Path::new(&unfinished), path, bond);
-            if matches!(finished, Ok(true)) {
-                return Ok(file);
-            }
-            let _ = fs::remove_file(&unfinished);
-            finished?;
+        Self {
+            dir,
+            own: Arc::default(),
         }
-        Err(io::Error::other("it is taken away again and again"))
+    }
+
+    /// Registers a hold that is about to be requested. [`Self::sync_files`] creates its file when
+    /// it is granted, so a waiter uses no descriptor.
+    pub(super) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Arc<HoldFile> {
+        let file = Arc::new(HoldFile {
+            id: hold.clone(),
+            registry: Arc::clone(&self.own),
+            path: self.path(hold),
+            bond: Bond::new(term),
+            phase: Mutex::new(Phase::Pending),
+        });
+        lock(&self.own).insert(hold.clone(), Arc::downgrade(&file));
+        file
+    }
+
+    /// Creates or refreshes the files of this client's holds at `keys`. Call it before `state` is
+    /// written to `lock_file`. If it fails, it leaves no new file.
+    pub(super) fn sync_files(
+        &self,
+        state: &State,
+        keys: &[&str],
+        lock_file: &Path,
+        now: Now,
+    ) -> Result<()> {
+        let mut created = vec![];
+        let keys: BTreeSet<_> = keys.iter().collect();
+        for key in keys {
+            for hold in state.holds(key).iter().filter_map(|id| self.find_own(id)) {
+                match hold.sync(lock_file, now) {
+                    Ok(true) => created.push(hold),
+                    Ok(false) => {}
+                    Err(error) => {
+                        created.iter().for_each(|hold| hold.unlink(Phase::Pending));
+                        let dir = self.dir.display();
+                        let what = format!("cannot create a hold file for {key:?} in {dir}");
+                        return Err(failed(&what, error));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn find_own(&self, hold: &HoldId) -> Option<Arc<HoldFile>> {
+        lock(&self.own).get(hold)?.upgrade()
     }
 
     /// Brings the state up to what the kernel knows of the holders, then up to `now`: prolongs
@@ -130,16 +186,10 @@ impl Holds {
         let _ = fs::remove_file(self.path(hold));
     }
 
-    /// The files that nobody has locked: of dead holders, or left unfinished.
-    pub(super) fn stale(&self) -> io::Result<Vec<PathBuf>> {
-        let mut stale = vec![];
-        for entry in fs::read_dir(&self.dir)? {
-            let path = entry?.path();
-            if File::open(&path).is_ok_and(|file| file.try_lock_shared().is_ok()) {
-                stale.push(path);
-            }
-        }
-        Ok(stale)
+    /// The paths of all hold files, including unfinished ones.
+    pub(super) fn files(&self) -> io::Result<Vec<PathBuf>> {
+        let entries = reserve::open_unreserved(|| fs::read_dir(&self.dir))?;
+        entries.map(|entry| Ok(entry?.path())).collect()
     }
 
     fn path(&self, hold: &HoldId) -> PathBuf {
@@ -147,7 +197,21 @@ impl Holds {
     }
 
     fn pulse(&self, hold: &HoldId) -> io::Result<Pulse> {
-        let mut file = match File::open(self.path(hold)) {
+        if let Some(own) = self.find_own(hold)
+            && matches!(*lock(&own.phase), Phase::Locked { .. })
+        {
+            return Ok(Pulse::Alive(own.bond));
+        }
+        let path = self.path(hold);
+        let file = match TransientFile::open(&path, OpenOptions::new().read(true)) {
+            // Failing would also fail the renewals of our own holds in the same lock file.
+            Err(error) if reserve::is_exhausted(&error) => {
+                return Ok(if path.try_exists()? {
+                    Pulse::Alive(Bond::ASSUMED)
+                } else {
+                    Pulse::Unbound
+                });
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Pulse::Unbound),
             opened => opened?,
         };
@@ -158,14 +222,25 @@ impl Holds {
             Err(TryLockError::Error(error)) => return Err(error),
         };
         let mut text = vec![];
-        file.read_to_end(&mut text)?;
+        (&*file).read_to_end(&mut text)?;
         let bond = Bond::parse(&String::from_utf8_lossy(&text));
         Ok(match alive {
             true => Pulse::Alive(bond),
-            false if bond.yielding => Pulse::Unbound,
+            // A holder that forgets its hold unlinks and closes the file, possibly after our open.
+            false if bond.yielding || file.metadata()?.nlink() == 0 => Pulse::Unbound,
             false => Pulse::Dead,
         })
     }
+}
+
+/// Reads a hold file, unless a process has it locked or it cannot be read.
+pub(super) fn read_stale(path: &Path) -> Option<Stale> {
+    let file = reserve::open_unreserved(|| File::open(path)).ok()?;
+    file.try_lock_shared().ok()?;
+    let text = io::read_to_string(file).unwrap_or_default();
+    let is_valid = |name: &&str| is_lock_file(name) && !name.contains('/');
+    let lock_file = text.lines().nth(1).filter(is_valid).map(str::to_owned);
+    Some(Stale { lock_file })
 }
 
 /// Locks a hold file and gives it its name. False if a sweep came in between.
@@ -214,18 +289,87 @@ fn free(state: &mut State, key: &str, hold: &HoldId, now: Now) {
     }
 }
 
+impl Drop for HoldFile {
+    fn drop(&mut self) {
+        lock(&self.registry).remove(&self.id);
+    }
+}
+
 impl HoldFile {
+    /// Creates the file of a newly granted hold and returns `true`, or protects an existing file
+    /// from cleaners.
+    fn sync(&self, lock_file: &Path, now: Now) -> io::Result<bool> {
+        let mut phase = lock(&self.phase);
+        match &mut *phase {
+            Phase::Pending => {
+                *phase = Phase::Locked {
+                    file: self.create(lock_file)?,
+                    shared: false,
+                    refreshed_ms: now.mono_ms,
+                    standby: Standby::open(lock_file),
+                };
+                return Ok(true);
+            }
+            Phase::Locked {
+                file,
+                shared,
+                refreshed_ms,
+                standby,
+            } if now.mono_ms >= *refreshed_ms + REFRESH_INTERVAL_MS => {
+                *refreshed_ms = now.mono_ms;
+                *standby = Standby::open(lock_file);
+                // Failures are harmless: a hold without a file lasts for its TTL. That is also the
+                // safer choice for a shared file, since child processes would not have the new one.
+                if is_at(file, &self.path) {
+                    let time = UNIX_EPOCH + Duration::from_millis(now.epoch_ms);
+                    let _ = file.set_times(FileTimes::new().set_accessed(time).set_modified(time));
+                } else if !*shared && let Ok(new) = self.create(lock_file) {
+                    *file = new;
+                }
+            }
+            Phase::Locked { .. } | Phase::Unlocked | Phase::Closed => {}
+        }
+        Ok(false)
+    }
+
+    /// Locks the file before giving it its final name, so that its holder never appears dead.
+    fn create(&self, lock_file: &Path) -> io::Result<File> {
+        let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).mode(FILE_MODE);
+        for attempt in 0..TRIES {
+            let mut unfinished = self.path.as_os_str().to_owned();
+            unfinished.push(format!(".{attempt}{UNFINISHED}"));
+            let file = match reserve::open_unreserved(|| options.open(&unfinished)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    dir::make(self.path.parent().ok_or(error)?)?;
+                    continue;
+                }
+                opened => opened?,
+            };
+            let finished = file
+                .write_all_at(lock_file, BOND_LEN)
+                .and_then(|()| finish(&file, Path::new(&unfinished), &self.path, self.bond));
+            if matches!(finished, Ok(true)) {
+                return Ok(file);
+            }
+            let _ = fs::remove_file(&unfinished);
+            finished?;
+        }
+        Err(io::Error::other("another process keeps removing it"))
+    }
+
     /// A copy of the descriptor, for a child process to inherit.
     pub(crate) fn share(&self) -> Result<File> {
-        let file = self.lock();
-        let Some(file) = file.as_ref() else {
+        let mut phase = lock(&self.phase);
+        let Phase::Locked { file, shared, .. } = &mut *phase else {
             return Err(Error::unavailable("the hold file was given up"));
         };
-        let copy = file
-            .try_clone()
+        let copy = reserve::open_unreserved(|| file.try_clone())
             .map_err(|error| failed("the hold file cannot be copied", error))?;
         rustix::io::fcntl_setfd(&copy, rustix::io::FdFlags::empty())
             .map_err(|error| failed("the hold file cannot be inherited", error.into()))?;
+        *shared = true;
         Ok(copy)
     }
 
@@ -233,8 +377,8 @@ impl HoldFile {
     ///
     /// If none has, the hold lives by its TTL from here, so release it.
     pub(crate) fn yield_to_others(&self) -> bool {
-        let mut ours = self.lock();
-        let Some(file) = ours.take() else {
+        let mut phase = lock(&self.phase);
+        let Phase::Locked { file, .. } = &*phase else {
             return false;
         };
         // For a moment it may look as if the holder had died.
@@ -242,13 +386,19 @@ impl HoldFile {
             yielding: true,
             ..self.bond
         };
-        if yielding.write(&file).is_err() {
-            *ours = Some(file);
+        if yielding.write(file).is_err() {
             return false;
         }
-        drop(file);
-        let Ok(again) = OpenOptions::new().read(true).write(true).open(&self.path) else {
-            return false;
+        *phase = Phase::Unlocked;
+        let again = match TransientFile::open(&self.path, OpenOptions::new().read(true).write(true))
+        {
+            Ok(again) => again,
+            // Other processes may have the file. If none has, the hold expires after its TTL.
+            Err(error) if reserve::is_exhausted(&error) => {
+                *phase = Phase::Closed;
+                return true;
+            }
+            Err(_) => return false,
         };
         match again.try_lock_shared() {
             Err(TryLockError::WouldBlock) => {
@@ -256,12 +406,10 @@ impl HoldFile {
                 if let Err(error) = self.bond.write(&again) {
                     tracing::warn!(%error, "a hold file could not be handed over whole");
                 }
+                *phase = Phase::Closed;
                 true
             }
-            Ok(()) | Err(TryLockError::Error(_)) => {
-                *ours = Some(again);
-                false
-            }
+            Ok(()) | Err(TryLockError::Error(_)) => false,
         }
     }
 
@@ -269,17 +417,31 @@ impl HoldFile {
     ///
     /// Does nothing to a file that other processes have by now.
     pub(crate) fn remove(&self) {
-        if self.lock().take().is_some() {
-            let _ = fs::remove_file(&self.path);
-        }
+        self.unlink(Phase::Closed);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<File>> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+    fn unlink(&self, next: Phase) {
+        let mut phase = lock(&self.phase);
+        // Unlink before closing: an unlocked file would end a hold that was only forgotten.
+        if matches!(*phase, Phase::Locked { .. } | Phase::Unlocked) {
+            let _ = fs::remove_file(&self.path);
+        }
+        *phase = next;
     }
 }
 
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Bond {
+    /// Stands in for a hold file that cannot be opened. The TTL is the shortest for which
+    /// [`Self::prolong`] keeps the hold from expiring during the current operation.
+    const ASSUMED: Self = Self {
+        renewed: Some(3),
+        yielding: false,
+    };
+
     fn new(term: LeaseTerm) -> Self {
         let renewed = match term {
             LeaseTerm::Renewed {
@@ -339,7 +501,6 @@ impl Bond {
 
 /// Whether `path` still leads to this very file.
 pub(super) fn is_at(file: &File, path: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt;
     let identity = |seen: fs::Metadata| (seen.dev(), seen.ino());
     match (file.metadata(), fs::symlink_metadata(path)) {
         (Ok(have), Ok(there)) => identity(have) == identity(there),
@@ -349,9 +510,10 @@ pub(super) fn is_at(file: &File, path: &Path) -> bool {
 
 /// An I/O error before which nothing was changed.
 pub(super) fn failed(what: &str, error: io::Error) -> Error {
+    let advice = reserve::advice(&error).unwrap_or_default();
     Error::Unavailable {
-        message: format!("{what}: {error}"),
-        source: Some(std::sync::Arc::new(error)),
+        message: format!("{what}: {error}{advice}"),
+        source: Some(Arc::new(error)),
         outcome_unknown: false,
     }
 }
@@ -360,9 +522,9 @@ pub(super) fn failed(what: &str, error: io::Error) -> Error {
 mod tests {
     use super::*;
     use crate::model::ClientId;
-    use std::time::Duration;
 
     const KEY: &str = "name";
+    const LOCK_FILE: &str = "name-00000000";
     const TTL: u64 = 30_000;
 
     fn at(mono_ms: u64) -> Now {
@@ -373,16 +535,18 @@ mod tests {
         }
     }
 
-    /// A hold taken at zero, with its file.
-    fn held(holds: &Holds, max_hold: Option<Duration>) -> (State, HoldId, HoldFile) {
+    /// A hold that another client acquired at time zero, with its file.
+    fn held(holds: &Holds, max_hold: Option<Duration>) -> (State, HoldId, Arc<HoldFile>) {
         let hold = ClientId::random().hold(1);
         let ttl = Ttl::DEFAULT;
-        let file = holds
-            .bind(&hold, LeaseTerm::Renewed { ttl, max_hold })
-            .unwrap();
+        let holder = Holds::new(holds.dir.clone());
+        let file = holder.bind(&hold, LeaseTerm::Renewed { ttl, max_hold });
         let mut state = State::default();
         state.set_field(KEY, hold.as_str(), 1).unwrap();
         state.prolong(KEY, TTL, 0);
+        holder
+            .sync_files(&state, &[KEY], Path::new(LOCK_FILE), at(0))
+            .unwrap();
         (state, hold, file)
     }
 
@@ -415,7 +579,8 @@ mod tests {
         let (_dir, holds) = directory();
         let (mut state, hold, file) = held(&holds, None);
         drop(file);
-        assert_eq!(holds.stale().unwrap(), [holds.path(&hold)]);
+        let stale = read_stale(&holds.path(&hold)).unwrap();
+        assert_eq!(stale.lock_file.as_deref(), Some(LOCK_FILE));
         assert_eq!(holds.reclaim(&mut state, at(1)).unwrap(), [hold]);
         assert!(state.is_empty());
         assert_eq!(state.take_outbox().len(), 1);
@@ -471,7 +636,8 @@ mod tests {
             yielding: true,
             ..file.bond
         };
-        yielding.write(file.lock().as_ref().unwrap()).unwrap();
+        let writable = OpenOptions::new().write(true).open(&file.path).unwrap();
+        yielding.write(&writable).unwrap();
         assert_eq!(holds.pulse(&hold).unwrap(), Pulse::Alive(yielding));
         drop(file);
         assert!(holds.reclaim(&mut state, at(1)).unwrap().is_empty());
@@ -493,11 +659,25 @@ mod tests {
     #[test]
     fn a_hold_file_that_cannot_be_made_leaves_nothing() {
         let (_dir, holds) = directory();
-        let hold = ClientId::random().hold(1);
-        fs::create_dir(holds.path(&hold)).unwrap();
-        let error = holds.bind(&hold, LeaseTerm::Fixed(Ttl::DEFAULT));
+        let mut state = State::default();
+        let files = ["a", "b"].map(|key| {
+            let hold = ClientId::random().hold(1);
+            state.set_field(key, hold.as_str(), 1).unwrap();
+            holds.bind(&hold, LeaseTerm::Fixed(Ttl::DEFAULT))
+        });
+        fs::create_dir(&files[1].path).unwrap();
+        let error = holds.sync_files(&state, &["a", "b"], Path::new(LOCK_FILE), at(0));
         assert!(error.unwrap_err().is_retryable());
         assert_eq!(fs::read_dir(&holds.dir).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_holder_that_is_assumed_alive_does_not_expire() {
+        let (_dir, holds) = directory();
+        let (mut state, hold, _file) = held(&holds, None);
+        Bond::ASSUMED.prolong(&mut state, KEY, &hold, at(TTL * 5));
+        state.expire(TTL * 5);
+        assert_eq!(state.holds(KEY), [hold]);
     }
 
     #[test]

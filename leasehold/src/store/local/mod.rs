@@ -2,14 +2,19 @@
 //!
 //! The state of each hash tag is in a small file, changed under an OS lock ([`file`], [`slots`]).
 //! A hold is tied to its process by an OS lock on a file of its own ([`hold`]). Waiters are woken
-//! by datagrams, and look for themselves a few times a second ([`wake`]).
+//! by datagrams, and look for themselves a few times a second ([`wake`]). Unused files are removed
+//! by [`sweep`].
 
 #[cfg(test)]
 mod compat;
 mod dir;
 mod file;
 mod hold;
+mod reserve;
 mod slots;
+mod standby;
+mod sweep;
+mod tokens;
 mod wake;
 
 use std::fs;
@@ -23,8 +28,11 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
+use self::dir::Directory;
 use self::file::{Entry, Record, Session, Unkept};
 use self::hold::{Holds, failed};
+use self::reserve::Reservation;
+use self::sweep::Sweeper;
 use self::wake::{Bell, Listening, News, Ringer, Seen};
 use super::{Clock, Event, Events, Flight, Introduction, Outcome};
 use crate::error::{Error, Result};
@@ -32,14 +40,12 @@ use crate::model::{HoldId, LeaseTerm, Moment, Name};
 use crate::op::Operation;
 use crate::op::state::Announcement;
 
-pub(crate) use hold::HoldFile;
+pub(crate) type HoldFile = Arc<hold::HoldFile>;
 
 /// How often a waiter looks for holders that died.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long a file that somebody is in is waited for by calls that name no limit.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// What the files of clients' records begin with.
-const RECORDS: &str = "leasehold_client_";
 /// The line of every request: the file's OS lock puts them in order.
 const LINE: u64 = 1;
 
@@ -47,11 +53,11 @@ const LINE: u64 = 1;
 #[derive(Debug)]
 pub(crate) struct LocalStore {
     inner: Arc<Inner>,
-    tasks: [AbortHandle; 2],
+    tasks: [AbortHandle; 3],
 }
 
 struct Inner {
-    dir: PathBuf,
+    dir: Directory,
     /// Which boot this is.
     boot: String,
     holds: Holds,
@@ -61,7 +67,11 @@ struct Inner {
     listening: Mutex<Listening>,
     /// Somebody listens.
     begun: Notify,
+    /// The socket's file is missing.
+    rebind: Notify,
+    sweeper: Sweeper,
     runtime: Handle,
+    _reservation: Reservation,
 }
 
 impl Drop for LocalStore {
@@ -75,42 +85,52 @@ impl LocalStore {
     pub(crate) fn open(dir: Option<&Path>, events: Arc<dyn Events>) -> Result<Self> {
         let runtime = Handle::try_current()
             .map_err(|_| Error::config("the local store needs a tokio runtime"))?;
-        let dir = dir::open(dir)?;
+        let dir = Directory::open(dir)?;
+        let reservation =
+            Reservation::new().map_err(|error| failed("cannot reserve file descriptors", error))?;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")
             .map_err(|error| failed("the boot id cannot be read", error))?;
-        let wakes = dir::sockets(&dir);
+        let wakes = dir::sockets(dir.path());
         let sockets = || Ok((Ringer::new(wakes.clone())?, Bell::hang(&wakes)?));
         let (ringer, (bell, socket)) =
             sockets().map_err(|error| failed("a socket cannot be made", error))?;
         let inner = Arc::new(Inner {
             boot: boot.trim().to_owned(),
-            holds: Holds::new(dir::holds(&dir)),
+            holds: Holds::new(dir::holds(dir.path())),
             dir,
             bell,
             ringer,
             events,
             listening: Mutex::default(),
             begun: Notify::new(),
+            rebind: Notify::new(),
+            sweeper: Sweeper::default(),
             runtime,
+            _reservation: reservation,
         });
-        inner.sweep();
+        let backlog = inner.sweep();
+        let sweep = tokio::spawn(sweep::run(Arc::clone(&inner), backlog));
         let hear = tokio::spawn(hear(Arc::clone(&inner), socket));
         let look = tokio::spawn(look(Arc::clone(&inner)));
         Ok(Self {
             inner,
-            tasks: [hear.abort_handle(), look.abort_handle()],
+            tasks: [
+                hear.abort_handle(),
+                look.abort_handle(),
+                sweep.abort_handle(),
+            ],
         })
     }
 
     /// The directory, for telling the user.
     pub(crate) fn directory(&self) -> &Path {
-        &self.inner.dir
+        self.inner.dir.path()
     }
 
     /// What tells this directory from others.
     pub(crate) fn number(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        self.inner.dir.hash(&mut hasher);
+        self.inner.dir.path().hash(&mut hasher);
         hasher.finish()
     }
 
@@ -121,7 +141,11 @@ impl LocalStore {
         flight: &Flight,
         until: Moment,
     ) -> Outcome<O::Reply> {
-        let path = match self.inner.place(&op.keys()) {
+        let path = match self
+            .inner
+            .restore_directory()
+            .and_then(|()| self.inner.place(&op.keys()))
+        {
             Ok(path) => path,
             Err(error) => return Outcome::Refused(error),
         };
@@ -168,7 +192,10 @@ impl LocalStore {
     pub(crate) async fn names(&self, pattern: &str) -> Result<Vec<String>> {
         let until = Clock::Boot.now().after(PATIENCE);
         let mut found = vec![];
-        for path in self.inner.files()? {
+        self.inner.restore_directory()?;
+        let mut files = self.inner.files()?;
+        files.sort();
+        for path in files {
             let session = match Session::enter(&path, false, until).await {
                 Ok(Some(session)) => session,
                 Ok(None) => continue,
@@ -193,13 +220,24 @@ impl LocalStore {
         Ok(found)
     }
 
-    /// Makes and locks the hold file, before the hold is asked for.
+    /// Registers a hold before it is requested. Its file is created when it is granted.
     pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<HoldFile> {
-        self.inner.holds.bind(hold, term)
+        Ok(self.inner.holds.bind(hold, term))
     }
 }
 
 impl Inner {
+    /// Reopens a removed or replaced directory; the engine then revalidates its holds.
+    fn restore_directory(&self) -> Result<()> {
+        if !self.dir.is_current() {
+            self.dir.reopen()?;
+            let directory = self.dir.path().display();
+            tracing::warn!(%directory, "the lock directory was removed or replaced");
+            self.events.heard(Event::Reset);
+        }
+        Ok(())
+    }
+
     /// The file of all the keys.
     fn place(&self, keys: &[&str]) -> Result<PathBuf> {
         let mut place = None;
@@ -210,7 +248,7 @@ impl Inner {
             }
         }
         let file = place.ok_or_else(|| Error::protocol("a request without keys"))?;
-        Ok(self.dir.join(file))
+        Ok(self.dir.path().join(file))
     }
 
     /// Runs one operation on the file that is entered.
@@ -225,19 +263,33 @@ impl Inner {
             Ok(record) => record,
             Err(error) => return Outcome::Refused(error),
         };
+        let existed = !record.state.is_empty();
         let dead = match self.holds.reclaim(&mut record.state, now) {
             Ok(dead) => dead,
             Err(error) => return Outcome::Refused(error),
         };
-        let reply = match op.apply(&mut record.state, now) {
-            Ok(reply) => reply,
-            Err(error) => return Outcome::Refused(error),
+        let (reply, added_token) = match self.apply_with_floor(op, &mut record.state, now) {
+            Ok(applied) => applied,
+            Err(error) => return session.refuse(error),
         };
+        if let Err(error) = self
+            .holds
+            .sync_files(&record.state, &op.keys(), session.path(), now)
+        {
+            return session.refuse(error);
+        }
+        let exists = !record.state.is_empty();
         let doubted = flight.unanswered().is_some();
         flight.sent(LINE);
         match self.keep(session, record, &dead) {
             Ok(_) => {
                 flight.answered(LINE);
+                if existed && !exists {
+                    self.sweeper.count_removed();
+                } else if (added_token || (exists && !existed)) && self.sweeper.count_added() {
+                    // Inline, because a caller that never yields would starve a background task.
+                    self.sweep();
+                }
                 Outcome::Done(reply)
             }
             Err(Unkept::Refused(error)) => {
@@ -295,7 +347,7 @@ impl Inner {
         }
         let inner = Arc::clone(self);
         self.runtime.clone().spawn(async move {
-            let path = inner.dir.join(&file);
+            let path = inner.dir.path().join(&file);
             let until = Clock::Boot.now().after(PATIENCE);
             // If this fails, the next look makes up for it.
             if let Ok(Some(session)) = Session::enter(&path, true, until).await {
@@ -308,7 +360,8 @@ impl Inner {
     /// between them.
     fn look_at(&self, file: &str, regular: bool) -> bool {
         let wanted = !self.listening().within(file).is_empty();
-        match Session::try_enter(&self.dir.join(file), wanted) {
+        let enter = |()| Session::try_enter(&self.dir.path().join(file), wanted);
+        match self.restore_directory().and_then(enter) {
             Ok(Entry::Entered(session)) => self.attend(file, session, regular),
             Ok(Entry::Missing) => {}
             Ok(Entry::Busy) => return false,
@@ -374,47 +427,16 @@ impl Inner {
         }
     }
 
-    /// Removes what dead processes left, once no state needs it.
-    fn sweep(&self) {
-        let swept = self.ringer.sweep().and_then(|()| self.holds.stale());
-        let stale = match swept {
-            Ok(stale) => stale,
-            Err(error) => {
-                tracing::warn!(%error, "what dead processes left cannot be removed");
-                return;
-            }
-        };
-        let files = self.files().unwrap_or_default();
-        let files = || files.iter().filter_map(|path| path.file_name()?.to_str());
-        // Those that ran out. Nobody else looks into the file of a client that died.
-        for file in files().filter(|file| file.starts_with(RECORDS)) {
-            self.look_at(file, false);
-        }
-        if stale.is_empty() {
-            return;
-        }
-        // A dead holder's file is what tells that its hold is over: first free the holds.
-        let mut all = true;
-        for file in files() {
-            all &= self.look_at(file, false);
-        }
-        if all {
-            for path in stale {
-                let _ = fs::remove_file(path);
-            }
-        }
-    }
-
     fn files(&self) -> Result<Vec<PathBuf>> {
         let unreadable = |error| failed("the lock directory cannot be read", error);
         let mut files = vec![];
-        for entry in fs::read_dir(&self.dir).map_err(unreadable)? {
+        let entries = reserve::open_unreserved(|| fs::read_dir(self.dir.path()));
+        for entry in entries.map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
             if entry.file_name().to_str().is_some_and(file::is_lock_file) {
                 files.push(entry.path());
             }
         }
-        files.sort();
         Ok(files)
     }
 
@@ -426,10 +448,21 @@ impl Inner {
 }
 
 /// Passes on what other processes announce.
-async fn hear(inner: Arc<Inner>, socket: UnixDatagram) {
+async fn hear(inner: Arc<Inner>, mut socket: UnixDatagram) {
     let mut buffer = vec![];
     loop {
-        match wake::heard(&socket, &mut buffer).await {
+        let received = tokio::select! {
+            biased;
+            received = wake::heard(&socket, &mut buffer) => received,
+            () = inner.rebind.notified() => {
+                // Until this succeeds, waiters notice releases by polling.
+                if inner.bell.is_unlinked() && inner.dir.is_current() {
+                    socket = inner.bell.rebind().unwrap_or(socket);
+                }
+                continue;
+            }
+        };
+        match received {
             Ok(channel) => {
                 if inner.listening().heard(&channel) {
                     inner.events.heard(Event::Message(&channel));
@@ -449,6 +482,9 @@ async fn look(inner: Arc<Inner>) {
         if inner.listening().is_empty() {
             inner.begun.notified().await;
         }
+        if inner.bell.is_unlinked() {
+            inner.rebind.notify_one();
+        }
         tokio::time::sleep(LOOK).await;
         let files = inner.listening().files();
         for file in files {
@@ -461,7 +497,7 @@ async fn look(inner: Arc<Inner>) {
 impl std::fmt::Debug for Inner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Inner")
-            .field("dir", &self.dir)
+            .field("dir", &self.dir.path())
             .finish_non_exhaustive()
     }
 }
@@ -472,7 +508,7 @@ mod tests {
     use crate::model::{ClientId, Ttl};
     use crate::op::record::{Card, WriteRecord};
 
-    struct Nobody;
+    pub(super) struct Nobody;
 
     impl Events for Nobody {
         fn heard(&self, _: Event<'_>) {}

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::net::UnixDatagram;
 
+use super::{dir, reserve};
 use crate::op::state::Announcement;
 
 /// The longest announcement that is read; a longer name is found by looking.
@@ -32,21 +33,35 @@ impl Bell {
         for _ in 0..TRIES {
             // Random, since two containers may have the same process id.
             let (random, ..) = uuid::Uuid::new_v4().as_fields();
-            let base = format!("{}-{random:08x}", std::process::id());
-            let (unfinished, name) = (dir.join(format!("{base}.new")), format!("{base}.sock"));
+            let name = format!("{}-{random:08x}.sock", std::process::id());
             let path = dir.join(&name);
-            let made = StdDatagram::bind(&unfinished).and_then(|socket| {
-                fs::rename(&unfinished, &path)?;
-                socket.set_nonblocking(true)?;
-                UnixDatagram::from_std(socket)
-            });
-            match made {
+            match bind(&path) {
                 Ok(socket) => return Ok((Self { name, path }, socket)),
                 Err(error) => last = error,
             }
         }
         Err(last)
     }
+
+    /// Whether the socket's file was removed, so that no sender can reach it.
+    pub(super) fn is_unlinked(&self) -> bool {
+        !self.path.exists()
+    }
+
+    /// Binds a new socket under the same name, which the lock files already list.
+    pub(super) fn rebind(&self) -> io::Result<UnixDatagram> {
+        self.path.parent().map_or(Ok(()), dir::make)?;
+        bind(&self.path)
+    }
+}
+
+fn bind(path: &Path) -> io::Result<UnixDatagram> {
+    let unfinished = path.with_extension("new");
+    let socket = reserve::open_unreserved(|| StdDatagram::bind(&unfinished))?;
+    socket.set_nonblocking(true)?;
+    let socket = UnixDatagram::from_std(socket)?;
+    fs::rename(&unfinished, path)?;
+    Ok(socket)
 }
 
 impl Drop for Bell {

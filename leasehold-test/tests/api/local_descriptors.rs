@@ -1,0 +1,156 @@
+//! The local store in a process that runs out of file descriptors.
+
+use std::fs::File;
+use std::sync::mpsc::{self, TryRecvError};
+use std::time::Duration;
+
+use leasehold::{Client, Error, LeaseState};
+use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, isolated_async};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::timing::REPLY_TIMEOUT;
+
+const LIMIT: u64 = 128;
+
+/// Lowers the descriptor limit of the process and connects two clients to an empty store.
+async fn limited_clients() -> (Backend, Client, Client) {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, LIMIT, hard).unwrap();
+    let store = Backend::start(Kind::Local).await;
+    let url = store.url().unwrap();
+    let builder = || Client::builder().call_timeout(REPLY_TIMEOUT);
+    let first = builder().connect(&url).await.unwrap();
+    let second = builder().connect(&url).await.unwrap();
+    (store, first, second)
+}
+
+fn take_free_descriptors() -> Vec<File> {
+    std::iter::from_fn(|| File::open("/dev/null").ok()).collect()
+}
+
+fn assert_names_the_limit(error: &Error) {
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    assert!(!error.outcome_is_unknown(), "{error:?}");
+    let message = error.to_string();
+    assert!(message.contains(&format!("limit is {LIMIT}")), "{message}");
+    assert!(message.contains("ulimit -n"), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_descriptor_limit_refuses_new_holds_and_loses_none() {
+    isolated_async(async {
+        let (_store, client, other) = limited_clients().await;
+        let mut guards = vec![other.mutex("other").ttl(TTL).lock().await.unwrap()];
+        let refused = loop {
+            let mutex = client.mutex(&guards.len().to_string()).ttl(TTL);
+            match mutex.try_lock().await {
+                Ok(guard) => guards.push(guard.unwrap()),
+                Err(error) => break error,
+            }
+        };
+        assert!(guards.len() > 64, "a hold costs one descriptor");
+        sleep(PAST_TTL).await;
+        for guard in &guards {
+            assert_ne!(guard.lease().state(), LeaseState::Lost);
+        }
+        assert_names_the_limit(&refused);
+        let refused_mutex = client.mutex(&guards.len().to_string());
+        for guard in guards {
+            guard.release().await.unwrap();
+        }
+        assert!(refused_mutex.try_lock().await.unwrap().is_some());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn holds_survive_an_application_that_uses_every_descriptor() {
+    isolated_async(async {
+        let (_store, client, other) = limited_clients().await;
+        let first = client.rw_lock("rw").ttl(TTL).read().await.unwrap();
+        let second = other.rw_lock("rw").ttl(TTL).read().await.unwrap();
+        let id = other.mutex("m").ttl(TTL).lock().await.unwrap().forget();
+        let adopted = client.mutex("m").ttl(TTL).adopt(id).await.unwrap();
+        let mut files = take_free_descriptors();
+        let application = tokio::spawn(async move {
+            loop {
+                files.extend(take_free_descriptors());
+                sleep(Duration::from_millis(1)).await;
+            }
+        });
+        let new = client.mutex("new");
+        let (refused, ()) = tokio::join!(new.try_lock(), sleep(PAST_TTL));
+        assert_ne!(first.lease().state(), LeaseState::Lost);
+        assert_names_the_limit(&refused.unwrap_err());
+        assert!(other.mutex("m").try_lock().await.unwrap().is_none());
+        adopted.release().await.unwrap();
+        first.release().await.unwrap();
+        second.release().await.unwrap();
+        application.abort();
+    })
+    .await;
+}
+
+/// An overloaded accept loop takes any descriptor the moment that it is closed.
+#[tokio::test]
+async fn holds_survive_a_thread_that_competes_for_descriptors() {
+    isolated_async(async {
+        let (_store, client, other) = limited_clients().await;
+        let guard = client.mutex("m").ttl(TTL).lock().await.unwrap();
+        let first = client.rw_lock("rw").ttl(TTL).read().await.unwrap();
+        let second = other.rw_lock("rw").ttl(TTL).read().await.unwrap();
+        let mut files = take_free_descriptors();
+        let (stop, stopped) = mpsc::channel::<()>();
+        let application = std::thread::spawn(move || {
+            while stopped.try_recv() == Err(TryRecvError::Empty) {
+                files.extend(File::open("/dev/null"));
+            }
+        });
+        // Each query gives the thread a chance to take a spare descriptor.
+        let queries = async {
+            loop {
+                let _ = timeout(Duration::ZERO, client.mutex("free").is_locked()).await;
+                tokio::task::yield_now().await;
+            }
+        };
+        let _ = timeout(PAST_TTL, queries).await;
+        guard.release().await.unwrap();
+        first.release().await.unwrap();
+        second.release().await.unwrap();
+        drop(stop);
+        application.join().unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn waiters_use_no_descriptors() {
+    isolated_async(async {
+        let (_store, client, other) = limited_clients().await;
+        let writer = other.rw_lock("rw").write().await.unwrap();
+        let holder = other.fair_mutex("fair").lock().await.unwrap();
+        let free = take_free_descriptors().len();
+        let mut waiters = JoinSet::new();
+        for _ in 0..LIMIT {
+            let lock = client.rw_lock("rw");
+            waiters.spawn(async move { lock.read().await?.release().await });
+        }
+        for _ in 0..4 {
+            let lock = client.fair_mutex("fair");
+            waiters.spawn(async move { lock.lock().await?.release().await });
+        }
+        eventually("the readers and each fair waiter subscribe", async || {
+            assert_eq!(take_free_descriptors().len(), free);
+            leasehold::testing::stats(&client).live == 5
+        })
+        .await;
+        writer.release().await.unwrap();
+        holder.release().await.unwrap();
+        for result in timeout(HANG, waiters.join_all()).await.unwrap() {
+            result.unwrap();
+        }
+    })
+    .await;
+}

@@ -1,0 +1,361 @@
+//! Removes the files of expired names and dead processes, in bounded steps.
+//!
+//! A pass lists the directory once and visits the lock files in random order, so that processes
+//! which live for only one step still cover all of them over time. A step runs when the store
+//! opens, when it has grown, and on a timer.
+
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::file::{Entry, Record, Session, Unkept};
+use super::hold::failed;
+use super::{Inner, reserve, tokens};
+use crate::error::{Error, Result};
+use crate::model::{HoldId, Name, Now};
+use crate::op::State;
+use crate::op::queue::{Keys, Queue};
+use crate::store::Clock;
+
+/// The number of lock files that a step visits, and of hold files that a pass checks.
+const STEP: usize = 64;
+/// The number of new files or tokens that triggers a step. Well below [`STEP`], so that sweeping
+/// outpaces growth.
+const GROWTH_PER_STEP: usize = 16;
+/// Idle tokens are kept until the directory has more files, or one file more idle tokens.
+const TOKEN_THRESHOLD: usize = 128;
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The delay after a step that found a backlog.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The progress of a store's sweep.
+#[derive(Debug, Default)]
+pub(super) struct Sweeper {
+    pass: Mutex<Pass>,
+    growth: AtomicUsize,
+}
+
+#[derive(Debug, Default)]
+struct Pass {
+    unvisited: Vec<PathBuf>,
+    /// The number of listed lock files, less those that this pass found removed.
+    files: usize,
+    /// Unlocked hold files that do not name their lock file. Each is the only evidence that its
+    /// holder died, so it stays until every lock file has been visited.
+    stale_holds: Vec<PathBuf>,
+}
+
+/// The result of sweeping one lock file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Visit {
+    Kept,
+    Removed,
+    /// The file was busy or unreadable, and may still list dead holders.
+    Skipped,
+}
+
+/// What [`Inner::prune`] removed from a record.
+struct Pruned {
+    dead: Vec<HoldId>,
+    highest_token: Option<u64>,
+}
+
+impl Sweeper {
+    /// Counts a file or token that an operation added. Returns whether a step is due.
+    pub(super) fn count_added(&self) -> bool {
+        self.growth.fetch_add(1, Ordering::Relaxed) + 1 >= GROWTH_PER_STEP
+    }
+
+    /// Counts a file that an operation removed, so that lock/unlock cycles trigger no step.
+    pub(super) fn count_removed(&self) {
+        // A lost update only moves the next step slightly.
+        let growth = self.growth.load(Ordering::Relaxed).saturating_sub(1);
+        self.growth.store(growth, Ordering::Relaxed);
+    }
+}
+
+/// Sweeps for as long as the store is open.
+pub(super) async fn run(inner: Arc<Inner>, mut backlog: bool) {
+    loop {
+        let interval = if backlog {
+            BACKLOG_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        };
+        tokio::time::sleep(interval).await;
+        backlog = inner.sweep();
+    }
+}
+
+impl Inner {
+    /// Runs one step. Returns whether it removed enough files to suggest a backlog.
+    pub(super) fn sweep(&self) -> bool {
+        let Ok(mut pass) = self.sweeper.pass.try_lock() else {
+            return false;
+        };
+        // Growth during another thread's step is carried over.
+        let growth = &self.sweeper.growth;
+        let left = growth
+            .load(Ordering::Relaxed)
+            .saturating_sub(GROWTH_PER_STEP);
+        growth.store(left, Ordering::Relaxed);
+        match self.sweep_step(&mut pass) {
+            Ok(removed) => removed >= STEP / 4,
+            Err(error) => {
+                tracing::debug!(%error, "cannot sweep the lock directory");
+                false
+            }
+        }
+    }
+
+    fn sweep_step(&self, pass: &mut Pass) -> Result<usize> {
+        if !self.dir.is_current() {
+            return Ok(0);
+        }
+        // At the descriptor limit, leave the reserve to renewals.
+        reserve::open_unreserved(|| fs::File::open(self.dir.path()))
+            .map_err(|error| failed("cannot open the lock directory", error))?;
+        if pass.unvisited.is_empty() {
+            *pass = self.start_pass()?;
+        }
+        let before = pass.files;
+        let first = pass.unvisited.len().saturating_sub(STEP);
+        for path in pass.unvisited.drain(first..) {
+            match self.visit(&path, pass.files > TOKEN_THRESHOLD) {
+                Visit::Kept => {}
+                Visit::Removed => pass.files -= 1,
+                Visit::Skipped => pass.stale_holds.clear(),
+            }
+        }
+        if pass.unvisited.is_empty() {
+            for path in pass.stale_holds.drain(..) {
+                let _ = fs::remove_file(path);
+            }
+        }
+        Ok(before - pass.files)
+    }
+
+    fn start_pass(&self) -> Result<Pass> {
+        // A missing subdirectory has nothing to sweep, and is recreated when it is needed.
+        let _ = self.ringer.sweep();
+        let holds = shuffled(self.holds.files().unwrap_or_default());
+        let mut stale_holds = vec![];
+        for path in holds.into_iter().take(STEP) {
+            let Some(stale) = super::hold::read_stale(&path) else {
+                continue;
+            };
+            let Some(file) = stale.lock_file else {
+                stale_holds.push(path);
+                continue;
+            };
+            if self.visit(&self.dir.path().join(file), false) != Visit::Skipped {
+                let _ = fs::remove_file(path);
+            }
+        }
+        // Listed last, so that it includes every file that the dead holders wrote.
+        let unvisited = shuffled(self.files()?);
+        Ok(Pass {
+            files: unvisited.len(),
+            unvisited,
+            stale_holds,
+        })
+    }
+
+    fn visit(&self, path: &Path, crowded: bool) -> Visit {
+        self.try_visit(path, crowded).unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot sweep a lock file");
+            match error {
+                Error::Protocol(_) => Visit::Kept,
+                _ => Visit::Skipped,
+            }
+        })
+    }
+
+    fn try_visit(&self, path: &Path, crowded: bool) -> Result<Visit> {
+        // Lock only files that need a change: a process that is paused while it has a file locked
+        // blocks every user of that file.
+        if let Ok(Some(mut record)) = Record::peek(path, &self.boot) {
+            let pruned = self.prune(&mut record, crowded)?;
+            if !record.is_empty() && pruned.dead.is_empty() && pruned.highest_token.is_none() {
+                return Ok(Visit::Kept);
+            }
+        }
+        let session = match Session::try_enter(path, false)? {
+            Entry::Entered(session) => session,
+            Entry::Missing => return Ok(Visit::Removed),
+            Entry::Busy => return Ok(Visit::Skipped),
+        };
+        let mut record = session.record(&self.boot)?;
+        let pruned = self.prune(&mut record, crowded)?;
+        if let Some(token) = pruned.highest_token {
+            self.raise_floor(token)?;
+        }
+        let visit = if record.is_empty() {
+            Visit::Removed
+        } else {
+            Visit::Kept
+        };
+        self.keep(session, record, &pruned.dead)
+            .map_err(Unkept::into_error)?;
+        Ok(visit)
+    }
+
+    /// Removes expired keys, dead holders and waiters, and surplus tokens from `record`.
+    fn prune(&self, record: &mut Record, crowded: bool) -> Result<Pruned> {
+        let now = Clock::Boot.present();
+        let dead = self.holds.reclaim(&mut record.state, now)?;
+        record.forget(|socket| !self.ringer.knows(socket));
+        remove_abandoned_queues(&mut record.state, now);
+        let idle = tokens::idle(record, now);
+        let mut highest_token = None;
+        if crowded || idle.len() > TOKEN_THRESHOLD {
+            for (key, token) in idle {
+                record.state.remove(&key);
+                highest_token = highest_token.max(Some(token));
+            }
+        }
+        Ok(Pruned {
+            dead,
+            highest_token,
+        })
+    }
+}
+
+/// Removes fair queues whose waiters have all expired, if only tokens remain without them. Queue
+/// keys have no TTL.
+fn remove_abandoned_queues(state: &mut State, now: Now) {
+    let queue_keys = |key: &str| {
+        let lock = Name::new(key.split_once(':')?.1).ok()?;
+        (lock.line_key() == key).then(|| Keys::new(&lock))
+    };
+    let queues: Vec<_> = state.names().filter_map(queue_keys).collect();
+    if queues.is_empty() {
+        return;
+    }
+    let mut pruned = state.clone();
+    for keys in &queues {
+        if let Ok(mut queue) = Queue::take(&mut pruned, keys, now) {
+            queue.first();
+            queue.keep(&mut pruned);
+        }
+    }
+    if pruned.names().all(|key| tokens::lock_of(key).is_some()) {
+        *state = pruned;
+    }
+}
+
+fn shuffled(mut paths: Vec<PathBuf>) -> Vec<PathBuf> {
+    let random = RandomState::new();
+    paths.sort_by_cached_key(|path| random.hash_one(path.as_os_str()));
+    paths
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{ClientId, Ttl};
+    use crate::op::mutex::{Acquire, Acquired};
+    use crate::store::local::LocalStore;
+    use crate::store::local::tests::Nobody;
+
+    const TOKEN_KEY: &str = "redisson_lock_token:{x}";
+
+    /// A store with one lock file, whose record `fill` writes.
+    fn store_with(fill: impl FnOnce(&mut Record)) -> (tempfile::TempDir, LocalStore, PathBuf) {
+        let dir = tempfile::tempdir().unwrap();
+        let store = LocalStore::open(Some(&dir.path().join("locks")), Arc::new(Nobody)).unwrap();
+        let path = store.inner.place(&["x"]).unwrap();
+        let Entry::Entered(session) = Session::try_enter(&path, true).unwrap() else {
+            panic!("the file is busy");
+        };
+        let mut record = session.record(&store.inner.boot).unwrap();
+        fill(&mut record);
+        session.keep(&record).unwrap();
+        (dir, store, path)
+    }
+
+    #[tokio::test]
+    async fn a_swept_token_rises_after_the_clock_steps_back() {
+        let (_dir, store, path) = store_with(|record| record.state.put_text(TOKEN_KEY, "500"));
+        assert_eq!(store.inner.visit(&path, false), Visit::Kept);
+        assert_eq!(store.inner.visit(&path, true), Visit::Removed);
+        store.inner.raise_floor(400).unwrap();
+        let acquire = Acquire {
+            name: Name::new("x").unwrap(),
+            hold: ClientId::random().hold(1),
+            count: 1,
+            ttl: Ttl::DEFAULT,
+            token_key: Some(TOKEN_KEY.to_owned()),
+        };
+        let epoch = Now::new(Clock::Boot.now(), Duration::ZERO);
+        let applied = store
+            .inner
+            .apply_with_floor(&acquire, &mut State::default(), epoch);
+        assert!(matches!(applied, Ok((Acquired::Held(Some(token)), true)) if token.get() == 501));
+    }
+
+    #[tokio::test]
+    async fn a_token_stays_if_it_is_held_ahead_of_the_clock_or_from_a_released_client() {
+        let cases: [fn(&mut Record); 4] = [
+            |record| record.state.set_field("x", "holder", 1).unwrap(),
+            |record| record.state.set_field("{x}", "holder", 1).unwrap(),
+            |record| record.state.put_text(TOKEN_KEY, &i64::MAX.to_string()),
+            |record| record.uses_floor = false,
+        ];
+        for case in cases {
+            let (_dir, store, path) = store_with(|record| {
+                record.state.put_text(TOKEN_KEY, "500");
+                case(record);
+            });
+            let before = fs::read(&path).unwrap();
+            assert_eq!(store.inner.visit(&path, true), Visit::Kept);
+            assert_eq!(fs::read(&path).unwrap(), before);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_token_stays_if_the_floor_cannot_be_raised() {
+        let (_dir, store, path) = store_with(|record| record.state.put_text(TOKEN_KEY, "500"));
+        let _busy = Session::try_enter(&path.with_file_name("token.floor"), true).unwrap();
+        assert_eq!(store.inner.visit(&path, true), Visit::Skipped);
+        assert!(path.exists());
+    }
+
+    #[tokio::test]
+    async fn a_fair_queue_is_removed_once_its_waiters_have_expired() {
+        for (waiter_ttl_ms, expected) in [(0, Visit::Removed), (600_000, Visit::Kept)] {
+            let (_dir, store, path) = store_with(|record| {
+                let keys = Keys::new(&Name::new("x").unwrap());
+                let now = Clock::Boot.present();
+                let mut queue = Queue::take(&mut record.state, &keys, now).unwrap();
+                queue.stand(&ClientId::random().hold(1), waiter_ttl_ms);
+                queue.keep(&mut record.state);
+            });
+            assert_eq!(store.inner.visit(&path, false), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_dead_holders_file_stays_until_its_lock_is_released() {
+        // Released clients do not write the name of the lock file.
+        for lock_file in [String::new(), crate::store::local::file::name_for("x")] {
+            let hold = ClientId::random().hold(1);
+            let (_dir, store, path) =
+                store_with(|record| record.state.set_field("x", hold.as_str(), 1).unwrap());
+            let holds = path.with_file_name("holds");
+            for name in [hold.as_str(), "orphan"] {
+                fs::write(holds.join(name), format!("fixed\n{lock_file}")).unwrap();
+            }
+            let busy = Session::try_enter(&path, false).unwrap();
+            store.inner.sweep();
+            assert!(holds.join(hold.as_str()).exists());
+            drop(busy);
+            store.inner.sweep();
+            assert!(!path.exists());
+            assert_eq!(fs::read_dir(holds).unwrap().count(), 0);
+        }
+    }
+}
