@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use crate::engine::close::LiveHolds;
 use crate::engine::hub::Hub;
 use crate::engine::{Core, Identity, Limits, Names, presence};
 use crate::error::{Error, Result};
 use crate::lock::{
     Counter, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RwLock, Semaphore,
 };
-use crate::model::lease::CLIENT_CLOSED;
 use crate::model::{ClientId, Examined, Name, Owner};
+use crate::store::closable::Closable;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
 use crate::store::redis::{RedisStore, Settings, Trust};
@@ -200,28 +201,16 @@ impl Client {
     /// longer renewed, and end with their leases. Drop or release the guards first.
     /// [`Client::close_and_release`] gives them back as well.
     ///
+    /// If the store does not answer a release within the [call timeout], the lock is left to
+    /// expire. The client disconnects once no release is pending and no guard has a valid lease.
+    ///
+    /// [call timeout]: ClientBuilder::call_timeout
+    ///
     /// # Cancel safety
     ///
     /// Dropping the future leaves the client closed and the releases under way.
     pub async fn close(self) -> CloseReport {
-        let shared = &self.core.shared;
-        shared.life.end("`close` was called");
-        let until = self.core.call_limit();
-        let outstanding = shared.watchdog.holds();
-        for hold in &outstanding {
-            shared.presence.leaves(hold.end());
-            shared.watchdog.forget(hold);
-            // On this machine, too, it now lives by its TTL alone.
-            hold.claim.settle();
-        }
-        let _ = shared.clock.limit(until, self.core.debts.paid()).await;
-        self.core.withdraw(until).await;
-        let tally = self.core.debts.tally();
-        CloseReport {
-            released: tally.released,
-            unreleased: tally.owed + tally.asking + tally.abandoned,
-            outstanding: outstanding.len(),
-        }
+        self.close_with(LiveHolds::Keep).await
     }
 
     /// As [`Client::close`], but first tells the holders of all outstanding holds that these are
@@ -229,15 +218,17 @@ impl Client {
     ///
     /// Work that does not stop when its lease is lost goes on without the lock.
     pub async fn close_and_release(self) -> CloseReport {
-        let shared = &self.core.shared;
-        shared.life.end("`close` was called");
-        for hold in shared.watchdog.holds() {
-            hold.lose(CLIENT_CLOSED);
-            shared.watchdog.forget(&hold);
-            hold.detach();
-            self.core.debts.leave(&hold);
+        self.close_with(LiveHolds::Release).await
+    }
+
+    async fn close_with(self, live: LiveHolds) -> CloseReport {
+        let outstanding = self.core.close(live).await;
+        let tally = self.core.debts.tally();
+        CloseReport {
+            released: tally.released,
+            unreleased: tally.owed + tally.asking + tally.abandoned,
+            outstanding,
         }
-        self.close().await
     }
 
     pub(crate) fn identity(&self) -> &StoreIdentity {
@@ -546,7 +537,8 @@ impl ClientBuilder {
             Target::Local(path) => Store::Local(LocalStore::open(path.as_deref(), events)?),
             _ => {
                 let settings = self.settings(&url, &introduction)?;
-                Store::Redis(RedisStore::connect(text, settings, events).await?)
+                let store = RedisStore::connect(text, settings, events).await?;
+                Store::Redis(Closable::new(store))
             }
         };
         store.introduce(&introduction).await;

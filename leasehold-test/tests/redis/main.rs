@@ -24,6 +24,7 @@ mod redis_store;
 mod rights;
 mod rw_wire;
 mod scripts;
+mod shutdown;
 mod smoke;
 mod support;
 mod tls;

@@ -134,6 +134,11 @@ impl Hold {
         self.wait(|| self.over().is_some(), Duration::ZERO).await;
     }
 
+    /// Returns when the hold has ended, or this client is no longer responsible for releasing it.
+    pub(crate) async fn ended_or_detached(&self) {
+        self.wait(|| !self.is_usable(), Duration::ZERO).await;
+    }
+
     /// Returns when at most `margin` is left of the lease, or nothing is held any more.
     pub(crate) async fn ends_within(&self, margin: Duration) {
         self.wait(|| self.remaining() <= margin, margin).await;
@@ -213,6 +218,7 @@ impl Hold {
         });
         if held {
             self.observer.holds(-1.0);
+            self.ended.notify_waiters();
         }
     }
 

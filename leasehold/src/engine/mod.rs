@@ -7,6 +7,7 @@ pub(crate) mod ballot;
 pub(crate) mod bond;
 pub(crate) mod chance;
 pub(crate) mod claim;
+pub(crate) mod close;
 pub(crate) mod held;
 pub(crate) mod hold;
 pub(crate) mod hub;

@@ -10,6 +10,7 @@ use tracing::{Instrument, Span};
 
 use super::release::Retry;
 use super::{Claim, Hold, Shared, Tenure};
+use crate::error::Error;
 use crate::model::Moment;
 use crate::store::{Boxed, Outcome};
 use crate::sync::task::{self, JoinSet};
@@ -242,9 +243,17 @@ impl Reaper {
 }
 
 async fn pay(shared: Arc<Shared>, debt: Debt, tally: Arc<Books>, span: Span) {
-    let paid = match &debt {
-        Debt::Step(tenure) => step(&shared, tenure, debt.ttl()).await,
-        Debt::Claim(_) | Debt::Hold(_) => free(&shared, debt.claim(), debt.ttl()).await,
+    let retries = async {
+        match &debt {
+            Debt::Step(tenure) => step(&shared, tenure, debt.ttl()).await,
+            Debt::Claim(_) | Debt::Hold(_) => free(&shared, debt.claim(), debt.ttl()).await,
+        }
+    };
+    let paid = tokio::select! {
+        biased;
+        paid = retries => paid,
+        // Permits without a lease never expire, so their rollback keeps all of its retries.
+        () = shared.close_timeout(), if debt.claim().kind.leases() => false,
     };
     if !matches!(debt, Debt::Step(_)) {
         let outcome = if paid { "freed" } else { "unanswered" };
@@ -293,6 +302,7 @@ async fn release(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
     loop {
         let error = match claim.release(&shared.store, end).await {
             Outcome::Done(_) => return true,
+            Outcome::Refused(Error::Closed(_)) => return false,
             Outcome::Refused(error) if !error.is_retryable() => {
                 tracing::warn!(lock = claim.name.as_str(), %error, "a release was refused");
                 return false;

@@ -177,8 +177,8 @@ impl<S: Side> Guard<S> {
     ///
     /// [`Error::Lost`] if the hold had ended before. [`Error::Timeout`], [`Error::Unavailable`]
     /// and [`Error::Refused`] if the store did not take the release yet. [`Error::Closed`] after
-    /// the client was closed: the lock is given back all the same, in the background, for as long
-    /// as the client's runtime lives.
+    /// the client was closed: the client still releases the lock in the background, and retries
+    /// for one call timeout.
     ///
     /// # Cancel safety
     ///

@@ -6,6 +6,7 @@
 //! the store was made with.
 
 pub(crate) mod clock;
+pub(crate) mod closable;
 pub(crate) mod errand;
 mod introduction;
 pub(crate) mod local;
@@ -23,6 +24,7 @@ use crate::model::{Examined, Finding, HoldId, LeaseTerm, Moment, Name, Origin, S
 use crate::op::Operation;
 
 pub(crate) use clock::Clock;
+use closable::Closable;
 use errand::Errand;
 pub(crate) use introduction::Introduction;
 
@@ -112,7 +114,7 @@ impl Flight {
 pub(crate) enum Store {
     Memory(memory::MemoryStore),
     Local(local::LocalStore),
-    Redis(redis::RedisStore),
+    Redis(Closable<redis::RedisStore>),
 }
 
 impl Store {
@@ -129,7 +131,10 @@ impl Store {
             Self::Memory(store) => store.run(op).await,
             // Boxed, so that a call to a server has no room for what is done with files.
             Self::Local(store) => Box::pin(store.run(op, flight, until)).await,
-            Self::Redis(store) => store.run(op, flight, until).await,
+            Self::Redis(store) => match store.get() {
+                Ok(store) => store.run(op, flight, until).await,
+                Err(closed) => Outcome::Refused(closed),
+            },
         }
     }
 
@@ -137,7 +142,7 @@ impl Store {
     pub(crate) fn takes_errands(&self) -> bool {
         match self {
             Self::Memory(_) | Self::Local(_) => false,
-            Self::Redis(store) => store.takes_errands(),
+            Self::Redis(store) => store.get().is_ok_and(|store| store.takes_errands()),
         }
     }
 
@@ -152,7 +157,11 @@ impl Store {
     ) {
         match self {
             Self::Memory(_) | Self::Local(_) => {}
-            Self::Redis(store) => store.send(op, flight, until, errand),
+            Self::Redis(store) => {
+                if let Ok(store) = store.get() {
+                    store.send(op, flight, until, errand);
+                }
+            }
         }
     }
 
@@ -160,7 +169,7 @@ impl Store {
     pub(crate) fn has(&self, line: u64) -> bool {
         match self {
             Self::Memory(_) | Self::Local(_) => true,
-            Self::Redis(store) => store.has(line),
+            Self::Redis(store) => store.get().is_ok_and(|store| store.has(line)),
         }
     }
 
@@ -178,7 +187,11 @@ impl Store {
         match self {
             Self::Memory(store) => store.listen(channel),
             Self::Local(store) => store.listen(name, channel),
-            Self::Redis(store) => store.listen(channel),
+            Self::Redis(store) => {
+                if let Ok(store) = store.get() {
+                    store.listen(channel);
+                }
+            }
         }
     }
 
@@ -186,7 +199,11 @@ impl Store {
         match self {
             Self::Memory(store) => store.unlisten(channel),
             Self::Local(store) => store.unlisten(name, channel),
-            Self::Redis(store) => store.unlisten(channel),
+            Self::Redis(store) => {
+                if let Ok(store) = store.get() {
+                    store.unlisten(channel);
+                }
+            }
         }
     }
 
@@ -211,7 +228,7 @@ impl Store {
         match self {
             Self::Memory(_) => 0,
             Self::Local(store) => store.slot(name),
-            Self::Redis(store) => store.slot(name),
+            Self::Redis(store) => store.get().map_or(0, |store| store.slot(name)),
         }
     }
 
@@ -219,7 +236,7 @@ impl Store {
     pub(crate) fn is_there(&self) -> bool {
         match self {
             Self::Memory(_) | Self::Local(_) => true,
-            Self::Redis(store) => store.is_there(),
+            Self::Redis(store) => store.get().is_ok_and(|store| store.is_there()),
         }
     }
 
@@ -227,7 +244,7 @@ impl Store {
     pub(crate) fn known_origin(&self) -> Option<Origin> {
         match self {
             Self::Memory(_) | Self::Local(_) => None,
-            Self::Redis(store) => store.known_origin(),
+            Self::Redis(store) => store.get().ok()?.known_origin(),
         }
     }
 
@@ -240,7 +257,13 @@ impl Store {
         match self {
             Self::Memory(store) => lasting(store.number()),
             Self::Local(store) => lasting(store.number()),
-            Self::Redis(store) => store.origin(name, until).await,
+            Self::Redis(store) => match store.get() {
+                Ok(store) => store.origin(name, until).await,
+                Err(_) => Origin {
+                    since: Some(Clock::Boot.now()),
+                    store: None,
+                },
+            },
         }
     }
 
@@ -249,7 +272,7 @@ impl Store {
         match self {
             Self::Memory(store) => Ok(store.names(pattern)),
             Self::Local(store) => store.names(pattern).await,
-            Self::Redis(store) => store.names(pattern, until).await,
+            Self::Redis(store) => store.get()?.names(pattern, until).await,
         }
     }
 
@@ -267,7 +290,7 @@ impl Store {
                 let what = store.directory().display().to_string();
                 alone("this machine", what, "machines, and users of one,")
             }
-            Self::Redis(store) => store.examine(prefix).await,
+            Self::Redis(store) => store.get()?.examine(prefix).await,
         }
     }
 
@@ -275,7 +298,19 @@ impl Store {
     pub(crate) async fn cut(&self, line: u64) {
         match self {
             Self::Memory(_) | Self::Local(_) => {}
-            Self::Redis(store) => store.cut(line).await,
+            Self::Redis(store) => {
+                if let Ok(store) = store.get() {
+                    store.cut(line).await;
+                }
+            }
+        }
+    }
+
+    /// Closes the connections to a server and stops reconnecting. Later requests are refused.
+    pub(crate) fn disconnect(&self) {
+        match self {
+            Self::Memory(_) | Self::Local(_) => {}
+            Self::Redis(store) => store.close(),
         }
     }
 

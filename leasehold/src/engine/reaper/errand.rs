@@ -14,20 +14,28 @@ impl Core {
     /// Has a hold given back that nobody will release.
     pub(crate) fn leave(&self, hold: &Arc<Hold>) {
         if !hold.is_detached() {
+            // Count the release first: a closed client disconnects when its last hold ends and no
+            // release is pending.
+            self.debts.owed.change(|tally| tally.owed += 1);
             self.end(hold);
-            self.pay(Debt::Hold(Arc::clone(hold)));
+            self.submit(Debt::Hold(Arc::clone(hold)));
         }
     }
 
     /// Sends a release, right behind what is out over the same connection. The reaper does what
     /// this does not get done.
     pub(in crate::engine) fn pay(&self, debt: Debt) {
+        self.debts.owed.change(|tally| tally.owed += 1);
+        self.submit(debt);
+    }
+
+    /// Sends a release that is already counted as pending.
+    fn submit(&self, debt: Debt) {
         let store = &self.shared.store;
         let letter = debt.claim().letter().filter(|_| store.takes_errands());
         let Some(letter) = letter else {
-            return self.debts.send(debt);
+            return self.debts.queue(debt, Span::none());
         };
-        self.debts.owed.change(|tally| tally.owed += 1);
         let payment = Payment {
             debts: self.debts.clone(),
             observer: Arc::clone(&self.shared.observer),

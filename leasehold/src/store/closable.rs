@@ -1,0 +1,30 @@
+//! A shared value that can be dropped before its owner.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use crate::error::{Error, Result};
+
+/// Holds a store until the client disconnects. Dropping the store stops all of its tasks.
+#[derive(Debug)]
+pub(crate) struct Closable<T>(RwLock<Option<Arc<T>>>);
+
+impl<T> Closable<T> {
+    pub(crate) fn new(store: T) -> Self {
+        Self(RwLock::new(Some(Arc::new(store))))
+    }
+
+    /// Returns the store, or [`Error::Closed`].
+    pub(super) fn get(&self) -> Result<Arc<T>> {
+        let slot = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        slot.clone().ok_or(Error::Closed("`close` was called"))
+    }
+
+    /// Drops the store as soon as the requests that are using it have finished.
+    pub(super) fn close(&self) {
+        let mut slot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let store = slot.take();
+        // Unlock first: dropping the store drops queued requests, which may call `get`.
+        drop(slot);
+        drop(store);
+    }
+}
