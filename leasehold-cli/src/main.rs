@@ -18,15 +18,12 @@ use clap::error::{ContextKind, ContextValue};
 
 use crate::cli::{Cli, Command};
 use crate::exit::Exit;
-use crate::supervise::SUPERVISE;
+use crate::supervise::Role;
 
 fn main() -> ExitCode {
     // Not among the commands, so that no help and no completion knows of it.
-    let mut words = std::env::args_os();
-    if words.nth(1).is_some_and(|word| word == SUPERVISE) {
-        return parsed(cli::Supervise::try_parse_from(std::env::args_os().skip(1)))
-            .map_or_else(|wrong| wrong, supervise::work)
-            .leave();
+    if let Some(role) = Role::from_args() {
+        return role.run().leave();
     }
     parsed(Cli::try_parse())
         .map_or_else(|wrong| wrong, run)

@@ -1,9 +1,12 @@
 //! The signals that `run` and its supervisor do not die of.
 
+use std::fmt::Display;
 use std::future::poll_fn;
 use std::io;
+use std::ops::BitOr;
 use std::task::Poll;
 
+use rustix::process::Pid;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Signals that are passed to the command; before there is one, all but the last end the wait.
@@ -15,6 +18,14 @@ const PASSED: [SignalKind; 7] = [
     SignalKind::user_defined1(),
     SignalKind::user_defined2(),
     SignalKind::window_change(),
+];
+
+/// The signals that ask a program to exit.
+const TERMINATING: [SignalKind; 4] = [
+    SignalKind::terminate(),
+    SignalKind::interrupt(),
+    SignalKind::hangup(),
+    SignalKind::quit(),
 ];
 
 /// The signals that reach this process, from the moment that this is made.
@@ -71,14 +82,7 @@ impl Signals {
 
 /// Whether this signal is one by which people and service managers end a program.
 pub(crate) fn asks_to_end(number: i32) -> bool {
-    [
-        SignalKind::terminate(),
-        SignalKind::interrupt(),
-        SignalKind::hangup(),
-        SignalKind::quit(),
-    ]
-    .iter()
-    .any(|kind| kind.as_raw_value() == number)
+    TERMINATING.contains(&SignalKind::from_raw(number))
 }
 
 /// What arrived.
@@ -99,21 +103,74 @@ pub(crate) fn catch(kinds: &[SignalKind]) -> io::Result<Vec<(i32, Signal)>> {
     kinds
         .iter()
         .map(|kind| (kind.as_raw_value(), *kind))
-        .filter(|(number, _)| ignored & (1 << (number - 1)) == 0)
+        .filter(|(number, _)| !ignored.contains(SignalSet::of(*number)))
         .map(|(number, kind)| Ok((number, signal(kind)?)))
         .collect()
 }
 
-/// The set of ignored signals, bit n - 1 for signal n.
-fn ignored() -> u64 {
-    std::fs::read_to_string("/proc/self/status")
-        .ok()
-        .as_deref()
-        .and_then(|status| {
-            status
-                .lines()
-                .find_map(|line| line.strip_prefix("SigIgn:"))
-                .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        })
-        .unwrap_or(0)
+/// The terminating signals that this process does not ignore.
+pub(crate) fn terminating() -> impl Iterator<Item = i32> {
+    let ignored = ignored();
+    let numbers = TERMINATING.iter().map(SignalKind::as_raw_value);
+    numbers.filter(move |&number| !ignored.contains(SignalSet::of(number)))
+}
+
+fn ignored() -> SignalSet {
+    SignalSet::read("self", "SigIgn:")
+}
+
+/// A signal mask as in `/proc/PID/status`: bit n - 1 stands for signal n.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SignalSet(u64);
+
+impl SignalSet {
+    pub(crate) fn ignored_by(pid: Pid) -> Self {
+        Self::read(pid.as_raw_nonzero(), "SigIgn:")
+    }
+
+    pub(crate) fn pending_for(pid: Pid) -> Self {
+        Self::read(pid.as_raw_nonzero(), "ShdPnd:")
+    }
+
+    /// The intersection with [`terminating`].
+    pub(crate) fn only_terminating(self) -> Self {
+        let mask = terminating().map(Self::of).fold(Self(0), BitOr::bitor);
+        Self(self.0 & mask.0)
+    }
+
+    pub(crate) fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    fn of(number: i32) -> Self {
+        Self(1 << (number - 1))
+    }
+
+    /// Returns the empty set if the process is gone.
+    fn read(process: impl Display, label: &str) -> Self {
+        let status = std::fs::read(format!("/proc/{process}/status")).unwrap_or_default();
+        String::from_utf8_lossy(&status)
+            .lines()
+            .find_map(|line| line.strip_prefix(label))
+            .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+            .map_or(Self(0), Self)
+    }
+}
+
+impl From<rustix::process::Signal> for SignalSet {
+    fn from(signal: rustix::process::Signal) -> Self {
+        Self::of(signal.as_raw())
+    }
+}
+
+impl BitOr for SignalSet {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
 }

@@ -21,7 +21,7 @@ use crate::exit::Exit;
 use crate::output::{complain, escaped, span};
 use crate::place::Place;
 use crate::signals::{Caught, Signals, asks_to_end};
-use crate::supervise::{Attendant, Job, Order, Report, bury_orphans, terminal};
+use crate::supervise::{Attendant, HOLD_VARIABLE, Job, Order, Report, bury_orphans, terminal};
 
 /// How often the lease is looked at, for the supervisor.
 const LOOK: Duration = Duration::from_millis(100);
@@ -188,7 +188,8 @@ impl Watch<'_> {
         let end = loop {
             tokio::select! {
                 report = attendant.next() => match report {
-                    Some(Report::Started(_)) => {}
+                    Some(Report::Monitor(_) | Report::Started(_)) => {}
+                    Some(Report::Draining(pid)) => self.report_drain(pid),
                     Some(Report::Stopped(signal)) => self.stopped(signal, &mut attendant).await,
                     Some(Report::Ending) => self.lose(),
                     Some(Report::Stuck(count)) => stuck(count),
@@ -250,7 +251,7 @@ impl Watch<'_> {
         let mut environment = vec![
             ("LEASEHOLD_NAME", lines(self.task.locks.in_order())),
             (
-                "LEASEHOLD_HOLD",
+                HOLD_VARIABLE,
                 lines(holds.iter().map(|(hold, _)| hold.to_string()).collect()),
             ),
             (
@@ -275,10 +276,20 @@ impl Watch<'_> {
                     _ => Exit::CannotStart,
                 }
             }
-            Report::Started(_) | Report::Stopped(_) | Report::Ending | Report::Stuck(_) => {
-                Exit::Internal
-            }
+            Report::Monitor(_)
+            | Report::Draining(_)
+            | Report::Started(_)
+            | Report::Stopped(_)
+            | Report::Ending
+            | Report::Stuck(_) => Exit::Internal,
         }
+    }
+
+    fn report_drain(&self, pid: i32) {
+        let name = self.task.locks.in_order().join(" and ");
+        complain(&format!(
+            "the command has exited; holding {name} until its descendants exit, including pid {pid}"
+        ));
     }
 
     /// Says once that the command has to end.

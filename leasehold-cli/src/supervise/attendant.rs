@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io;
+use std::io::{self, PipeWriter};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream as StdStream;
 use std::process::Stdio;
@@ -15,9 +15,10 @@ use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
 use super::link::{Received, Sender};
-use super::processes::{descendants, signal_all};
+use super::processes::{all_reaped, descendants, reap_exited, signal_all};
+use super::role::Role;
 use super::wire::{Order, Report};
-use super::{LEAD, STUBBORN, SUPERVISE, clock, link, terminal};
+use super::{STUBBORN, clock, kill_time, link, program, terminal};
 
 /// What is to be supervised.
 #[derive(Debug)]
@@ -37,6 +38,9 @@ pub(crate) struct Attendant {
     reports: Received,
     orders: Sender,
     group: Option<Pid>,
+    monitor: Option<Pid>,
+    /// The monitor kills the command's descendants once this and the supervisor's copy are closed.
+    _liveness: PipeWriter,
     told: u64,
     in_front: bool,
 }
@@ -52,16 +56,21 @@ impl Attendant {
             // It goes over the socket; inherited by number, the command would have it twice.
             fcntl_setfd(hold_file, FdFlags::CLOEXEC)?;
         }
-        let mut descriptors = vec![stdin.as_fd(), stdout.as_fd()];
+        let argv_file = program::argv_file(job.command)?;
+        let (liveness_reader, liveness_writer) = io::pipe()?;
+        let mut descriptors = vec![
+            stdin.as_fd(),
+            stdout.as_fd(),
+            argv_file.as_fd(),
+            liveness_reader.as_fd(),
+            liveness_writer.as_fd(),
+        ];
         descriptors.extend(job.hold_files.iter().map(AsFd::as_fd));
         link::pass(&ours, &descriptors)?;
 
         let deadline = deadline(job.lease);
-        // Not by its path: the file may have been replaced while we waited for the lock.
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = Command::from(Role::Supervisor.command());
         command
-            .arg0("leasehold")
-            .arg(SUPERVISE)
             .arg(format!("--deadline={deadline}"))
             .arg(format!("--grace={}", clock::millis(job.grace).max(1)));
         let standing = terminal::standing();
@@ -79,8 +88,6 @@ impl Attendant {
             };
         }
         let child = command
-            .arg("--")
-            .args(job.command)
             .stdin(OwnedFd::from(theirs))
             .stdout(Stdio::null())
             .process_group(0)
@@ -91,6 +98,8 @@ impl Attendant {
             reports,
             orders,
             group: None,
+            monitor: None,
+            _liveness: liveness_writer,
             told: deadline,
             in_front,
         })
@@ -102,6 +111,7 @@ impl Attendant {
             let line = self.reports.next_line().await.ok().flatten()?;
             let Ok(report) = line.parse() else { continue };
             match report {
+                Report::Monitor(pid) => self.monitor = Pid::from_raw(pid),
                 Report::Started(pid) => self.group = Pid::from_raw(pid),
                 Report::Stopped(_) => self.in_front = false,
                 _ => {}
@@ -137,7 +147,7 @@ impl Attendant {
     }
 
     /// Waits until the supervisor and its descriptors are gone.
-    pub(crate) async fn gone(mut self) {
+    pub(crate) async fn gone(&mut self) {
         let _ = self.child.wait().await;
     }
 
@@ -146,22 +156,26 @@ impl Attendant {
     ///
     /// Should this process have had other children before it became `run`, they end as well:
     /// the command cannot be told from them, and must not outlive the lock.
-    pub(crate) async fn clean_up(self, grace: Duration, lease: &Lease) -> usize {
-        let group = self.group;
+    pub(crate) async fn clean_up(mut self, grace: Duration, lease: &Lease) -> usize {
+        let mut group = self.group;
         self.gone().await;
         let grace = clock::millis(grace);
-        let latest = deadline(lease).saturating_sub(LEAD.min(grace / 2));
-        let kill_at = clock::now().saturating_add(grace).min(latest);
+        let start = clock::now();
+        let kill_at = kill_time(start.saturating_add(grace), deadline(lease), grace).max(start);
         signal_all(group, Signal::TERM);
         signal_all(group, Signal::CONT);
         loop {
             let now = clock::now();
-            let left = descendants().len();
-            if left == 0 || now >= kill_at.saturating_add(STUBBORN) {
-                return left;
+            reap_exited();
+            if all_reaped(&mut self.monitor) {
+                return 0;
+            }
+            if now >= kill_at.saturating_add(STUBBORN) {
+                return descendants(self.monitor).len();
             }
             if now >= kill_at {
-                signal_all(group, Signal::KILL);
+                // Once its members are reaped, the group's id may be reused.
+                signal_all(group.take(), Signal::KILL);
             }
             sleep(Duration::from_millis(10)).await;
         }

@@ -39,8 +39,8 @@ pub(super) fn split(socket: UnixStream) -> io::Result<(Received, Sender)> {
     Ok((received, sender))
 }
 
-/// Standard input and output, and the hold files.
-const MOST: usize = 2 + MOST_LOCKS;
+/// Standard input and output, the argv file, both ends of the liveness pipe, and the hold files.
+const MOST: usize = 5 + MOST_LOCKS;
 
 /// Sends descriptors, before any line.
 pub(super) fn pass(socket: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {

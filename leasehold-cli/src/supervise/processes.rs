@@ -1,29 +1,106 @@
 //! The command's processes: its group, and descendants that left the group.
 
+use std::collections::HashSet;
 use std::fs;
 
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
+    set_child_subreaper, wait, waitid, waitpid,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
 /// A process as /proc shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Process {
+pub(super) struct Process {
     pid: i32,
     parent: i32,
     group: i32,
     dead: bool,
 }
 
-/// All living descendants of this process.
+impl Process {
+    pub(super) fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(self.pid)
+    }
+
+    pub(super) fn group(&self) -> Option<Pid> {
+        // The kernel reports -1 for a process that is being reaped.
+        Pid::from_raw(self.group.max(0))
+    }
+
+    /// Whether the process was started with `entry`, a `NAME=value` pair, in its environment.
+    pub(super) fn has_env(&self, entry: &str) -> bool {
+        let environ = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
+        environ
+            .split(|&byte| byte == 0)
+            .any(|found| found == entry.as_bytes())
+    }
+}
+
+/// All living descendants of this process, except the monitor.
 ///
 /// Orphans among them are children of this process, a subreaper, so none escapes.
-pub(super) fn descendants() -> Vec<Pid> {
+pub(super) fn descendants(monitor: Option<Pid>) -> Vec<Pid> {
     living_below(getpid().as_raw_nonzero().get(), &table())
         .into_iter()
         .filter_map(|process| Pid::from_raw(process.pid))
+        .filter(|&pid| Some(pid) != monitor)
         .collect()
+}
+
+/// The id and the process group of each living child of this process.
+pub(super) fn children() -> Vec<(Pid, Pid)> {
+    let parent = getpid().as_raw_nonzero().get();
+    table()
+        .iter()
+        .filter(|process| process.parent == parent && !process.dead)
+        .filter_map(|process| process.pid().zip(process.group()))
+        .collect()
+}
+
+/// The living processes that match `is_root` or descend from a match, except this process.
+///
+/// Parents precede their children, so that a shell is signalled before it can start its next step.
+pub(super) fn subtrees(is_root: impl Fn(&Process) -> bool) -> Vec<Pid> {
+    let all = table();
+    let roots: Vec<_> = all.iter().filter(|process| is_root(process)).collect();
+    let mut seen = HashSet::from([getpid()]);
+    roots
+        .iter()
+        .filter(|root| !roots.iter().any(|other| other.pid == root.parent))
+        .flat_map(|&&root| std::iter::once(root).chain(living_below(root.pid, &all)))
+        .filter_map(|process| {
+            process
+                .pid()
+                .filter(|&pid| !process.dead && seen.insert(pid))
+        })
+        .collect()
+}
+
+/// Whether every descendant has exited and been reaped. Kills the monitor once it is the last.
+pub(super) fn all_reaped(monitor: &mut Option<Pid>) -> bool {
+    if !descendants(*monitor).is_empty() {
+        return false;
+    }
+    if let Some(monitor) = monitor.take() {
+        kill_and_reap(monitor);
+    }
+    // A scan misses processes that fork and exit during it, or that /proc hides. ECHILD is exact.
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    waitid(WaitId::All, options).is_err()
+}
+
+/// Kills `child` and waits for it. Does nothing if it has already been reaped.
+pub(super) fn kill_and_reap(child: Pid) {
+    if let Ok(None) = waitpid(Some(child), WaitOptions::NOHANG) {
+        let _ = kill_process(child, Signal::KILL);
+        let _ = waitpid(Some(child), WaitOptions::empty());
+    }
+}
+
+/// Reaps every child that has exited.
+pub(super) fn reap_exited() {
+    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
 }
 
 /// Sends `signal` to the group, if it is known, and to the descendants that are not in it.
@@ -54,7 +131,7 @@ pub(crate) async fn bury_orphans() {
         return;
     };
     loop {
-        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        reap_exited();
         ended.recv().await;
     }
 }
@@ -82,7 +159,8 @@ fn parse(stat: &[u8]) -> Option<Process> {
         pid: pid.parse().ok()?,
         parent: fields.next()?.parse().ok()?,
         group: fields.next()?.parse().ok()?,
-        dead: matches!(state, "Z" | "X"),
+        // A process whose main thread has exited shows as a zombie while its other threads run.
+        dead: matches!(state, "Z" | "X") && matches!(fields.nth(14), None | Some("0" | "1")),
     })
 }
 
@@ -117,6 +195,14 @@ mod tests {
                 dead
             }
         );
+    }
+
+    #[test]
+    fn a_zombie_with_running_threads_is_alive() {
+        for (threads, dead) in [(1, true), (2, false)] {
+            let stat = format!("42 (a) Z 7 40 40 0 -1 4 9 0 0 0 0 0 0 0 20 0 {threads} 0 99");
+            assert_eq!(parse(stat.as_bytes()).unwrap().dead, dead);
+        }
     }
 
     #[test]

@@ -1,61 +1,79 @@
 //! The supervisor's side.
 
-use std::ffi::OsString;
+use std::collections::HashSet;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream as StdStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use clap::Parser;
 use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, set_child_subreaper, wait};
+use rustix::process::{
+    Pid, Signal, WaitOptions, WaitStatus, getpgid, getpid, set_child_subreaper, wait,
+};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
+use super::drain::Drain;
 use super::link::{Received, Sender};
-use super::processes::{descendants, signal_all, signal_group};
+use super::processes::{
+    all_reaped, children, descendants, kill_and_reap, signal_all, signal_group,
+};
+use super::program::Launcher;
 use super::terminal::Terminal;
 use super::wire::{Order, Report};
-use super::{LEAD, STUBBORN, clock, link, program};
-use crate::cli;
-use crate::exit::Exit;
-use crate::output;
-use crate::signals::catch;
+use super::{STUBBORN, clock, kill_time, link, monitor};
+use crate::signals::{SignalSet, catch, terminating};
 
 /// How long the command may take to end when `run` has died; the grace if that is less.
 const ORPHAN_GRACE: u64 = 2_000;
 /// Timers stop in suspend, so the clock is looked at this often.
 const LOOK: u64 = 500;
 
-/// Supervises one command, from its start until it has ended.
-pub(crate) fn work(args: cli::Supervise) -> Exit {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    match runtime.and_then(|runtime| runtime.block_on(supervise(args))) {
-        Ok(()) => Exit::Success,
-        Err(error) => {
-            output::complain(&format!(
-                "this is the part of `run` that supervises: {error}"
-            ));
-            Exit::Internal
-        }
-    }
+/// The arguments that `run` passes to the supervisor.
+#[derive(Debug, Parser)]
+struct Args {
+    /// When the lease ends: milliseconds on the clock since boot.
+    #[arg(long)]
+    deadline: u64,
+
+    /// Milliseconds between TERM and KILL.
+    #[arg(long)]
+    grace: u64,
+
+    /// The process group of `run`, if there is a terminal.
+    #[arg(long)]
+    terminal_of: Option<i32>,
+
+    /// Whether the command gets the terminal's foreground at once.
+    #[arg(long)]
+    foreground: bool,
+
+    /// The number of hold files that the command inherits.
+    #[arg(long)]
+    hold_files: usize,
 }
 
-async fn supervise(args: cli::Supervise) -> io::Result<()> {
+/// Supervises one command, from its start until it has ended.
+pub(super) fn main() -> io::Result<()> {
+    let args = Args::try_parse_from(std::env::args_os().skip(1))
+        .map_err(|error| io::Error::other(error.kind().to_string()))?;
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?
+        .block_on(supervise(args))
+}
+
+async fn supervise(args: Args) -> io::Result<()> {
     // A service manager may signal everybody; we must outlive the command.
-    let _caught = catch(&[
-        SignalKind::terminate(),
-        SignalKind::interrupt(),
-        SignalKind::hangup(),
-        SignalKind::quit(),
-        SignalKind::user_defined1(),
-        SignalKind::user_defined2(),
-    ])?;
+    let signalled = Arc::new(AtomicBool::new(false));
+    for number in terminating() {
+        signal_hook::flag::register(number, Arc::clone(&signalled))?;
+    }
+    let _caught = catch(&[SignalKind::user_defined1(), SignalKind::user_defined2()])?;
     let mut children = signal(SignalKind::child())?;
-    // Started by way of /proc, we would be called "exe". Not "leasehold" either: killing all of
-    // that name must leave somebody who ends the command.
-    let _ = rustix::thread::set_name(c"hold-supervisor");
     set_child_subreaper(Some(getpid()))?;
 
     let socket = StdStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -70,8 +88,7 @@ async fn supervise(args: cli::Supervise) -> io::Result<()> {
         reports.send(Report::Signaled(Signal::TERM.as_raw()));
         return Ok(());
     }
-    // Kept until the end: the command may close its copies.
-    let (group, _holds) = match given.start(args.command) {
+    let started = match given.start(&reports) {
         Ok(started) => started,
         Err(error) => {
             let invalid = rustix::io::Errno::INVAL.raw_os_error();
@@ -79,14 +96,19 @@ async fn supervise(args: cli::Supervise) -> io::Result<()> {
             return Ok(());
         }
     };
-    reports.send(Report::Started(group.as_raw_nonzero().get()));
+    reports.send(Report::Started(started.group.as_raw_nonzero().get()));
     let mut supervisor = Supervisor {
-        group,
+        group: started.group,
+        monitor: Some(started.monitor),
         terminal,
         reports,
         deadline: args.deadline,
         grace: args.grace,
+        signalled,
+        forwarded: SignalSet::default(),
+        stopped: false,
         ended: None,
+        drain: None,
         ending: None,
     };
     if args.foreground {
@@ -105,6 +127,7 @@ async fn supervise(args: cli::Supervise) -> io::Result<()> {
         }
         supervisor.reap();
         supervisor.keep_time();
+        supervisor.poll_drain();
     }
     supervisor.leave();
     Ok(())
@@ -126,13 +149,28 @@ async fn next(orders: &mut Option<Received>) -> Option<String> {
 struct Given {
     stdin: OwnedFd,
     stdout: OwnedFd,
+    argv_file: OwnedFd,
+    liveness_reader: OwnedFd,
+    liveness_writer: OwnedFd,
     holds: Vec<OwnedFd>,
+}
+
+/// A running command, and the descriptors that stay open until the supervisor exits.
+struct Started {
+    group: Pid,
+    monitor: Pid,
+    _liveness: OwnedFd,
+    /// The command may close its copies.
+    _holds: Vec<OwnedFd>,
 }
 
 impl Given {
     fn receive(socket: &StdStream, hold_files: usize) -> io::Result<Self> {
         let mut given = link::receive(socket)?.into_iter();
-        let (Some(stdin), Some(stdout)) = (given.next(), given.next()) else {
+        let fixed: Vec<_> = given.by_ref().take(5).collect();
+        let Ok([stdin, stdout, argv_file, liveness_reader, liveness_writer]) =
+            <[OwnedFd; 5]>::try_from(fixed)
+        else {
             return Err(io::Error::other("it needs its descriptors"));
         };
         let holds: Vec<_> = given.collect();
@@ -142,31 +180,56 @@ impl Given {
         Ok(Self {
             stdin,
             stdout,
+            argv_file,
+            liveness_reader,
+            liveness_writer,
             holds,
         })
     }
 
     /// Starts the command as the leader of a new group.
-    fn start(self, words: Vec<OsString>) -> io::Result<(Pid, Vec<OwnedFd>)> {
+    fn start(self, reports: &Sender) -> io::Result<Started> {
         for hold in &self.holds {
             fcntl_setfd(hold, FdFlags::empty())?;
         }
-        let child = program::spawn(&words, self.stdin, self.stdout)?;
-        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        pid.map(|pid| (pid, self.holds))
-            .ok_or_else(|| io::Error::other("the command has no process number"))
+        let launcher = Launcher::spawn(self.stdout)?;
+        let group = launcher.pid;
+        let monitor =
+            monitor::spawn(group, self.liveness_reader).inspect_err(|_| kill_and_reap(group))?;
+        reports.send(Report::Monitor(monitor.as_raw_nonzero().get()));
+        // Both have inherited the hold files, so they must be gone before `run` releases the lock.
+        launcher.exec(self.argv_file, self.stdin).inspect_err(|_| {
+            kill_and_reap(group);
+            kill_and_reap(monitor);
+        })?;
+        Ok(Started {
+            group,
+            monitor,
+            _liveness: self.liveness_writer,
+            _holds: self.holds,
+        })
     }
 }
 
 struct Supervisor {
     /// The command's process number, and that of its group.
     group: Pid,
+    /// The monitor, until it is reaped.
+    monitor: Option<Pid>,
     terminal: Option<Terminal>,
     reports: Sender,
     deadline: u64,
     grace: u64,
+    /// Whether this process has received a terminating signal.
+    signalled: Arc<AtomicBool>,
+    /// The signals that `run` has forwarded.
+    forwarded: SignalSet,
+    /// Whether `run` has been told of a stop and has not yet continued the command.
+    stopped: bool,
     /// How the command ended, if it has.
     ended: Option<Report>,
+    /// Set if the command exited after a signal.
+    drain: Option<Drain>,
     ending: Option<Ending>,
 }
 
@@ -181,19 +244,33 @@ impl Supervisor {
         match order {
             Order::Lease(deadline) => self.deadline = self.deadline.max(deadline),
             Order::Lost => self.end(clock::now() + self.grace),
-            // The number of a group that has ended may be another's soon.
-            Order::Signal(_) | Order::Continue { .. } if self.ended.is_some() => {}
             Order::Signal(number) => {
                 if let Some(signal) = Signal::from_named_raw(number) {
-                    signal_group(self.group, signal);
+                    self.forward(signal);
                 }
             }
             Order::Continue { foreground } => {
+                self.stopped = false;
+                let Some(group) = self.living_group() else {
+                    return;
+                };
                 if let Some(terminal) = self.terminal.as_mut().filter(|_| foreground) {
-                    terminal.lend(self.group);
+                    terminal.lend(group);
                 }
-                signal_group(self.group, Signal::CONT);
+                signal_group(group, Signal::CONT);
             }
+        }
+    }
+
+    /// Signals the command's group or, once the command has exited, the groups of its orphans.
+    fn forward(&mut self, signal: Signal) {
+        self.forwarded = self.forwarded | signal.into();
+        let groups = match self.ended {
+            None => HashSet::from([self.group]),
+            Some(_) => children().into_iter().map(|(_, group)| group).collect(),
+        };
+        for group in groups {
+            signal_group(group, signal);
         }
     }
 
@@ -203,8 +280,7 @@ impl Supervisor {
 
     /// Asks everything to end, and plans to kill it then, or when the lease is nearly over.
     fn end(&mut self, kill_at: u64) {
-        let lead = LEAD.min(self.grace / 2);
-        let kill_at = kill_at.min(self.deadline.saturating_sub(lead));
+        let kill_at = kill_time(kill_at, self.deadline, self.grace).max(clock::now());
         if let Some(ending) = &mut self.ending {
             ending.kill_at = ending.kill_at.min(kill_at);
             return;
@@ -220,23 +296,22 @@ impl Supervisor {
 
     /// The group, while its number cannot be another's. Its later members are descendants anyway.
     fn living_group(&self) -> Option<Pid> {
-        self.ended.is_none().then_some(self.group)
+        (self.ended.is_none() || self.monitor.is_some()).then_some(self.group)
     }
 
     /// Does what is due by the clock.
     fn keep_time(&mut self) {
         let now = clock::now();
+        let expiring = now.saturating_add(self.grace) >= self.deadline;
+        if expiring && self.ending.is_none() && !self.is_done() {
+            self.reports.send(Report::Ending);
+            self.end(self.deadline);
+            return;
+        }
         let group = self.living_group();
-        match &mut self.ending {
-            None if self.ended.is_none() && now.saturating_add(self.grace) >= self.deadline => {
-                self.reports.send(Report::Ending);
-                self.end(self.deadline);
-            }
-            Some(ending) if now >= ending.kill_at => {
-                signal_all(group, Signal::KILL);
-                ending.gave_up = now >= ending.kill_at.saturating_add(STUBBORN);
-            }
-            None | Some(_) => {}
+        if let Some(ending) = self.ending.as_mut().filter(|ending| now >= ending.kill_at) {
+            signal_all(group, Signal::KILL);
+            ending.gave_up = now >= ending.kill_at.saturating_add(STUBBORN);
         }
     }
 
@@ -244,30 +319,62 @@ impl Supervisor {
     fn reap(&mut self) {
         let options = WaitOptions::NOHANG | WaitOptions::UNTRACED;
         while let Ok(Some((pid, status))) = wait(options) {
-            if pid == self.group {
-                self.learn(status);
+            if let Some(signal) = status.stopping_signal() {
+                self.on_stop(pid, signal);
+            } else if pid == self.group && self.ended.is_none() {
+                self.on_exit(status);
+            } else if Some(pid) == self.monitor {
+                self.monitor = None;
             }
         }
     }
 
-    fn learn(&mut self, status: WaitStatus) {
-        if let Some(signal) = status.stopping_signal() {
+    /// Reports a stop of the command or, during a drain, the first stop in its group.
+    fn on_stop(&mut self, pid: Pid, signal: i32) {
+        let orphan = self.drain.is_some() && !self.stopped && getpgid(Some(pid)) == Ok(self.group);
+        if pid == self.group || orphan {
             if let Some(terminal) = &mut self.terminal {
                 terminal.take_back();
             }
+            self.stopped = true;
             self.reports.send(Report::Stopped(signal));
         }
-        let exited = status.exit_status().map(Report::Exited);
-        let signaled = status.terminating_signal().map(Report::Signaled);
-        self.ended = self.ended.or(exited).or(signaled);
+    }
+
+    /// Records the command's exit, and starts a drain unless the command ended by itself.
+    fn on_exit(&mut self, status: WaitStatus) {
+        let killed = status.terminating_signal().map(Report::Signaled);
+        self.ended = status.exit_status().map(Report::Exited).or(killed);
+        let observed = self.monitor.map(SignalSet::pending_for).unwrap_or_default();
+        let received = (self.forwarded | observed).only_terminating();
+        if killed.is_some() || !received.is_empty() || self.signalled.load(Ordering::SeqCst) {
+            self.drain = Some(Drain::new(self.group, received));
+            if let Some(group) = self.living_group() {
+                // A stopped process cannot handle the signal.
+                signal_group(group, Signal::CONT);
+            }
+        }
+    }
+
+    fn poll_drain(&mut self) {
+        let (Some(drain), None) = (&mut self.drain, &self.ending) else {
+            return;
+        };
+        drain.terminate_orphans();
+        if drain.take_notice()
+            && let Some(pid) = descendants(self.monitor).first()
+        {
+            self.reports
+                .send(Report::Draining(pid.as_raw_nonzero().get()));
+        }
     }
 
     /// Background children of a command that ended by itself are left alone, as a shell does.
-    fn is_done(&self) -> bool {
+    fn is_done(&mut self) -> bool {
         match &self.ending {
-            None => self.ended.is_some(),
+            None if self.drain.is_none() => self.ended.is_some(),
             Some(ending) if ending.gave_up => true,
-            Some(_) => self.ended.is_some() && descendants().is_empty(),
+            _ => self.ended.is_some() && all_reaped(&mut self.monitor),
         }
     }
 
@@ -275,7 +382,10 @@ impl Supervisor {
         if let Some(terminal) = &mut self.terminal {
             terminal.take_back();
         }
-        let left = descendants().len();
+        if let Some(monitor) = self.monitor {
+            kill_and_reap(monitor);
+        }
+        let left = descendants(None).len();
         if self.ending.is_some() && left > 0 {
             let left = i32::try_from(left).unwrap_or(i32::MAX);
             self.reports.send(Report::Stuck(left));

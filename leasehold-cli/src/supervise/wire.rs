@@ -19,6 +19,8 @@ pub(crate) enum Order {
 /// From the supervisor to `run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
+    /// The monitor has this process id.
+    Monitor(i32),
     /// The command runs, in a group of this number.
     Started(i32),
     /// The command could not be started, with this error number.
@@ -27,6 +29,8 @@ pub(crate) enum Report {
     Stopped(i32),
     /// The lease would end within the grace: the command is being ended.
     Ending,
+    /// The command has exited, and the supervisor is waiting for descendants such as this one.
+    Draining(i32),
     /// So many processes cannot be ended; they may outlive the lease.
     Stuck(i32),
     Exited(i32),
@@ -67,10 +71,12 @@ impl FromStr for Order {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Monitor(pid) => write!(f, "monitor {pid}"),
             Self::Started(pid) => write!(f, "started {pid}"),
             Self::Failed(errno) => write!(f, "failed {errno}"),
             Self::Stopped(signal) => write!(f, "stopped {signal}"),
             Self::Ending => write!(f, "ending"),
+            Self::Draining(pid) => write!(f, "draining {pid}"),
             Self::Stuck(count) => write!(f, "stuck {count}"),
             Self::Exited(code) => write!(f, "exited {code}"),
             Self::Signaled(signal) => write!(f, "signaled {signal}"),
@@ -83,10 +89,12 @@ impl FromStr for Report {
 
     fn from_str(line: &str) -> Result<Self, Garbled> {
         Ok(match split(line) {
+            ("monitor", pid) => Self::Monitor(number(pid)?),
             ("started", pid) => Self::Started(number(pid)?),
             ("failed", errno) => Self::Failed(number(errno)?),
             ("stopped", signal) => Self::Stopped(number(signal)?),
             ("ending", "") => Self::Ending,
+            ("draining", pid) => Self::Draining(number(pid)?),
             ("stuck", count) => Self::Stuck(number(count)?),
             ("exited", code) => Self::Exited(number(code)?),
             ("signaled", signal) => Self::Signaled(number(signal)?),
@@ -133,10 +141,12 @@ mod tests {
     #[test]
     fn reports_read_back() {
         for report in [
+            Report::Monitor(4712),
             Report::Started(4711),
             Report::Failed(2),
             Report::Stopped(20),
             Report::Ending,
+            Report::Draining(4712),
             Report::Stuck(3),
             Report::Exited(255),
             Report::Signaled(9),

@@ -1,5 +1,8 @@
 //! `leasehold run`, on each store.
 
+mod kill;
+pub(crate) mod shutdown;
+
 use crate::support::{
     Done, Place, Running, SHORT_TTL, SHORT_WAIT, alive, eventually, reaped, timed,
 };
@@ -22,7 +25,7 @@ on_each_store![
     eight_processes_count_exactly,
     a_broken_lock_ends_the_command_and_gives_76,
     a_fixed_lease_ends_the_command_before_it_is_over,
-    what_ignores_term_is_killed_before_the_lease_is_over,
+    an_expiring_lease_kills_processes_that_ignore_term,
     a_signal_is_passed_to_the_group_of_the_command,
     a_signal_ends_the_wait_and_leaves_nothing,
     the_death_of_run_ends_the_command_and_its_descendants,
@@ -186,7 +189,7 @@ fn a_fixed_lease_ends_the_command_before_it_is_over(place: &Place) {
     assert!(done.err.contains("about to end"), "{done:?}");
 }
 
-fn what_ignores_term_is_killed_before_the_lease_is_over(place: &Place) {
+fn an_expiring_lease_kills_processes_that_ignore_term(place: &Place) {
     let script = "trap '' TERM; setsid sleep 60 & echo $! > child; echo $$ > pid; \
                   while :; do sleep 0.02; done";
     let done = place.run(SHORT_LEASE, script).done();
@@ -250,8 +253,9 @@ fn the_death_of_the_supervisor_ends_the_command(place: &Place) {
 
 #[expect(clippy::disallowed_methods, reason = "elapsed time is the subject")]
 fn a_dead_supervisor_gives_the_command_no_time_beyond_the_lease(place: &Place) {
-    let script = "trap 'echo > term' TERM; echo $PPID > supervisor; echo $$ > pid; \
-                  while :; do sleep 0.02; done";
+    // The wrapper dies with the supervisor, so the subject is its worker.
+    let script = r#"echo $PPID > supervisor; trap : TERM
+        sh -c "trap 'echo > term' TERM; echo \$\$ > pid; while :; do sleep 0.02; done"; true"#;
     let run = place.run(&["--lease", "7s", "--grace", "3400ms"], script);
     let (supervisor, command) = (place.read("supervisor"), place.read("pid"));
     eventually("a request to end", || place.file("term").exists());
@@ -335,6 +339,34 @@ fn an_ignored_signal_stays_ignored(place: &Place) {
     place.settle(&mut shell);
     let run = "trap '' HUP; exec $LEASEHOLD run job -- sh -c 'kill -HUP $$ $PPID; exit 5'";
     assert_eq!(Running::spawn(shell.args(["-c", run])).done().code, 5);
+}
+
+#[test]
+fn the_command_starts_with_its_exact_arguments_and_default_signals() {
+    let place = Place::local();
+    let done = place.done(&["run", "job", "--", "printf", "[%s]", "", "a\nb", "--", ""]);
+    assert_eq!(done.out, "[][a\nb][--][]", "{done:?}");
+    assert_eq!(place.run(&[], "kill -PIPE $$").done().code, 141);
+    let done = place.done(&["run", "job", "--", "cat", "/proc/self/status"]);
+    assert!(done.out.contains("SigBlk:\t0000000000000000"), "{done:?}");
+}
+
+#[test]
+fn the_path_search_skips_files_that_are_not_executable() {
+    let place = Place::local();
+    std::fs::write(place.file("true"), "").unwrap();
+    for (path, code) in [
+        (Some(".:/bin:/usr/bin"), 0),
+        (Some(".:missing"), 126),
+        (Some("missing"), 127),
+        (None, 0),
+    ] {
+        let mut command = place.leasehold(&["run", "job", "--", "true"]);
+        command
+            .env_remove("PATH")
+            .envs(path.map(|path| ("PATH", path)));
+        assert_eq!(Running::spawn(&mut command).done().code, code, "{path:?}");
+    }
 }
 
 /// Runs `tests` in a new test runner, which a shell starts after it has run `setup`.

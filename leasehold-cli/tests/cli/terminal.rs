@@ -4,11 +4,13 @@ use std::io::Read;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
+use crate::run::shutdown::{Job, PLAIN, TRAPPING};
 use crate::support::{
     Done, Place, Running, SHORT_TTL, eventually, in_foreground, in_time, stopped,
 };
 
 const INTERRUPT: &str = "\x03";
+const QUIT: &str = "\x1c";
 const SUSPEND: &str = "\x1a";
 const END: &str = "\x04";
 
@@ -152,6 +154,49 @@ fn a_command_that_uses_ctrl_c_for_itself_does_not_end_the_script() {
     terminal.type_in(INTERRUPT);
     terminal.shows("code 130\r\n");
     terminal.done();
+}
+
+/// Waits until the job's worker is running and its wrapper has the terminal.
+fn wait_for_foreground(job: &Job) {
+    job.place.read("worker");
+    let wrapper = job.place.read("wrapper");
+    eventually("a job in the foreground", || in_foreground(&wrapper));
+}
+
+#[test]
+fn the_lock_is_held_while_a_worker_handles_a_key() {
+    for (wrapper, key, code) in [(PLAIN, QUIT, 131), (TRAPPING, INTERRUPT, 9)] {
+        let job = Job::new(wrapper);
+        let mut terminal = Terminal::open(&job.place, "exec $LEASEHOLD run job -- dash wrapper.sh");
+        wait_for_foreground(&job);
+        terminal.type_in(key);
+        job.finish_under_lock();
+        assert_eq!(terminal.done().code, code);
+    }
+}
+
+#[test]
+fn the_lock_is_held_while_a_worker_handles_a_hangup() {
+    let job = Job::new(TRAPPING);
+    let terminal = Terminal::open(&job.place, "$LEASEHOLD run job -- dash wrapper.sh; true");
+    wait_for_foreground(&job);
+    drop(terminal);
+    job.finish_under_lock();
+}
+
+#[test]
+fn ctrl_z_suspends_a_job_whose_command_has_exited() {
+    let job = Job::new(TRAPPING);
+    let mut terminal = Terminal::shell(&job.place);
+    terminal.type_in("$LEASEHOLD run job -- dash wrapper.sh\n");
+    wait_for_foreground(&job);
+    terminal.type_in(INTERRUPT);
+    job.wait_for_cleanup();
+    terminal.type_in(SUSPEND);
+    terminal.shows("is not renewed meanwhile");
+    terminal.type_in("fg; exit $?\n");
+    job.finish_under_lock();
+    assert_eq!(terminal.done().code, 9);
 }
 
 #[test]

@@ -1,0 +1,69 @@
+//! The monitor: an idle member of the command's process group that blocks all signals.
+//!
+//! Its pending signals show what the group has received. That is the only evidence of a Ctrl-C that
+//! the command trapped, because the terminal signals the foreground group alone.
+//!
+//! It also kills the command's descendants when both `run` and the supervisor have died. It detects
+//! that by reading from a pipe whose only writers are those two.
+
+use std::env;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt;
+use std::process::Stdio;
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, SigmaskHow};
+use rustix::process::{Pid, Signal, getpgrp, kill_current_process_group, kill_process};
+
+use super::processes::{Process, subtrees};
+use super::role::Role;
+use super::{HOLD_VARIABLE, STUBBORN, clock};
+
+/// Starts the monitor in `group`, reading from `liveness_pipe`.
+pub(super) fn spawn(group: Pid, liveness_pipe: OwnedFd) -> io::Result<Pid> {
+    // The child inherits the mask, so it cannot miss a signal while it starts.
+    let previous = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let child = Role::Monitor
+        .command()
+        .stdin(liveness_pipe)
+        .stdout(Stdio::null())
+        .process_group(group.as_raw_nonzero().get())
+        .spawn();
+    previous.thread_set_mask()?;
+    Ok(Pid::from_child(&child?))
+}
+
+/// The monitor's entry point. Normally the supervisor kills it while it is still reading.
+#[expect(clippy::disallowed_methods, reason = "this process has no runtime")]
+pub(super) fn main() -> io::Result<()> {
+    // Started from a shell, it would kill the user's process group.
+    if !SigSet::thread_get_mask()?.contains(nix::sys::signal::Signal::SIGTERM) {
+        return Err(io::Error::other("only the supervisor may start it"));
+    }
+    let hold = env::var(HOLD_VARIABLE).map_err(io::Error::other)?;
+    let entry = format!("{HOLD_VARIABLE}={hold}");
+    io::copy(&mut io::stdin(), &mut io::sink())?;
+
+    // The lease may be about to expire, so there is no grace period. The group comes first, because
+    // reading another process's environment can block.
+    let in_group = |process: &Process| process.group() == Some(getpgrp());
+    kill_subtrees(in_group);
+    // Orphans now belong to init. Only the inherited hold id identifies those outside the group.
+    let in_job =
+        |process: &Process| in_group(process) || (!hold.is_empty() && process.has_env(&entry));
+    let deadline = clock::now() + STUBBORN;
+    while kill_subtrees(in_job) > 0 && clock::now() < deadline {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    // Unlike a scan, this cannot miss a process that is forking.
+    Ok(kill_current_process_group(Signal::KILL)?)
+}
+
+/// Kills the matching processes and their descendants, and returns how many it signalled.
+fn kill_subtrees(is_root: impl Fn(&Process) -> bool) -> usize {
+    subtrees(is_root)
+        .into_iter()
+        .filter(|&pid| kill_process(pid, Signal::KILL).is_ok())
+        .count()
+}

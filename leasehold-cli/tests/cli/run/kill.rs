@@ -1,0 +1,83 @@
+//! `SIGKILL` for several of the processes of `run` at once.
+
+use std::fs;
+
+use super::shutdown::{Job, PLAIN};
+use crate::support::{alive, eventually, kill, stopped};
+
+/// The supervisor and its children, except the command.
+fn internal_processes(job: &Job) -> Vec<String> {
+    let [supervisor, wrapper] = ["supervisor", "wrapper"].map(|file| job.place.read(file));
+    let parent = format!("PPid:\t{supervisor}\n");
+    let mut found: Vec<_> = fs::read_dir("/proc")
+        .unwrap()
+        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
+        .filter(|pid| *pid != wrapper && proc_file(pid, "status").contains(&parent))
+        .collect();
+    found.push(supervisor);
+    found
+}
+
+fn proc_file(pid: &str, file: &str) -> String {
+    fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default()
+}
+
+/// Stops `run` first and kills it last, so that it cannot react to the death of the `others`.
+fn kill_together(run: &str, others: &[String]) {
+    kill("STOP", run);
+    eventually("a stopped run", || stopped(run));
+    for pid in others {
+        kill("KILL", pid);
+    }
+    kill("KILL", run);
+}
+
+#[test]
+fn killing_run_and_the_supervisor_kills_the_descendants_but_no_other_job() {
+    let bystander = Job::new(PLAIN);
+    let _other_run = bystander.start(&[]);
+    for wrapper in [
+        PLAIN,
+        "env -i dash worker.sh; true",
+        "setsid dash worker.sh; true",
+        "(setsid env -i dash worker.sh; true); true",
+    ] {
+        let job = Job::new(wrapper);
+        let mut run = job.start(&[]);
+        let mut processes = internal_processes(&job);
+        processes.extend(["wrapper", "worker"].map(|file| job.place.read(file)));
+        kill_together(&run.pid(), &[job.place.read("supervisor")]);
+        eventually(wrapper, || !processes.iter().any(|pid| alive(pid)));
+    }
+    assert!(alive(&bystander.place.read("worker")));
+}
+
+#[test]
+fn killing_every_internal_process_kills_the_command() {
+    let job = Job::new("exec dash worker.sh");
+    let mut run = job.start(&[]);
+    kill_together(&run.pid(), &internal_processes(&job));
+    let command = job.place.read("worker");
+    eventually("the command's exit", || !alive(&command));
+}
+
+#[test]
+fn killing_only_the_supervisor_leaves_workers_their_grace_period() {
+    let job = Job::new(PLAIN);
+    let run = job.start(&["--ttl", "1h", "--grace", "10m"]);
+    kill("KILL", &job.place.read("supervisor"));
+    job.finish_under_lock();
+    assert_eq!(run.done().code, 70);
+}
+
+#[test]
+fn a_pattern_for_run_or_the_command_matches_no_internal_process() {
+    let job = Job::new(PLAIN);
+    let _run = job.start(&[]);
+    for pid in internal_processes(&job) {
+        let visible = proc_file(&pid, "comm") + &proc_file(&pid, "cmdline");
+        for pattern in ["leasehold", "job", "wrapper.sh"] {
+            assert!(!visible.contains(pattern), "{visible:?}");
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! After a signal, `run` holds the lock until the command's descendants have exited.
+//!
+//! These tests use Redis. On the local store, the inherited hold file would hide an early release.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::support::{Place, Running, SHORT_TTL, alive, eventually, kill, reaped};
+
+/// Logs each signal, and runs until `worker.sh` is deleted. Its last act is to check the lock.
+/// The subshell avoids vfork, during which Ctrl-Z would stop the child but not the worker.
+const WORKER: &str = r#"exec > /dev/null 2>&1
+    for name in TERM INT HUP QUIT; do trap "echo $name >> signals" $name; done
+    trap '' USR1
+    echo $$ > worker
+    while [ -e worker.sh ]; do (sleep 0.02); done
+    $LEASEHOLD status job; echo $? > status"#;
+
+/// A wrapper that dies of the signal at once.
+pub(crate) const PLAIN: &str = "dash worker.sh; true";
+/// A wrapper that traps the signal and exits without waiting for its worker.
+pub(crate) const TRAPPING: &str = "trap 'exit 9' TERM INT HUP QUIT; dash worker.sh & wait";
+
+/// The scripts of a wrapper and of a worker whose cleanup lasts until the test ends it.
+pub(crate) struct Job {
+    pub(crate) place: Place,
+}
+
+impl Job {
+    pub(crate) fn new(wrapper: &str) -> Self {
+        let place = Place::redis();
+        let wrapper = format!("ulimit -c 0; echo $PPID > supervisor; echo $$ > wrapper; {wrapper}");
+        fs::write(place.file("wrapper.sh"), wrapper).unwrap();
+        fs::write(place.file("worker.sh"), WORKER).unwrap();
+        Self { place }
+    }
+
+    /// Starts `run` in its own process group, and waits for the worker.
+    pub(super) fn start(&self, options: &[&str]) -> Running {
+        let arguments = [&["run"], options, &["job", "--", "dash", "wrapper.sh"]].concat();
+        let run = Running::spawn(self.place.leasehold(&arguments).process_group(0));
+        self.place.read("worker");
+        run
+    }
+
+    /// Waits until the wrapper is gone and the worker has received a signal.
+    pub(crate) fn wait_for_cleanup(&self) {
+        let wrapper = self.place.read("wrapper");
+        eventually("the wrapper's exit", || reaped(&wrapper));
+        self.place.read("signals");
+        assert!(!self.place.is_free("job"), "released during cleanup");
+    }
+
+    /// Lets the worker finish, and checks that the lock is released only after that.
+    pub(crate) fn finish_under_lock(&self) {
+        self.wait_for_cleanup();
+        fs::remove_file(self.place.file("worker.sh")).unwrap();
+        assert_eq!(self.place.read("status"), "0", "released during cleanup");
+        eventually("the release", || self.place.is_free("job"));
+    }
+}
+
+/// Sends `signal` to `run`, and expects the worker to receive exactly one signal, `received`.
+fn assert_shutdown(wrapper: &str, signal: &str, received: &str, code: i32) {
+    let job = Job::new(wrapper);
+    let mut run = job.start(&[]);
+    run.signal(signal);
+    job.finish_under_lock();
+    assert_eq!(run.done().code, code, "{signal} to {wrapper}");
+    assert_eq!(job.place.read("signals"), received, "{signal} to {wrapper}");
+}
+
+#[test]
+fn the_lock_outlasts_a_wrapper_that_dies_at_once() {
+    for (signal, code) in [("TERM", 143), ("HUP", 129), ("QUIT", 131)] {
+        assert_shutdown(PLAIN, signal, signal, code);
+    }
+    // After SIGINT a shell waits for its child, but flock(1) does not.
+    assert_shutdown("exec flock file dash worker.sh", "INT", "INT", 130);
+    assert_shutdown(PLAIN, "USR1", "TERM", 128 + Signal::USR1.as_raw());
+}
+
+#[test]
+fn the_lock_outlasts_a_wrapper_that_traps_and_exits() {
+    assert_shutdown(TRAPPING, "TERM", "TERM", 9);
+    assert_shutdown(TRAPPING, "HUP", "HUP", 9);
+}
+
+#[test]
+fn a_background_worker_that_ignores_the_signal_gets_term() {
+    assert_shutdown(TRAPPING, "INT", "TERM", 9);
+    assert_shutdown(TRAPPING, "QUIT", "TERM", 9);
+}
+
+#[test]
+fn a_worker_in_another_group_or_session_gets_term() {
+    assert_shutdown("setsid dash worker.sh; true", "HUP", "TERM", 129);
+    assert_shutdown(
+        "bash -c 'set -m; dash worker.sh & wait'",
+        "TERM",
+        "TERM",
+        143,
+    );
+}
+
+#[test]
+fn the_worker_of_a_nested_run_is_signalled_once() {
+    assert_shutdown(
+        "$LEASEHOLD run inner -- dash worker.sh; true",
+        "TERM",
+        "TERM",
+        143,
+    );
+}
+
+#[test]
+fn the_lock_is_held_after_a_signal_to_either_process_group() {
+    for to_run in [true, false] {
+        let job = Job::new(TRAPPING);
+        let mut run = job.start(&[]);
+        let leader = if to_run {
+            run.pid()
+        } else {
+            job.place.read("wrapper")
+        };
+        kill_process_group(
+            Pid::from_raw(leader.parse().unwrap()).unwrap(),
+            Signal::TERM,
+        )
+        .unwrap();
+        job.finish_under_lock();
+        assert_eq!(run.done().code, 9);
+    }
+}
+
+#[test]
+fn the_lock_is_held_after_a_signal_to_each_process() {
+    let job = Job::new(TRAPPING);
+    let run = job.start(&[]);
+    for process in ["supervisor", "worker", "wrapper"] {
+        kill("TERM", &job.place.read(process));
+    }
+    job.finish_under_lock();
+    assert_eq!(run.done().code, 9);
+}
+
+#[test]
+fn the_lock_outlasts_a_wrapper_that_is_killed_directly() {
+    let job = Job::new(PLAIN);
+    let run = job.start(&[]);
+    kill("KILL", &job.place.read("wrapper"));
+    job.finish_under_lock();
+    assert_eq!(run.done().code, 137);
+}
+
+#[test]
+fn a_long_shutdown_is_renewed_reported_and_receives_further_signals() {
+    let job = Job::new(PLAIN);
+    let mut run = job.start(SHORT_TTL);
+    run.signal("TERM");
+    job.wait_for_cleanup();
+    let waiter = job.place.run(&["--wait", "3500ms"], "true").done();
+    assert_eq!(waiter.code, 75, "{waiter:?}");
+    run.signal("HUP");
+    job.place.find("signals", "HUP");
+    job.finish_under_lock();
+    let done = run.done();
+    assert_eq!(done.code, 143, "{done:?}");
+    assert!(done.err.contains("until its descendants exit"), "{done:?}");
+}
+
+#[test]
+fn losing_the_lock_during_shutdown_kills_the_worker() {
+    let job = Job::new(PLAIN);
+    let mut run = job.start(SHORT_TTL);
+    run.signal("TERM");
+    job.wait_for_cleanup();
+    job.place.server().command("DEL job");
+    assert_eq!(run.done().code, 76);
+    assert!(!alive(&job.place.read("worker")));
+}
+
+#[test]
+fn the_supervisor_enforces_the_lease_during_shutdown() {
+    let job = Job::new(PLAIN);
+    let mut run = job.start(SHORT_TTL);
+    run.signal("TERM");
+    job.wait_for_cleanup();
+    run.signal("STOP");
+    let worker = job.place.read("worker");
+    eventually("the worker's exit", || !alive(&worker));
+    run.signal("CONT");
+    assert_eq!(run.done().code, 76);
+}
+
+#[test]
+fn a_normal_exit_after_a_non_terminating_signal_leaves_the_worker_alone() {
+    let job = Job::new("trap 'exit 0' USR1; dash worker.sh & wait");
+    let mut run = job.start(&[]);
+    run.signal("USR1");
+    assert_eq!(run.done().code, 0);
+    assert!(job.place.is_free("job"));
+    assert!(alive(&job.place.read("worker")) && !job.place.file("signals").exists());
+}
