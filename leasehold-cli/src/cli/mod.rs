@@ -6,7 +6,6 @@ mod counts;
 mod parse;
 mod taking;
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -302,33 +301,6 @@ pub(crate) struct Completions {
 pub(crate) struct Man {
     /// The subcommand.
     pub(crate) subcommand: Option<String>,
-}
-
-/// Said by `run` to itself; no part of the command's face.
-#[derive(Debug, Parser)]
-pub(crate) struct Supervise {
-    /// When the lease ends: milliseconds on the clock since boot.
-    #[arg(long)]
-    pub(crate) deadline: u64,
-
-    /// Milliseconds between TERM and KILL.
-    #[arg(long)]
-    pub(crate) grace: u64,
-
-    /// The process group of `run`, if there is a terminal.
-    #[arg(long)]
-    pub(crate) terminal_of: Option<i32>,
-
-    /// Whether the command gets the terminal's foreground at once.
-    #[arg(long)]
-    pub(crate) foreground: bool,
-
-    /// By how many files the command keeps its holds alive.
-    #[arg(long)]
-    pub(crate) hold_files: usize,
-
-    #[arg(last = true, required = true)]
-    pub(crate) command: Vec<OsString>,
 }
 
 /// Two texts with = between them.
