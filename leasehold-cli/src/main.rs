@@ -13,7 +13,6 @@ mod view;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::{ContextKind, ContextValue};
 
 use crate::cli::{Cli, Command};
