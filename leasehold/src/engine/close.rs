@@ -40,7 +40,10 @@ impl Core {
         drop(queueing);
         for hold in &holds {
             shared.presence.leaves(hold.end());
-            shared.watchdog.forget(hold);
+            // A concurrent `close` must not hide a hold from the call that disconnects.
+            if is_first {
+                shared.watchdog.forget(hold);
+            }
             // On the local store too, the hold now lasts for its TTL, even if the process exits.
             hold.claim.settle();
         }
