@@ -29,8 +29,8 @@ use crate::store::{Flight, Outcome};
 
 pub use counts::Count;
 pub use memory::{
-    age, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant, records,
-    write,
+    age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
+    records, write,
 };
 pub use permits::PermitCall;
 pub use rw::RwCall;
@@ -137,6 +137,8 @@ pub struct Reply {
     pub time: Option<Duration>,
     /// The fencing token in the reply, if there was one.
     pub token: Option<Token>,
+    /// The error message, if `text` is `Protocol`.
+    pub error: Option<String>,
 }
 
 /// Runs one raw operation on the client's store.
@@ -246,7 +248,12 @@ fn acquired(reply: &mutex::Acquired) -> Reply {
         mutex::Acquired::Gone => ("Gone", None, None),
     };
     let text = text.to_owned();
-    Reply { text, time, token }
+    Reply {
+        text,
+        time,
+        token,
+        error: None,
+    }
 }
 
 fn look(seen: &Option<any::Inspected>) -> Reply {
@@ -267,6 +274,7 @@ fn said(reply: &impl std::fmt::Debug) -> Reply {
         text: format!("{reply:?}"),
         time: None,
         token: None,
+        error: None,
     }
 }
 
@@ -283,10 +291,11 @@ async fn run<O: Operation>(
         .await
     {
         Outcome::Done(reply) => Ok(read(&reply)),
-        Outcome::Refused(Error::Protocol(_)) => Ok(Reply {
+        Outcome::Refused(Error::Protocol(message)) => Ok(Reply {
             text: "Protocol".to_owned(),
             time: None,
             token: None,
+            error: Some(message),
         }),
         Outcome::Refused(error) | Outcome::Unknown(error) => Err(error),
     }

@@ -77,7 +77,9 @@ fn a_counter_counts_across_processes(place: &Place) {
     let refused = counter(&["get"]);
     assert_eq!(refused.code, 65);
     assert!(
-        refused.err.ends_with("no whole number; c is 0.75\n"),
+        refused
+            .err
+            .ends_with("64-bit integer: repair the key or use another name; c is 0.75\n"),
         "{refused:?}"
     );
     assert_eq!(counter(&["delete"]).code, 0);

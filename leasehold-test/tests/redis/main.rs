@@ -8,6 +8,7 @@
 
 mod bug_cases;
 mod connections;
+mod damaged_keys;
 mod doctor;
 mod errands;
 mod fair;

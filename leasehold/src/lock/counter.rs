@@ -72,7 +72,7 @@ impl Counter {
     /// As the [type](Self) says.
     pub async fn load(&self) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(self.handle.core.ask(&Read { name }).await?)
+        read_whole(self.handle.core.ask(&Read { name, float: false }).await?)
     }
 
     /// Sets the number.

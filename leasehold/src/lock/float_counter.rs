@@ -65,7 +65,7 @@ impl FloatCounter {
     /// As the [type](Self) says.
     pub async fn load(&self) -> Result<f64> {
         let name = self.handle.key()?;
-        read_float(self.handle.core.ask(&Read { name }).await?)
+        read_float(self.handle.core.ask(&Read { name, float: true }).await?)
     }
 
     /// Sets the number.

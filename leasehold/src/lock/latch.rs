@@ -102,7 +102,7 @@ impl Latch {
     /// [`Error::Protocol`] if the key holds no whole number.
     pub async fn count(&self) -> Result<u64> {
         let name = self.handle.key()?;
-        let count = read_whole(self.handle.core.ask(&Read { name }).await?)?;
+        let count = read_whole(self.handle.core.ask(&Read { name, float: false }).await?)?;
         Ok(u64::try_from(count).unwrap_or(0))
     }
 

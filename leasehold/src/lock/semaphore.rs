@@ -266,7 +266,7 @@ impl Semaphore {
     /// [`Error::Protocol`] if the key holds no whole number.
     pub async fn available_permits(&self) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(self.handle.core.ask(&Read { name }).await?)
+        read_whole(self.handle.core.ask(&Read { name, float: false }).await?)
     }
 
     /// Deletes the semaphore. Whether there was one.

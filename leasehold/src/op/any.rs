@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use super::check::{self, Expected};
+use super::join::joined;
 use super::mutex::remaining;
+use super::permit::NEVER;
 use super::state::Value;
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
@@ -10,7 +13,11 @@ use crate::model::{HoldId, LockKind, Name, Now};
 
 pub(crate) const INSPECT: Script = Script {
     name: "any_inspect",
-    text: include_str!("lua/any_inspect.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        include_str!("lua/any_inspect.lua")
+    ),
 };
 
 /// How many holders, and how many waiters, are told.
@@ -19,8 +26,6 @@ const MOST: usize = 100;
 const LONGEST: usize = 1024;
 /// What stands behind the hold of who writes.
 const WRITE: &str = ":write";
-/// The moment at which a permit ends that does not end, as Redisson writes it.
-const NEVER: i64 = 922_337_203_685_477;
 
 /// Looks at a lock of any kind.
 #[derive(Clone, Debug)]
@@ -97,7 +102,8 @@ enum PermitId {
 
 impl Found {
     /// None if nothing is there; an error for what is no lock.
-    fn judge(self) -> Result<Option<Inspected>> {
+    fn judge(self, key: &str) -> Result<Option<Inspected>> {
+        let no_lock = || Expected::Lock.at(key);
         let empty = self.text.is_none() && self.size == 0;
         if empty && self.waiting == 0 {
             return Ok(None);
@@ -113,11 +119,15 @@ impl Found {
                 };
                 (kind, self.out, Held::permits(&self.permits))
             }
-            (Some(text), _) => (LockKind::Plain, 1, vec![Held::whole(text, "1")?]),
+            (Some(text), _) => (
+                LockKind::Plain,
+                1,
+                vec![Held::whole(text, "1").ok_or_else(no_lock)?],
+            ),
             (None, Some("read" | "write")) => {
                 let holds = self.fields.iter().filter(|(field, _)| field != "mode");
                 let holds = holds.map(|(field, count)| Held::side(field, count));
-                let mut holds = holds.collect::<Result<Vec<_>>>()?;
+                let mut holds = holds.collect::<Option<Vec<_>>>().ok_or_else(no_lock)?;
                 // Each store has an order of its own.
                 holds.sort_by(|one, two| (&one.id, one.exclusive).cmp(&(&two.id, two.exclusive)));
                 (LockKind::ReadWrite, self.size - 1, holds)
@@ -129,7 +139,11 @@ impl Found {
                 };
                 let holds = self.fields.iter();
                 let holds = holds.map(|(field, count)| Held::whole(field, count));
-                (kind, self.size, holds.collect::<Result<_>>()?)
+                (
+                    kind,
+                    self.size,
+                    holds.collect::<Option<_>>().ok_or_else(no_lock)?,
+                )
             }
             (None, _) => return Err(no_lock()),
         };
@@ -147,22 +161,20 @@ impl Found {
 
 impl Held {
     /// One that has the lock for itself alone.
-    fn whole(field: &str, count: &str) -> Result<Self> {
-        let counts = count.bytes().all(|b| b.is_ascii_digit());
-        let count = count.parse().ok().filter(|_| counts);
-        let count = count.filter(|_| HoldId::is_of_lock(field));
-        Ok(Self {
+    fn whole(field: &str, count: &str) -> Option<Self> {
+        let count = check::hold_count(count).filter(|_| HoldId::is_of_lock(field))?;
+        Some(Self {
             id: HoldId::found(field),
-            count: count.ok_or_else(no_lock)?,
+            count,
             exclusive: true,
             remaining: None,
         })
     }
 
     /// One side of a read-write lock.
-    fn side(field: &str, count: &str) -> Result<Self> {
+    fn side(field: &str, count: &str) -> Option<Self> {
         let writer = field.strip_suffix(WRITE);
-        Ok(Self {
+        Some(Self {
             exclusive: writer.is_some(),
             ..Self::whole(writer.unwrap_or(field), count)?
         })
@@ -220,6 +232,7 @@ impl Operation for Inspect {
             fields,
             waiting,
             line,
+            key,
         ] = reply.as_slice()
         else {
             return Err(Error::protocol(format!("the look replied {reply:?}")));
@@ -240,7 +253,7 @@ impl Operation for Inspect {
             waiting: waiting.int()?.unsigned_abs(),
             line: items(line)?.iter().map(Raw::text).collect::<Result<_>>()?,
         };
-        found.judge()
+        found.judge(&key.text()?)
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Option<Inspected>> {
@@ -262,7 +275,7 @@ impl Operation for Inspect {
                 found.over = i64::try_from(all - permits.len()).unwrap_or(i64::MAX);
                 let first = permits.into_iter().take(MOST);
                 let id = |id: &str| u128::from_str_radix(id, 16).map(PermitId::Bytes);
-                let id = |text: &str| id(text).map_err(|_| no_lock());
+                let id = |text: &str| id(text).map_err(|_| Expected::Lock.at(&self.permits));
                 let permits = first.map(|(permit, end)| Ok((id(&permit)?, end - now)));
                 found.permits = permits.collect::<Result<_>>()?;
             }
@@ -276,12 +289,8 @@ impl Operation for Inspect {
         let line = state.list(&self.line)?;
         found.waiting = line.len() as u64;
         found.line = line.into_iter().take(MOST).collect();
-        found.judge()
+        found.judge(key)
     }
-}
-
-fn no_lock() -> Error {
-    Error::protocol("the key holds something that is no lock of a kind that can be told")
 }
 
 /// Digits, perhaps with a sign before them and a point among them.
@@ -303,7 +312,7 @@ fn items(raw: &Raw) -> Result<&[Raw]> {
 /// like the id of another permit.
 fn permit(raw: &Raw) -> Result<PermitId> {
     let Raw::Bytes(id) = raw else {
-        return Err(no_lock());
+        return Err(super::unexpected(raw));
     };
     let other = || HoldId::found(&format!("[{}]", id.escape_ascii()));
     let bytes = id.as_slice().try_into().map(u128::from_be_bytes);

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use super::check::{self, Expected};
+use super::counter::stored_number;
+use super::join::joined;
 use super::state::Value;
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
@@ -12,15 +15,23 @@ use crate::model::{HoldId, Name, Now, Ttl};
 
 pub(crate) const READ: Script = Script {
     name: "count_read",
-    text: include_str!("lua/count_read.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::INTEGER,
+        check::FLOAT,
+        include_str!("lua/count_read.lua")
+    ),
 };
 pub(crate) const PUT: Script = Script {
     name: "count_put",
-    text: include_str!("lua/count_put.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::INTEGER,
+        include_str!("lua/count_put.lua")
+    ),
 };
 
-/// The reply for a key that holds no number.
-pub(super) const NO_NUMBER: i64 = -5;
 /// For how long a request is remembered.
 pub(crate) const REMEMBERED: Duration = Duration::from_secs(60);
 /// How soon a waiter looks again, whatever is announced: no lease tells when there is more.
@@ -39,9 +50,13 @@ impl Once {
         &self.0
     }
 
-    /// What came of it, if it ran before.
-    pub(super) fn before(&self, state: &State) -> Result<Option<String>> {
-        Ok(state.text(&self.0)?.map(str::to_owned))
+    /// Returns the stored result if the request has already run. `parse` validates it.
+    pub(super) fn before<T>(
+        &self,
+        state: &State,
+        parse: fn(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
+        state.parsed(&self.0, parse, Expected::RequestResult)
     }
 
     pub(super) fn keep(&self, state: &mut State, reply: &str, now: Now) {
@@ -55,22 +70,23 @@ pub(super) fn millis() -> u64 {
     u64::try_from(REMEMBERED.as_millis()).unwrap_or(u64::MAX)
 }
 
-pub(crate) fn no_number() -> Error {
-    Error::protocol("the key holds something that is no whole number")
+/// Parses an integer in a reply. The operation has already validated it.
+pub(super) fn whole(text: &str) -> Result<i64> {
+    check::integer(text).ok_or_else(|| Error::protocol("a script replied with an invalid integer"))
 }
 
-/// A whole number as servers write it.
-pub(super) fn whole(text: &str) -> Result<i64> {
-    let number = text.parse::<i64>().ok();
-    let number = number.filter(|number| number.to_string() == text);
-    number.ok_or_else(no_number)
+/// Parses the stored result of a request that replies with the previous count, if there was one.
+pub(super) fn previous_count(text: &str) -> Option<Option<i64>> {
+    match text {
+        "" => Some(None),
+        _ => check::integer(text).map(Some),
+    }
 }
 
 /// Reads the text of a number, if there is one.
 pub(super) fn text(raw: Raw) -> Result<Option<String>> {
     match raw {
         Raw::Nil => Ok(None),
-        Raw::Int(NO_NUMBER) => Err(no_number()),
         other => other.text().map(Some),
     }
 }
@@ -83,13 +99,15 @@ pub(super) fn count(raw: Raw) -> Result<Option<i64>> {
 
 /// The count at `key`, if there is one.
 pub(super) fn at(state: &State, key: &str) -> Result<Option<i64>> {
-    state.text(key)?.map(whole).transpose()
+    state.parsed(key, check::integer, Expected::Integer)
 }
 
 /// Reads a number.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) name: Name,
+    /// Whether the number may have a fraction.
+    pub(crate) float: bool,
 }
 
 impl Operation for Read {
@@ -101,14 +119,16 @@ impl Operation for Read {
         vec![self.name.as_str()]
     }
 
-    fn args(&self, _out: &mut Args<'_>) {}
+    fn args(&self, out: &mut Args<'_>) {
+        out.number((!self.float).into());
+    }
 
     fn parse(raw: Raw) -> Result<Option<String>> {
         text(raw)
     }
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
-        Ok(state.text(self.name.as_str())?.map(str::to_owned))
+        stored_number(state, self.name.as_str(), self.float)
     }
 }
 
@@ -159,8 +179,8 @@ impl Operation for Put {
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Option<i64>> {
-        if let Some(before) = self.once.before(state)? {
-            return count(Raw::Bytes(before.into()));
+        if let Some(before) = self.once.before(state, previous_count)? {
+            return Ok(before);
         }
         let key = self.name.as_str();
         let have = at(state, key)?;

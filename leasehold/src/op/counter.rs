@@ -2,28 +2,51 @@
 //!
 //! They are sent once: what a request without an answer came to is not known.
 
-use super::count::{at, no_number, text, whole};
-use super::semaphore::too_large;
+use super::check::{self, Expected, overflow};
+use super::count::{at, text, whole};
+use super::join::joined;
 use super::state::Value;
 use super::{Args, Operation, Raw, Script, State};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::{Name, Now};
 
 pub(crate) const ADD: Script = Script {
     name: "counter_add",
-    text: include_str!("lua/counter_add.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        include_str!("lua/counter_add.lua")
+    ),
 };
 pub(crate) const ADD_FLOAT: Script = Script {
     name: "float_add",
-    text: include_str!("lua/float_add.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::FLOAT,
+        include_str!("lua/float_add.lua")
+    ),
 };
 pub(crate) const REPLACE: Script = Script {
     name: "counter_replace",
-    text: include_str!("lua/counter_replace.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::INTEGER,
+        check::FLOAT,
+        include_str!("lua/counter_replace.lua")
+    ),
 };
 
-/// The reply for a sum that no number is.
-const TOO_LARGE: i64 = -6;
+/// The longest valid float, in bytes.
+const MAX_FLOAT_LEN: usize = 1024;
+
+/// Returns the validated number at `key`, as it is written there.
+pub(super) fn stored_number(state: &State, key: &str, is_float: bool) -> Result<Option<String>> {
+    if is_float {
+        let parse = |text: &str| float(text).is_ok().then(|| text.to_owned());
+        return state.parsed(key, parse, Expected::Float);
+    }
+    Ok(at(state, key)?.map(|number| number.to_string()))
+}
 
 /// Reads a whole number; none counts as 0.
 pub(crate) fn read_whole(text: Option<String>) -> Result<i64> {
@@ -40,9 +63,12 @@ fn float(text: &str) -> Result<f64> {
     let begins = text
         .trim_start_matches('-')
         .starts_with(|c: char| c.is_ascii_digit());
-    let number = text.parse::<f64>().ok();
+    let number = text
+        .parse::<f64>()
+        .ok()
+        .filter(|_| text.len() <= MAX_FLOAT_LEN);
     let number = number.filter(|number| number.is_finite() && begins && text.chars().all(form));
-    number.ok_or_else(no_number)
+    number.ok_or_else(|| Error::protocol("a script replied with an invalid number"))
 }
 
 /// A number as others read it: without an exponent, in as many digits as it needs.
@@ -82,7 +108,7 @@ impl Operation for Add {
         let key = self.name.as_str();
         let have = at(state, key)?;
         let sum = have.unwrap_or(0).checked_add(self.number);
-        let sum = sum.ok_or_else(too_large)?;
+        let sum = sum.ok_or_else(|| overflow(key))?;
         state.change(key, Value::Text(sum.to_string()));
         Ok(have.map(|have| have.to_string()))
     }
@@ -110,18 +136,15 @@ impl Operation for AddFloat {
     }
 
     fn parse(raw: Raw) -> Result<Option<String>> {
-        match raw {
-            Raw::Int(TOO_LARGE) => Err(too_large()),
-            other => text(other),
-        }
+        text(raw)
     }
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
-        let have = state.text(key)?.map(str::to_owned);
+        let have = stored_number(state, key, true)?;
         let sum = read_float(have.clone())? + self.number;
         if !sum.is_finite() {
-            return Err(too_large());
+            return Err(overflow(key));
         }
         state.change(key, Value::Text(write_float(sum)));
         Ok(have)
@@ -174,7 +197,7 @@ impl Operation for Replace {
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
-        let have = state.text(key)?.map(str::to_owned);
+        let have = stored_number(state, key, self.float)?;
         if self.fits(have.clone())? {
             match &self.number {
                 Some(number) => state.put_text(key, number),

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use super::check;
+use super::join::joined;
 use super::mutex::{self, Acquired, Released, UNLOCKED};
 use super::queue::{Keys, Queue};
 use super::{Args, Operation, Raw, Script, State};
@@ -11,26 +13,19 @@ use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::planted::{Fault, planted};
 
-/// Joins texts when the library is compiled: what is done to the hash is what a mutex does.
-macro_rules! joined {
-    ($($part:expr),+ $(,)?) => {{
-        const PARTS: &[&str] = &[$($part),+];
-        const TEXT: [u8; length(PARTS)] = join(PARTS);
-        match str::from_utf8(&TEXT) {
-            Ok(text) => text,
-            Err(_) => "",
-        }
-    }};
-}
-
 const QUEUE: &str = include_str!("lua/fair_queue.lua");
 const END: &str = "end\n";
 
 pub(crate) const ACQUIRE: Script = Script {
     name: "fair_acquire",
     text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::HOLD_COUNT,
+        check::HOLD,
+        check::INTEGER,
         "-- KEYS and ARGV as a mutex has them:\nlocal function take(KEYS, ARGV)\n",
-        mutex::ACQUIRE.text,
+        mutex::ACQUIRE_BODY,
         END,
         QUEUE,
         include_str!("lua/fair_acquire.lua"),
@@ -39,8 +34,11 @@ pub(crate) const ACQUIRE: Script = Script {
 pub(crate) const RELEASE: Script = Script {
     name: "fair_release",
     text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::HOLD_COUNT,
         "-- KEYS and ARGV as a mutex has them:\nlocal function leave(KEYS, ARGV)\n",
-        mutex::RELEASE.text,
+        mutex::RELEASE_BODY,
         END,
         QUEUE,
         include_str!("lua/fair_release.lua"),
@@ -49,8 +47,12 @@ pub(crate) const RELEASE: Script = Script {
 pub(crate) const FORCE_UNLOCK: Script = Script {
     name: "fair_force_unlock",
     text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::HOLD_COUNT,
+        check::HOLD,
         "-- KEYS and ARGV as a mutex has them:\nlocal function unlock(KEYS, ARGV)\n",
-        mutex::FORCE_UNLOCK.text,
+        mutex::FORCE_UNLOCK_BODY,
         END,
         QUEUE,
         include_str!("lua/fair_force_unlock.lua"),
@@ -58,35 +60,18 @@ pub(crate) const FORCE_UNLOCK: Script = Script {
 };
 pub(crate) const ATTEND: Script = Script {
     name: "fair_attend",
-    text: joined!(QUEUE, include_str!("lua/fair_attend.lua")),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        QUEUE,
+        include_str!("lua/fair_attend.lua")
+    ),
 };
 
 /// The reply to who is not the first in the queue.
 const OTHERS_FIRST: i64 = -6;
 /// How long to wait for one's turn before looking: whose turn it is gets told.
 const TURN: Duration = Duration::from_secs(3600);
-
-const fn length(parts: &[&str]) -> usize {
-    let (mut length, mut part) = (0, 0);
-    while part < parts.len() {
-        length += parts[part].len();
-        part += 1;
-    }
-    length
-}
-
-const fn join<const LENGTH: usize>(parts: &[&str]) -> [u8; LENGTH] {
-    let (mut text, mut end, mut part) = ([0; LENGTH], 0, 0);
-    while part < parts.len() {
-        let (bytes, mut at) = (parts[part].as_bytes(), 0);
-        while at < bytes.len() {
-            text[end] = bytes[at];
-            (at, end) = (at + 1, end + 1);
-        }
-        part += 1;
-    }
-    text
-}
 
 /// The channel of one waiter.
 pub(crate) fn channel(name: &Name, waiter: &str) -> String {

@@ -1,23 +1,18 @@
 //! Fencing tokens: what the acquire scripts do with the key that counts them.
 
-use super::count::whole;
-use super::{Raw, State};
-use crate::error::{Error, Result};
+use super::check::{Expected, integer};
+use super::{Raw, State, unexpected};
+use crate::error::Result;
 use crate::model::{Now, Token};
 use crate::planted::{Fault, planted};
-
-/// The reply for a token key that holds no number.
-pub(crate) const NO_NUMBER: i64 = -5;
-
-pub(crate) fn no_number() -> Error {
-    Error::protocol("the key of the fencing tokens holds no number")
-}
 
 /// Reads a token out of a reply: none where none was asked for.
 pub(crate) fn parse(raw: &Raw) -> Result<Option<Token>> {
     match raw {
         Raw::Nil => Ok(None),
-        other => number(&other.text()?).map(Some),
+        other => number(&other.text()?)
+            .map(Some)
+            .ok_or_else(|| unexpected(other)),
     }
 }
 
@@ -29,13 +24,14 @@ pub(crate) fn token(
     now: Now,
 ) -> Result<Option<Token>> {
     let Some(key) = key else { return Ok(None) };
-    let last = state.text(key).map_err(|_| no_number())?;
+    let damaged = || Expected::Token.at(key);
+    let last = state.text(key).map_err(|_| damaged())?;
     if let (true, Some(text)) = (again, last) {
-        return number(text).map(Some);
+        return number(text).map(Some).ok_or_else(damaged);
     }
-    let last = last.map_or(Ok(0), whole);
-    let next = last.ok().and_then(|last| last.checked_add(1));
-    let next = next.ok_or_else(no_number)?;
+    let last = last.map_or(Some(0), integer);
+    let next = last.and_then(|last| last.checked_add(1));
+    let next = next.ok_or_else(damaged)?;
     // So that a store that has forgotten its tokens does not begin again below them.
     let floor = ((now.epoch_us / 1_000_000) << 20) + now.epoch_us % 1_000_000;
     let floor = if planted(Fault::TokensBeginAnew) {
@@ -50,8 +46,8 @@ pub(crate) fn token(
     Ok(Some(Token::new(minted)))
 }
 
-fn number(text: &str) -> Result<Token> {
-    text.parse().map(Token::new).map_err(|_| no_number())
+fn number(text: &str) -> Option<Token> {
+    u64::try_from(integer(text)?).ok().map(Token::new)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Latches as Redisson keeps them: under the name, how many are still to count down.
 
-use super::count::{self, LOOK, Once, at, count, millis, text, whole};
+use super::check::{self};
+use super::count::{self, LOOK, Once, at, count, millis, previous_count, text, whole};
+use super::join::joined;
 use super::mutex::Acquired;
 use super::state::Value;
 use super::{Args, Operation, Raw, Script, State};
@@ -9,7 +11,12 @@ use crate::model::{Name, Now};
 
 pub(crate) const COUNT_DOWN: Script = Script {
     name: "latch_count_down",
-    text: include_str!("lua/latch_count_down.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::INTEGER,
+        include_str!("lua/latch_count_down.lua")
+    ),
 };
 
 /// What waiters are told when a latch opens.
@@ -30,7 +37,10 @@ impl Operation for Look {
         vec![self.0.as_str()]
     }
 
-    fn args(&self, _out: &mut Args<'_>) {}
+    fn args(&self, out: &mut Args<'_>) {
+        // The count must be an integer.
+        out.number(1);
+    }
 
     fn parse(raw: Raw) -> Result<Acquired> {
         let count = text(raw)?.as_deref().map(whole).transpose()?;
@@ -41,7 +51,7 @@ impl Operation for Look {
     }
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<Acquired> {
-        let text = state.text(self.0.as_str())?;
+        let text = at(state, self.0.as_str())?.map(|count| count.to_string());
         Self::parse(text.map_or(Raw::Nil, |text| Raw::Bytes(text.into())))
     }
 }
@@ -73,8 +83,8 @@ impl Operation for CountDown {
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Option<i64>> {
-        if let Some(before) = self.once.before(state)? {
-            return count(Raw::Bytes(before.into()));
+        if let Some(before) = self.once.before(state, previous_count)? {
+            return Ok(before);
         }
         let key = self.name.as_str();
         let have = at(state, key)?;

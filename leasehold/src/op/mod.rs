@@ -5,10 +5,12 @@
 //! local stores call [`Operation::apply`]. One test drives both and compares.
 
 pub(crate) mod any;
+pub(crate) mod check;
 pub(crate) mod count;
 pub(crate) mod counter;
 pub(crate) mod fair;
 pub(crate) mod fence;
+mod join;
 pub(crate) mod latch;
 pub(crate) mod multi;
 pub(crate) mod mutex;

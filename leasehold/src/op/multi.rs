@@ -1,6 +1,8 @@
 //! Several mutexes in one step: all of them, or none.
 
-use super::mutex::{Acquired, GONE, NO_LOCK, is_mutex, no_lock, remaining};
+use super::check::{self, Expected};
+use super::join::joined;
+use super::mutex::{Acquired, GONE, is_mutex, remaining};
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
@@ -8,7 +10,13 @@ use crate::planted::{Fault, planted};
 
 pub(crate) const ACQUIRE: Script = Script {
     name: "multi_acquire",
-    text: include_str!("lua/multi_acquire.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::HOLD_COUNT,
+        check::HOLD,
+        include_str!("lua/multi_acquire.lua")
+    ),
 };
 
 /// Takes every lock, each under a hold id of its own; or says of the first that is busy how long.
@@ -38,7 +46,6 @@ impl Operation for Acquire {
         match raw {
             Raw::Nil => Ok(Acquired::Held(None)),
             Raw::Int(GONE) => Ok(Acquired::Gone),
-            Raw::Int(NO_LOCK) => Err(no_lock()),
             other => match other.list()?.as_slice() {
                 [number, left] => Ok(busy(
                     usize::try_from(number.int()?).unwrap_or(usize::MAX),
@@ -56,10 +63,10 @@ impl Operation for Acquire {
     fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
         let (mut mine, mut first) = (0, None);
         for (number, (name, hold)) in self.wanted.iter().enumerate() {
-            match state.count(name.as_str(), hold.as_str()) {
-                Ok(count) if count > 0 => mine += 1,
-                Ok(_) if state.value(name.as_str()).is_none() => {}
-                _ => first = first.or(Some(number)),
+            match state.count(name.as_str(), hold.as_str())? {
+                1.. => mine += 1,
+                0 if state.value(name.as_str()).is_none() => {}
+                0 => first = first.or(Some(number)),
             }
         }
         if mine > 0 && mine < self.wanted.len() {
@@ -68,7 +75,7 @@ impl Operation for Acquire {
         if let Some(number) = first.filter(|_| !planted(Fault::OneFreeIsAll)) {
             let key = self.wanted[number].0.as_str();
             if !is_mutex(&state.hash(key)?) {
-                return Err(no_lock());
+                return Err(Expected::Mutex.at(key));
             }
             return Ok(busy(number, state.pttl(key, now.mono_ms)));
         }

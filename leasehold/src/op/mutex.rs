@@ -2,27 +2,52 @@
 
 use std::time::Duration;
 
-use super::fence::{NO_NUMBER, no_number, parse, token};
+use super::check::{self, Expected};
+use super::count::whole;
+use super::fence::{parse, token};
+use super::join::joined;
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Token, Ttl};
 use crate::planted::{Fault, planted};
 
+// The scripts of the fair lock embed these.
+pub(super) const ACQUIRE_BODY: &str = include_str!("lua/mutex_acquire.lua");
+pub(super) const RELEASE_BODY: &str = include_str!("lua/mutex_release.lua");
+pub(super) const FORCE_UNLOCK_BODY: &str = include_str!("lua/mutex_force_unlock.lua");
+
 pub(crate) const ACQUIRE: Script = Script {
     name: "mutex_acquire",
-    text: include_str!("lua/mutex_acquire.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::HOLD_COUNT,
+        check::HOLD,
+        check::INTEGER,
+        ACQUIRE_BODY
+    ),
 };
 pub(crate) const RELEASE: Script = Script {
     name: "mutex_release",
-    text: include_str!("lua/mutex_release.lua"),
+    text: joined!(check::DAMAGED, check::HOLD_COUNT, RELEASE_BODY),
 };
 pub(crate) const FORCE_UNLOCK: Script = Script {
     name: "mutex_force_unlock",
-    text: include_str!("lua/mutex_force_unlock.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::HOLD_COUNT,
+        check::HOLD,
+        FORCE_UNLOCK_BODY
+    ),
 };
 pub(crate) const INSPECT: Script = Script {
     name: "mutex_inspect",
-    text: include_str!("lua/mutex_inspect.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::HOLD_COUNT,
+        check::HOLD,
+        include_str!("lua/mutex_inspect.lua")
+    ),
 };
 
 /// What waiters are told when a lock is freed.
@@ -80,8 +105,6 @@ impl Operation for Acquire {
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
             Raw::Int(GONE) => Ok(Acquired::Gone),
-            Raw::Int(NO_LOCK) => Err(no_lock()),
-            Raw::Int(NO_NUMBER) => Err(no_number()),
             Raw::Int(ttl) => Ok(Acquired::Busy(remaining(ttl))),
             other => parse(&other).map(Acquired::Held),
         }
@@ -111,7 +134,7 @@ impl Operation for Acquire {
             return Ok(Acquired::Gone);
         }
         if !is_mutex(&state.hash(key)?) {
-            return Err(no_lock());
+            return Err(Expected::Mutex.at(key));
         }
         Ok(Acquired::Busy(remaining(state.pttl(key, now.mono_ms))))
     }
@@ -226,7 +249,6 @@ impl Operation for ForceUnlock {
         match raw.int()? {
             1 | 2 => Ok(true),
             0 => Ok(false),
-            NO_LOCK => Err(no_lock()),
             other => Err(Error::protocol(format!("the force-unlock replied {other}"))),
         }
     }
@@ -245,7 +267,7 @@ impl ForceUnlock {
             return Ok(false);
         }
         if !is_mutex(&fields) {
-            return Err(no_lock());
+            return Err(Expected::Mutex.at(key));
         }
         state.remove(key);
         state.publish(channel, UNLOCKED);
@@ -274,7 +296,7 @@ impl Inspected {
         remaining(self.pttl)
     }
 
-    /// The count of one hold, whatever else stands there; 0 if it does not hold.
+    /// The count of one hold; 0 if it does not hold.
     pub(crate) fn count_of(&self, hold: &HoldId) -> u64 {
         let count = |(field, count): &(String, String)| {
             (field == hold.as_str()).then(|| count.parse().unwrap_or(0))
@@ -284,17 +306,10 @@ impl Inspected {
 
     /// The hold and its count, if a mutex of this name is held.
     pub(crate) fn holder(&self) -> Result<Option<(HoldId, u64)>> {
-        if self.fields.is_empty() {
+        let Some((field, count)) = self.fields.first() else {
             return Ok(None);
-        }
-        if !is_mutex(self.fields.iter().map(|(field, count)| (field, count))) {
-            return Err(no_lock());
-        }
-        let (field, value) = &self.fields[0];
-        Ok(Some((
-            HoldId::found(field),
-            value.parse().unwrap_or(u64::MAX),
-        )))
+        };
+        Ok(Some((HoldId::found(field), whole(count)?.unsigned_abs())))
     }
 }
 
@@ -309,31 +324,25 @@ impl Operation for Inspect {
     fn args(&self, _out: &mut Args<'_>) {}
 
     fn parse(raw: Raw) -> Result<Inspected> {
-        let items = raw.list()?;
-        let pttl = items.first().map_or(Ok(NO_LOCK), Raw::int)?;
-        if pttl == NO_LOCK {
-            return Err(no_lock());
-        }
-        let pair = |pair: &[Raw]| Ok((pair[0].text()?, pair[1].text()?));
-        let mut fields = items[1..]
-            .chunks_exact(2)
-            .map(pair)
-            .collect::<Result<Vec<_>>>()?;
-        fields.sort();
+        let (pttl, fields) = match raw.list()?.as_slice() {
+            [pttl] => (pttl.int()?, vec![]),
+            [pttl, field, count] => (pttl.int()?, vec![(field.text()?, count.text()?)]),
+            other => return Err(Error::protocol(format!("a script replied {other:?}"))),
+        };
         Ok(Inspected { pttl, fields })
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Inspected> {
-        let fields = state.hash(self.name.as_str())?.into_iter().collect();
+        let key = self.name.as_str();
+        let fields = state.hash(key)?;
+        if !fields.is_empty() && !is_mutex(&fields) {
+            return Err(Expected::Mutex.at(key));
+        }
         Ok(Inspected {
-            pttl: state.pttl(self.name.as_str(), now.mono_ms),
-            fields,
+            pttl: state.pttl(key, now.mono_ms),
+            fields: fields.into_iter().collect(),
         })
     }
-}
-
-pub(super) fn no_lock() -> Error {
-    Error::protocol("the key holds something that is no mutex")
 }
 
 pub(super) fn remaining(pttl: i64) -> Option<Duration> {
@@ -346,6 +355,5 @@ pub(super) fn is_mutex<'a>(fields: impl IntoIterator<Item = (&'a String, &'a Str
     let Some((field, count)) = fields.next() else {
         return false;
     };
-    let counts = !count.is_empty() && count.bytes().all(|b| b.is_ascii_digit());
-    counts && HoldId::is_of_lock(field) && fields.next().is_none()
+    check::hold_count(count).is_some() && HoldId::is_of_lock(field) && fields.next().is_none()
 }

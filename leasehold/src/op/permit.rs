@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::mutex::{Acquired, GONE, NO_LOCK, Released, remaining};
+use super::check::{self, Expected};
+use super::join::joined;
+use super::mutex::{Acquired, GONE, Released, remaining};
 use super::renew::{Renewal, held, prolongs};
 use super::state::Value;
 use super::{Args, Operation, Raw, Script, State};
@@ -14,11 +16,21 @@ use crate::planted::{Fault, planted};
 
 pub(crate) const ACQUIRE: Script = Script {
     name: "permit_acquire",
-    text: include_str!("lua/permit_acquire.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::PERMIT_COUNT,
+        include_str!("lua/permit_acquire.lua")
+    ),
 };
 pub(crate) const RELEASE: Script = Script {
     name: "permit_release",
-    text: include_str!("lua/permit_release.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::PERMIT_COUNT,
+        include_str!("lua/permit_release.lua")
+    ),
 };
 pub(crate) const RENEW: Script = Script {
     name: "permit_renew",
@@ -29,6 +41,8 @@ pub(crate) const RENEW: Script = Script {
 const STRUCK: usize = 100;
 /// Counts are less than this, so that scripts reckon without loss.
 pub(super) const MOST: i64 = 1 << 53;
+/// The deadline that Redisson gives a permit without a lease. Later ones mean the same.
+pub(super) const NEVER: i64 = 922_337_203_685_477;
 
 /// The keys of a semaphore, as each of its scripts takes them.
 #[derive(Clone, Debug)]
@@ -57,14 +71,10 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn read(state: &State, keys: &Keys) -> Result<Self> {
-        let (text, out) = (state.text(keys.name.as_str())?, state.sorted(&keys.out)?);
-        let whole = |text: &str| {
-            let number = text.parse::<i64>().ok()?;
-            (number.unsigned_abs() < MOST.unsigned_abs() && number.to_string() == text)
-                .then_some(number)
-        };
-        let available = text.map(|text| whole(text).ok_or_else(no_semaphore));
-        let available = available.transpose()?;
+        let out = state.sorted(&keys.out)?;
+        let parse =
+            |text: &str| check::integer(text).filter(|count| (1 - MOST..MOST).contains(count));
+        let available = state.parsed(keys.name.as_str(), parse, Expected::PermitCount)?;
         Ok(Self { available, out })
     }
 
@@ -132,10 +142,6 @@ pub(super) fn moment(ms: u64) -> i64 {
 
 fn end(ttl: Ttl, now: Now) -> i64 {
     moment(now.mono_ms.saturating_add(ttl.as_millis()))
-}
-
-pub(super) fn no_semaphore() -> Error {
-    Error::protocol("the key holds something that counts no permits")
 }
 
 /// The holds whose permits are out at the semaphore that `key` counts: the permits of one hold
@@ -208,7 +214,6 @@ impl Operation for Acquire {
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
             Raw::Nil => Ok(Acquired::Held(None)),
-            Raw::Int(NO_LOCK) => Err(no_semaphore()),
             other => Ok(Acquired::Busy(remaining(other.int()?))),
         }
     }
@@ -223,7 +228,11 @@ impl Operation for Acquire {
         let (mine, live) = pool.of(&self.hold, at);
         let enough = |available: &i64| live == want || available + pool.over(at) + live >= want;
         let Some(available) = pool.available.filter(enough) else {
-            let next = pool.out.values().filter(|&&end| end > at).min();
+            let next = pool
+                .out
+                .values()
+                .filter(|&&end| end > at && end < NEVER)
+                .min();
             let left = next.and_then(|end| u64::try_from(end - at).ok());
             return Ok(Acquired::Busy(left.map(Duration::from_millis)));
         };
@@ -272,7 +281,6 @@ impl Operation for Release {
             2 => Ok(Released::Freed { announced: false }),
             1 => Ok(Released::Freed { announced: true }),
             GONE => Ok(Released::Gone),
-            NO_LOCK => Err(no_semaphore()),
             other => Err(Error::protocol(format!("the release replied {other}"))),
         }
     }

@@ -2,23 +2,40 @@
 
 use std::time::Duration;
 
-use super::mutex::{NO_LOCK, remaining};
-use super::permit::{Keys, MOST, Pool, count, entries, ids, moment, no_semaphore};
+use super::check::{self, overflow};
+use super::join::joined;
+use super::mutex::remaining;
+use super::permit::{Keys, MOST, NEVER, Pool, count, entries, ids, moment};
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Now};
 
 pub(crate) const INSPECT: Script = Script {
     name: "permit_inspect",
-    text: include_str!("lua/permit_inspect.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::PERMIT_COUNT,
+        include_str!("lua/permit_inspect.lua")
+    ),
 };
 pub(crate) const SET: Script = Script {
     name: "permit_set",
-    text: include_str!("lua/permit_set.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::PERMIT_COUNT,
+        include_str!("lua/permit_set.lua")
+    ),
 };
 pub(crate) const DELETE: Script = Script {
     name: "permit_delete",
-    text: include_str!("lua/permit_delete.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::PERMIT_COUNT,
+        include_str!("lua/permit_delete.lua")
+    ),
 };
 
 /// Counts the permits, and looks at those of a hold.
@@ -76,7 +93,6 @@ impl Operation for Inspect {
                 all,
                 left,
             }),
-            [Raw::Int(NO_LOCK)] => Err(no_semaphore()),
             other => Err(Error::protocol(format!("the look replied {other:?}"))),
         }
     }
@@ -87,7 +103,11 @@ impl Operation for Inspect {
         let (over, out) = (pool.over(now), count(&pool.out));
         let ids = self.hold.iter().flat_map(entries);
         let first = ids.map(|id| pool.out.get(&id).copied().unwrap_or(0)).min();
-        let left = first.filter(|&end| end > now).map_or(-2, |end| end - now);
+        let left = match first {
+            Some(NEVER..) => -1,
+            Some(end) if end > now => end - now,
+            _ => -2,
+        };
         Ok(Inspected {
             available: pool.available.map_or(0, |available| available + over),
             acquired: out - over,
@@ -145,7 +165,6 @@ fn done(raw: &Raw) -> Result<bool> {
     match raw.int()? {
         1 => Ok(true),
         0 => Ok(false),
-        NO_LOCK => Err(no_semaphore()),
         other => Err(Error::protocol(format!("the semaphore replied {other}"))),
     }
 }
@@ -161,7 +180,7 @@ fn set(state: &mut State, keys: &Keys, word: &str, number: i64) -> Result<bool> 
         _ => number - count(&pool.out),
     };
     if after.unsigned_abs() >= MOST.unsigned_abs() {
-        return Err(no_semaphore());
+        return Err(overflow(keys.name.as_str()));
     }
     pool.available = Some(after);
     pool.write(state, keys);

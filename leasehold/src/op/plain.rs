@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::fence::{NO_NUMBER, no_number, parse, token};
-use super::mutex::{Acquired, GONE, NO_LOCK, Released, UNLOCKED, no_lock, remaining};
+use super::check::{self, Expected};
+use super::fence::{parse, token};
+use super::join::joined;
+use super::mutex::{Acquired, GONE, Released, UNLOCKED, remaining};
 use super::renew::{Renewal, held, prolongs};
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
@@ -12,7 +14,12 @@ use crate::planted::{Fault, planted};
 
 pub(crate) const ACQUIRE: Script = Script {
     name: "plain_acquire",
-    text: include_str!("lua/plain_acquire.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::INTEGER,
+        include_str!("lua/plain_acquire.lua")
+    ),
 };
 pub(crate) const RELEASE: Script = Script {
     name: "plain_release",
@@ -24,11 +31,11 @@ pub(crate) const RENEW: Script = Script {
 };
 pub(crate) const FORCE_UNLOCK: Script = Script {
     name: "plain_force_unlock",
-    text: include_str!("lua/plain_force_unlock.lua"),
+    text: joined!(check::DAMAGED, include_str!("lua/plain_force_unlock.lua")),
 };
 pub(crate) const INSPECT: Script = Script {
     name: "plain_inspect",
-    text: include_str!("lua/plain_inspect.lua"),
+    text: joined!(check::DAMAGED, include_str!("lua/plain_inspect.lua")),
 };
 
 /// What is longer is no token, but somebody's document.
@@ -59,7 +66,6 @@ impl Operation for Acquire {
 
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
-            Raw::Int(NO_NUMBER) => Err(no_number()),
             Raw::Int(ttl) => Ok(Acquired::Busy(remaining(ttl))),
             other => parse(&other).map(Acquired::Held),
         }
@@ -200,7 +206,7 @@ impl Operation for ForceUnlock {
         let key = self.name.as_str();
         match state.text(key)? {
             None => return Ok(false),
-            Some(value) if value.len() > LONGEST => return Err(no_lock()),
+            Some(value) if value.len() > LONGEST => return Err(Expected::Mutex.at(key)),
             Some(_) => {}
         }
         state.remove(key);
@@ -260,7 +266,6 @@ impl Operation for Inspect {
 
     fn parse(raw: Raw) -> Result<Inspected> {
         match raw.list()?.as_slice() {
-            [Raw::Int(NO_LOCK)] => Err(no_lock()),
             [Raw::Int(pttl)] => Ok(Inspected::of(*pttl, None)),
             [Raw::Int(pttl), Raw::Bytes(value)] => Ok(Inspected::of(*pttl, Some(value))),
             other => Err(Error::protocol(format!("the look replied {other:?}"))),
@@ -271,7 +276,7 @@ impl Operation for Inspect {
         let key = self.name.as_str();
         let value = state.text(key)?;
         if value.is_some_and(|value| value.len() > LONGEST) {
-            return Err(no_lock());
+            return Err(Expected::Mutex.at(key));
         }
         let pttl = state.pttl(key, now.mono_ms);
         Ok(Inspected::of(pttl, value.map(str::as_bytes)))

@@ -2,6 +2,9 @@
 //!
 //! Java's clients take a waiter for gone when its score has passed. Theirs write it once, minutes
 //! ahead. Ours say every few seconds that they live, and write it anew; our scripts go by the sign.
+//!
+//! Scores may have any value, so arithmetic on them saturates. The scripts also limit how many
+//! entries one call scans, because a script blocks the server. This model scans them all.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
@@ -142,7 +145,7 @@ impl<'a> Queue<'a> {
         let sign = self.signs.get(hold);
         let score = match (self.scores.get(hold), sign) {
             // Both go on by as much.
-            (Some(score), Some(sign)) => score - sign + ends,
+            (Some(score), Some(sign)) => score.saturating_sub(*sign).saturating_add(ends),
             (Some(score), None) => *score,
             (None, _) => ends + self.beyond_all(place),
         };
@@ -185,7 +188,7 @@ impl<'a> Queue<'a> {
         let mut due = room(place);
         // The score of the waiter in front, and whether that is of another library.
         let first = self.left.max(place + due);
-        let (mut front, mut follows) = (Some(self.now + first), false);
+        let (mut front, mut follows) = (Some(self.now.saturating_add(first)), false);
         // What those of other libraries right behind one of ours get or lose.
         let mut more = 0;
         let (mut alive, mut changed) = (vec![], vec![]);
@@ -196,18 +199,22 @@ impl<'a> Queue<'a> {
                 stand[number] = true;
                 let old = sign.filter(|_| turn == Some(waiter));
                 let ends = old.unwrap_or(self.now + place);
-                let had = score.zip(sign).map(|(score, sign)| score - sign);
-                more = had.map_or(0, |had| (due - had).min(ALLOWANCE));
+                let had = score
+                    .zip(sign)
+                    .map(|(score, sign)| score.saturating_sub(sign));
+                more = had.map_or(0, |had| due.saturating_sub(had).min(ALLOWANCE));
                 alive.push((waiter.clone(), ends));
-                changed.push((waiter.clone(), ends + due));
+                changed.push((waiter.clone(), ends.saturating_add(due)));
                 follows = false;
             } else if only_ours || sign.is_some() {
                 (more, follows) = (0, false);
             } else {
-                let seen = score.zip(front).map(|(score, front)| score - front);
-                due += adds(seen.unwrap_or(ALLOWANCE), follows);
+                let seen = score
+                    .zip(front)
+                    .map(|(score, front)| score.saturating_sub(front));
+                due = due.saturating_add(adds(seen.unwrap_or(ALLOWANCE), follows));
                 let moved = score.filter(|_| more != 0);
-                changed.extend(moved.map(|score| (waiter.clone(), score + more)));
+                changed.extend(moved.map(|score| (waiter.clone(), score.saturating_add(more))));
                 follows = score.is_some();
             }
             front = score;
@@ -223,7 +230,7 @@ impl<'a> Queue<'a> {
     /// library stands right behind has added to that.
     fn beyond(&self, waiter: &str) -> i64 {
         let both = self.scores.get(waiter).zip(self.signs.get(waiter));
-        both.map_or(0, |(score, sign)| score - sign)
+        both.map_or(0, |(score, sign)| score.saturating_sub(*sign))
     }
 
     /// What that is for who comes last, until its next sign of life.
@@ -236,7 +243,7 @@ impl<'a> Queue<'a> {
         };
         let all = match self.is_ours(last) {
             true => self.beyond(last).max(room(place)),
-            false => (score - self.now - place).max(room(place)) + ALLOWANCE,
+            false => score.saturating_sub(self.now + place).max(room(place)) + ALLOWANCE,
         };
         all.min(most)
     }
@@ -255,20 +262,25 @@ impl<'a> Queue<'a> {
             return;
         };
         let less = match at.checked_sub(1).and_then(|at| self.waiters.get(at)) {
-            None => (had - self.left).max(0),
-            Some(before) if self.is_ours(before) => had - self.beyond(before),
-            Some(before) => match score - self.scores.get(before).unwrap_or(&score) {
-                // Only the next knows how much it has added; most add this.
-                less @ 1.. => less.min(next - ALLOWANCE - score + less).max(0),
-                less => less,
-            },
+            None => had.saturating_sub(self.left).max(0),
+            Some(before) if self.is_ours(before) => had.saturating_sub(self.beyond(before)),
+            Some(before) => {
+                match score.saturating_sub(*self.scores.get(before).unwrap_or(&score)) {
+                    // Only the next knows how much it has added; most add this.
+                    less @ 1.. => {
+                        let added = next.saturating_sub(score);
+                        added.saturating_add(less - ALLOWANCE).clamp(0, less)
+                    }
+                    less => less,
+                }
+            }
         };
         for waiter in self.waiters.range(at..) {
             if self.signs.contains_key(waiter) {
                 return;
             }
             if let Some(score) = self.scores.get_mut(waiter) {
-                *score -= less;
+                *score = score.saturating_sub(less);
             }
         }
     }
@@ -285,7 +297,7 @@ fn adds(seen: i64, follows: bool) -> i64 {
     match follows {
         true => seen.max(0),
         // It may have stood there for long, and have added more than is seen.
-        false if seen > ALLOWANCE * 11 / 10 => seen + ALLOWANCE,
+        false if seen > ALLOWANCE * 11 / 10 => seen.saturating_add(ALLOWANCE),
         false => ALLOWANCE,
     }
 }

@@ -1,5 +1,7 @@
 //! Renewal: one batch for many holds, whatever their kind of lock.
 
+use super::check::{self};
+use super::join::joined;
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
@@ -7,7 +9,7 @@ use crate::planted::{Fault, planted};
 
 pub(crate) const RENEW: Script = Script {
     name: "renew",
-    text: include_str!("lua/renew.lua"),
+    text: joined!(check::HOLD_COUNT, include_str!("lua/renew.lua")),
 };
 
 /// One hold of a batch; without a TTL it is only looked at.

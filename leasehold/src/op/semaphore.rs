@@ -1,6 +1,8 @@
 //! Semaphores as Redisson keeps them: the number of free permits under the name.
 
+use super::check::{self, overflow};
 use super::count::{LOOK, Once, at, millis, whole};
+use super::join::joined;
 use super::mutex::{Acquired, GONE, Released};
 use super::state::Value;
 use super::{Args, Operation, Raw, Script, State};
@@ -9,15 +11,29 @@ use crate::model::{Name, Now};
 
 pub(crate) const ACQUIRE: Script = Script {
     name: "semaphore_acquire",
-    text: include_str!("lua/semaphore_acquire.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::INTEGER,
+        include_str!("lua/semaphore_acquire.lua")
+    ),
 };
 pub(crate) const UNDO: Script = Script {
     name: "semaphore_undo",
-    text: include_str!("lua/semaphore_undo.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        check::INTEGER,
+        include_str!("lua/semaphore_undo.lua")
+    ),
 };
 pub(crate) const ADD: Script = Script {
     name: "semaphore_add",
-    text: include_str!("lua/semaphore_add.lua"),
+    text: joined!(
+        check::DAMAGED,
+        check::BLAME,
+        include_str!("lua/semaphore_add.lua")
+    ),
 };
 
 /// What is remembered of an acquire that was undone.
@@ -57,15 +73,13 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
-        // A key of another type is told whatever came of the request.
-        state.text(key)?;
-        match self.once.before(state)?.as_deref() {
-            Some(UNDONE) => return Ok(Acquired::Gone),
+        let free = at(state, key)?.unwrap_or(0);
+        match self.once.before(state, acquired_permits)? {
+            Some(0) => return Ok(Acquired::Gone),
             Some(_) => return Ok(Acquired::Held(None)),
             None => {}
         }
         let permits = i64::from(self.permits);
-        let free = at(state, key)?.unwrap_or(0);
         if free < permits {
             return Ok(Acquired::Busy(Some(LOOK)));
         }
@@ -106,19 +120,19 @@ impl Operation for Undo {
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Released> {
-        let taken = self.once.before(state)?;
-        let taken = taken.map_or(Ok(0), |taken| whole(&taken))?;
-        self.once.keep(state, UNDONE, now);
+        let taken = self.once.before(state, acquired_permits)?.unwrap_or(0);
         let key = self.name.as_str();
-        match at(state, key) {
-            // A semaphore that was deleted meanwhile is not made anew.
-            Ok(Some(free)) if taken > 0 && free.checked_add(taken).is_some() => {
-                state.change(key, Value::Text((free + taken).to_string()));
-                state.publish(self.name.semaphore_channel(), (free + taken).to_string());
-                Ok(Released::Freed { announced: true })
-            }
-            _ => Ok(Released::Gone),
-        }
+        // A semaphore that was deleted meanwhile is not made anew.
+        let free = if taken > 0 { at(state, key)? } else { None };
+        let sum = free.map(|free| free.checked_add(taken).ok_or_else(|| overflow(key)));
+        let sum = sum.transpose()?;
+        self.once.keep(state, UNDONE, now);
+        let Some(sum) = sum else {
+            return Ok(Released::Gone);
+        };
+        state.change(key, Value::Text(sum.to_string()));
+        state.publish(self.name.semaphore_channel(), sum.to_string());
+        Ok(Released::Freed { announced: true })
     }
 }
 
@@ -153,8 +167,9 @@ impl Operation for Add {
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<bool> {
-        if let Some(before) = self.once.before(state)? {
-            return Ok(before == "1");
+        let added = |text: &str| matches!(text, "0" | "1").then_some(text == "1");
+        if let Some(before) = self.once.before(state, added)? {
+            return Ok(before);
         }
         let key = self.name.as_str();
         if self.if_exists && state.value(key).is_none() {
@@ -162,7 +177,7 @@ impl Operation for Add {
             return Ok(false);
         }
         let sum = at(state, key)?.unwrap_or(0).checked_add(self.permits);
-        let sum = sum.ok_or_else(too_large)?.to_string();
+        let sum = sum.ok_or_else(|| overflow(key))?.to_string();
         self.once.keep(state, "1", now);
         state.change(key, Value::Text(sum.clone()));
         state.publish(self.name.semaphore_channel(), sum);
@@ -170,7 +185,7 @@ impl Operation for Add {
     }
 }
 
-/// As servers say it.
-pub(crate) fn too_large() -> Error {
-    Error::protocol("the number would be too large, and is left as it is")
+/// Parses the stored result of an acquire: the number of permits, or 0 once it is undone.
+fn acquired_permits(text: &str) -> Option<i64> {
+    check::integer(text).filter(|permits| u32::try_from(*permits).is_ok())
 }

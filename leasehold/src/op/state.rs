@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use super::check::{Expected, hold_count};
 use super::rw::hold_of;
 use super::{counter, permit, wrong_type};
 use crate::error::Result;
@@ -122,10 +123,8 @@ impl State {
         let Some(Value::Hash(fields)) = self.value(key) else {
             return self.hash(key).map(|_| 0);
         };
-        Ok(fields
-            .get(field)
-            .and_then(|count| count.parse().ok())
-            .unwrap_or(0))
+        let count = fields.get(field).map_or(Some(0), |count| hold_count(count));
+        count.ok_or_else(|| Expected::HoldCount.at(key))
     }
 
     /// The text at `key`; an error when the key is of another type.
@@ -135,6 +134,17 @@ impl State {
             Some(Value::Text(text)) => Ok(Some(text)),
             Some(_) => Err(wrong_type(key)),
         }
+    }
+
+    /// Parses the string at `key`, and reports the key as damaged if `parse` rejects it.
+    pub(super) fn parsed<T>(
+        &self,
+        key: &str,
+        parse: fn(&str) -> Option<T>,
+        expected: Expected,
+    ) -> Result<Option<T>> {
+        let parse = |text| parse(text).ok_or_else(|| expected.at(key));
+        self.text(key)?.map(parse).transpose()
     }
 
     /// The ids of all holds at `key`, whatever its type.

@@ -102,6 +102,6 @@ async fn number(client: &Client, name: Name, count: Count) -> Result<Reply> {
             run(client, &op, said).await
         }
         Count::Look => run(client, &Look(name), acquired).await,
-        _ => run(client, &Read { name }, said).await,
+        _ => run(client, &Read { name, float: true }, said).await,
     }
 }

@@ -114,6 +114,24 @@ pub fn members(client: &Client, key: &str) -> Result<Vec<(String, i64)>> {
     }))
 }
 
+/// Returns the value of a key in a memory store, flattened as in a Redis reply.
+///
+/// # Errors
+///
+/// [`Error::Config`] if the client is on another store.
+pub fn contents(client: &Client, key: &str) -> Result<Vec<String>> {
+    let scored = |(member, score): (String, i64)| [member, score.to_string()];
+    Ok(
+        match memory(client)?.with(|state, _| state.value(key).cloned()) {
+            None => vec![],
+            Some(Value::Text(text)) => vec![text],
+            Some(Value::Hash(fields)) => fields.into_iter().flat_map(<[_; 2]>::from).collect(),
+            Some(Value::List(items)) => items.into(),
+            Some(Value::Sorted(members)) => members.into_iter().flat_map(scored).collect(),
+        },
+    )
+}
+
 /// Lets every key of a memory store be older by `time`.
 ///
 /// # Errors

@@ -410,8 +410,8 @@ async fn a_field_that_counts_nothing_is_no_hold() {
     let bench = Bench::new().await;
     for odd in ["abc", "0", "-1"] {
         let _: u64 = bench.server.query(&["HSET", "foo", A, odd]).await;
-        assert_eq!(bench.release(A, 0, 30_000).await, "Gone");
-        assert_eq!(bench.release(A, 1, 30_000).await, "Gone");
+        assert_eq!(bench.release(A, 0, 30_000).await, "Protocol");
+        assert_eq!(bench.release(A, 1, 30_000).await, "Protocol");
         let hash: Vec<(String, String)> = bench.server.query(&["HGETALL", "foo"]).await;
         assert_eq!(hash, [(A.to_owned(), odd.to_owned())]);
     }

@@ -8,7 +8,7 @@
 --          the text there, or nil; how many permits are over, but not taken back yet; how many
 --          are out; a list of those that end first, each with what is left of it in ms;
 --          what the field `mode` says, or nil; how many fields; a list of fields and values;
---          how many wait; a list of the first
+--          how many wait; a list of the first; the lock's key, for error messages
 local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
 local text, over, out, permits = false, 0, 0, {}
 local mode, size, fields = false, 0, {}
@@ -26,14 +26,14 @@ if type(probe) == 'table' then
         local now = time[1] * 1000 + math.floor(time[2] / 1000)
         over = redis.pcall('zcount', KEYS[3], '-inf', string.format('%.0f', now))
         if type(over) == 'table' then
-            return over
+            return blame(KEYS[3], over)
         end
         out = redis.call('zcard', KEYS[3]) - over
         local after = string.format('(%.0f', now)
         local span = {'withscores', 'limit', 0, ARGV[1]}
         permits = redis.call('zrangebyscore', KEYS[3], after, '+inf', unpack(span))
         for i = 2, #permits, 2 do
-            permits[i] = permits[i] - now
+            permits[i] = math.min(permits[i] - now, 922337203685477)
         end
     end
 else
@@ -47,10 +47,10 @@ else
 end
 local waiting, line = redis.pcall('llen', KEYS[2]), {}
 if type(waiting) == 'table' then
-    return waiting
+    return blame(KEYS[2], waiting)
 end
 if waiting > 0 then
     line = redis.call('lrange', KEYS[2], 0, ARGV[1] - 1)
 end
 local left = redis.call('pttl', KEYS[1])
-return {left, text, over, out, permits, mode, size, fields, waiting, line}
+return {left, text, over, out, permits, mode, size, fields, waiting, line, KEYS[1]}

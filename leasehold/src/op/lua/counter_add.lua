@@ -8,6 +8,6 @@ if type(have) == 'table' then
 end
 local sum = redis.pcall('incrby', KEYS[1], ARGV[1])
 if type(sum) == 'table' then
-    return sum
+    return blame(KEYS[1], sum)
 end
 return have

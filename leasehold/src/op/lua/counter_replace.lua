@@ -4,20 +4,13 @@
 -- ARGV[2]  the least that is replaced
 -- ARGV[3]  the greatest that is replaced
 -- ARGV[4]  1: whole numbers | 0: numbers with a fraction
--- reply    a text: the number before | nil: there was none | -5: the key holds no number
+-- reply    a text: the number before | nil: there was none
 local have = redis.pcall('getex', KEYS[1])
 if type(have) == 'table' then
     return have
 end
-if have and ARGV[4] == '1' then
-    -- Adds nothing: the server knows what a whole number is, and refuses all else.
-    local whole = redis.pcall('incrby', KEYS[1], '0')
-    if type(whole) == 'table' then
-        return whole
-    end
-elseif have and (#have > 1024 or not string.match(have, '^%-?%d[%d.eE+-]*$')
-    or not tonumber(have)) then
-    return -5
+if have and not (ARGV[4] == '1' and is_integer or is_float)(have) then
+    return damaged(KEYS[1], ARGV[4] == '1' and 'integer' or 'float')
 end
 local function at_most(one, two)
     local a, b = tonumber(one), tonumber(two)

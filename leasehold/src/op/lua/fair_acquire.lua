@@ -7,7 +7,7 @@
 -- ARGV[4]  for how long in ms a place in the queue outlives this sign of life; 0 to take none
 -- reply    as for a mutex, or -6: others come first
 local hold = ARGV[1]
-local head = first()
+local head, unfinished = first()
 if type(head) == 'table' then
     return head
 end
@@ -34,13 +34,17 @@ if reply == -6 then
     if type(probe) == 'table' then
         return probe
     end
+    -- The lock is not busy if every remaining waiter is dead.
+    if unfinished then
+        return redis.error_reply('TRYAGAIN the queue of the fair lock is still being pruned')
+    end
 end
 if ARGV[4] == '0' then
     return reply
 end
 local place = tonumber(ARGV[4])
 local ends = now + place
-local sign, score = is_ours(hold), redis.call('zscore', KEYS[3], hold)
+local sign, score = is_ours(hold), score_in(KEYS[3], hold)
 if score then
     -- Both go on by as much.
     score = sign and score - sign + ends or score
@@ -50,7 +54,7 @@ else
     local stands = false
     if sign then
         -- Only the score is gone, or Java's clients took the place away.
-        for _, waiter in ipairs(redis.call('lrange', KEYS[2], 0, -1)) do
+        for _, waiter in ipairs(redis.call('lrange', KEYS[2], 0, scan_limit - 1)) do
             stands = stands or waiter == hold
         end
     end

@@ -17,12 +17,20 @@ for i = 4, #ARGV do
     numbers[ARGV[i]] = i - 3
     reply[i - 3] = 0
 end
-local waiters = redis.call('lrange', KEYS[2], 0, -1)
+local waiters = redis.call('lrange', KEYS[2], 0, scan_limit - 1)
+local truncated = #waiters == scan_limit
 
 local function members(key)
-    local found, all = redis.call('zrangebyscore', key, '-inf', '+inf', 'withscores'), {}
+    local all = {}
+    if redis.call('zcard', key) > scan_limit then
+        for _, waiter in ipairs(waiters) do
+            all[waiter] = score_in(key, waiter)
+        end
+        return all
+    end
+    local found = redis.call('zrangebyscore', key, '-inf', '+inf', 'withscores')
     for i = 1, #found, 2 do
-        all[found[i]] = tonumber(found[i + 1])
+        all[found[i]] = deadline(found[i + 1])
     end
     return all
 end
@@ -35,16 +43,25 @@ local function text(number)
 end
 
 -- Where only ours wait, nobody has to be looked at but the first.
-local mixed = redis.call('zcard', KEYS[3]) ~= #waiters or living() ~= #waiters
+local scored = redis.call('zcard', KEYS[3])
+local mixed = not truncated and scored ~= #waiters or living() ~= scored
 local scores, signs = {}, {}
 if mixed then
     scores, signs = members(KEYS[3]), members(KEYS[4])
 elseif free and head then
-    signs[head] = tonumber(redis.call('zscore', KEYS[4], head))
+    signs[head] = score_in(KEYS[4], head)
 end
 
 local place = tonumber(ARGV[1])
-local alive, changed, count = {}, {}, 0
+local alive, changed, slots = {}, {}, {}
+-- Keeps one update per waiter, however often the queue lists it.
+local function refresh(waiter, ends, score)
+    local slot = slots[waiter] or #alive
+    slots[waiter], reply[numbers[waiter]] = slot, 1
+    alive[slot + 1], alive[slot + 2] = text(ends), waiter
+    changed[slot + 1], changed[slot + 2] = text(score), waiter
+end
+
 -- By how much a score is to be later than the sign of life, so that it outlasts what those of other
 -- libraries before it take off when they go.
 local due = room(place)
@@ -55,13 +72,10 @@ local more = 0
 for _, waiter in ipairs(waiters) do
     local number, score, sign = numbers[waiter], scores[waiter], signs[waiter]
     if number then
-        reply[number] = 1
         -- Whose turn it is has to come by itself.
         local ends = free and waiter == head and sign or now + place
         more = score and sign and math.min(due - score + sign, allowance) or 0
-        alive[count + 1], alive[count + 2] = text(ends), waiter
-        changed[count + 1], changed[count + 2] = text(ends + due), waiter
-        count = count + 2
+        refresh(waiter, ends, ends + due)
         front, follows = score, false
     elseif not mixed or sign then
         more, front, follows = 0, score, false
@@ -78,7 +92,17 @@ for _, waiter in ipairs(waiters) do
         front, follows = score, score
     end
 end
-if count > 0 then
+if truncated then
+    -- A waiter beyond the scan limit counts as queued while it has both of its scores.
+    for i = 4, #ARGV do
+        local sign = reply[i - 3] == 0 and is_ours(ARGV[i])
+        local score = sign and score_in(KEYS[3], ARGV[i])
+        if score then
+            refresh(ARGV[i], now + place, now + place + math.max(score - sign, due))
+        end
+    end
+end
+if #alive > 0 then
     redis.call('zadd', KEYS[3], unpack(changed))
     redis.call('zadd', KEYS[4], unpack(alive))
 end

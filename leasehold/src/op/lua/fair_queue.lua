@@ -10,17 +10,30 @@ local found = {
     redis.pcall('zcard', KEYS[3]),
     redis.pcall('zcard', KEYS[4]),
 }
-for _, answer in ipairs(found) do
+for index, answer in ipairs(found) do
     if type(answer) == 'table' and answer['err'] then
-        return answer
+        return blame(KEYS[index], answer)
     end
 end
 local now = tonumber(found[1][1]) * 1000 + math.floor(tonumber(found[1][2]) / 1000)
 -- What a Java client adds, unless it was told how long to wait.
 local allowance = 300000
 
+-- The most queue entries that one loop visits.
+local scan_limit = 5000
+
+-- A score that no client can have written counts as expired. This also keeps all sums finite.
+local function deadline(score)
+    local number = tonumber(score)
+    return number and (math.abs(number) < 1e30 and number or 0)
+end
+
+local function score_in(key, waiter)
+    return deadline(redis.call('zscore', key, waiter))
+end
+
 local function is_ours(waiter)
-    return redis.call('zscore', KEYS[4], waiter)
+    return score_in(KEYS[4], waiter)
 end
 
 local function forget(waiter)
@@ -29,11 +42,12 @@ local function forget(waiter)
 end
 
 local function lives(waiter)
-    local ends = is_ours(waiter) or redis.call('zscore', KEYS[3], waiter)
-    return ends and tonumber(ends) > now
+    local ends = is_ours(waiter) or score_in(KEYS[3], waiter)
+    return ends and ends > now
 end
 
 -- The first who lives. Whoever was in front of it is taken away.
+-- If pruning stops at the scan limit, it returns the next entry, dead or alive, and true.
 local function first()
     local head = redis.call('lindex', KEYS[2], 0)
     if head and lives(head) or not head and found[3] + found[4] == 0 then
@@ -44,6 +58,7 @@ local function first()
         return probe
     end
     local waiters, dead
+    local pruned = 0
     repeat
         -- A hundred at once: thousands may have died with their client.
         waiters, dead = redis.call('lrange', KEYS[2], 0, 99), 0
@@ -55,18 +70,19 @@ local function first()
             redis.call('zrem', KEYS[3], unpack(waiters, 1, dead))
             redis.call('zrem', KEYS[4], unpack(waiters, 1, dead))
         end
-        head = waiters[dead + 1]
-    until head or #waiters < 100
+        head, pruned = waiters[dead + 1], pruned + dead
+    until head or #waiters < 100 or pruned >= scan_limit
+    head = head or redis.call('lindex', KEYS[2], 0)
     if not head then
         -- Scores of nobody.
         redis.call('del', KEYS[3], KEYS[4])
     end
-    return head
+    return head, pruned >= scan_limit
 end
 
 -- How many of ours live. Java's clients take away the dead, but not their signs of life.
 local function living()
-    return redis.call('zcount', KEYS[4], string.format('(%.0f', now), '+inf')
+    return redis.call('zcount', KEYS[4], string.format('(%.0f', now), '(1e30')
 end
 
 -- When the lock's lease ends, or now.
@@ -82,7 +98,7 @@ end
 -- By how much the score of one of ours is later than its sign of life. Whoever of another library
 -- stands right behind has added to that.
 local function beyond(waiter)
-    local sign, score = is_ours(waiter), redis.call('zscore', KEYS[3], waiter)
+    local sign, score = is_ours(waiter), score_in(KEYS[3], waiter)
     return sign and score and score - sign or 0
 end
 
@@ -91,7 +107,7 @@ local function beyond_all(place)
     local others = redis.call('zcard', KEYS[3]) - living()
     local most = room(place) + math.max(others, 0) * allowance
     local last = redis.call('lindex', KEYS[2], -1)
-    local score = last and redis.call('zscore', KEYS[3], last)
+    local score = last and score_in(KEYS[3], last)
     if not score then
         return most
     end
@@ -106,8 +122,8 @@ end
 local function leave_place(hold, at, before)
     local waiter = redis.call('lindex', KEYS[2], at + 1)
     local others = waiter and waiter ~= hold and not is_ours(waiter)
-    local next_score = others and redis.call('zscore', KEYS[3], waiter)
-    local score = next_score and redis.call('zscore', KEYS[3], hold)
+    local next_score = others and score_in(KEYS[3], waiter)
+    local score = next_score and score_in(KEYS[3], hold)
     local less = score and beyond(hold) or 0
     redis.call('lrem', KEYS[2], 1, hold)
     forget(hold)
@@ -118,15 +134,15 @@ local function leave_place(hold, at, before)
     elseif is_ours(before) then
         less = less - beyond(before)
     else
-        less = score - (redis.call('zscore', KEYS[3], before) or score)
+        less = score - (score_in(KEYS[3], before) or score)
         if less > 0 then
             -- Only the next knows how much it has added; most add this.
             less = math.max(math.min(less, next_score - allowance - score + less), 0)
         end
     end
     local place = at
-    while less ~= 0 and waiter and not is_ours(waiter) do
-        next_score = redis.call('zscore', KEYS[3], waiter)
+    while less ~= 0 and place < scan_limit and waiter and not is_ours(waiter) do
+        next_score = score_in(KEYS[3], waiter)
         if next_score then
             redis.call('zadd', KEYS[3], string.format('%.0f', next_score - less), waiter)
         end

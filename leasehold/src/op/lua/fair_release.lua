@@ -15,7 +15,7 @@ local hold = ARGV[1]
 if ARGV[2] ~= '0' then
     return leave(KEYS, ARGV)
 end
-if is_ours(hold) or redis.call('zscore', KEYS[3], hold) then
+if is_ours(hold) or score_in(KEYS[3], hold) then
     -- In pieces: who gives up has often waited for long, and stands in front.
     local at, before, stands = 0, nil, false
     repeat
@@ -27,10 +27,13 @@ if is_ours(hold) or redis.call('zscore', KEYS[3], hold) then
             end
             at, before = at + 1, waiter
         end
-    until stands or #piece < 100
+    until stands or #piece < 100 or at >= scan_limit
     if stands then
         leave_place(hold, at, before)
     else
+        if at >= scan_limit then
+            redis.call('lrem', KEYS[2], -1, hold)
+        end
         forget(hold)
     end
 end

@@ -2,19 +2,18 @@
 -- It is written without an exponent, in as many digits as it needs, since others read it, too.
 -- KEYS[1]  the number
 -- ARGV[1]  what is added
--- reply    a text: the number before | nil: there was none | -5: the key holds no number
---          | -6: the sum is too large
+-- reply    a text: the number before | nil: there was none
 local have = redis.pcall('getex', KEYS[1])
 if type(have) == 'table' then
     return have
 end
 local number = have or '0'
-if #number > 1024 or not string.match(number, '^%-?%d[%d.eE+-]*$') or not tonumber(number) then
-    return -5
+if not is_float(number) then
+    return damaged(KEYS[1], 'float')
 end
 local sum = tonumber(number) + tonumber(ARGV[1])
 if sum ~= sum or sum == math.huge or sum == -math.huge then
-    return -6
+    return damaged(KEYS[1], 'range')
 end
 local digits, text = 0, nil
 repeat

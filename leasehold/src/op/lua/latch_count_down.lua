@@ -7,17 +7,18 @@
 -- ARGV[3]  PUBLISH or SPUBLISH
 -- reply    a text: the count before, empty for none
 local before = redis.pcall('getex', KEYS[2])
+if type(before) == 'table' then
+    return blame(KEYS[2], before)
+end
 if before then
-    return before
+    return (before == '' or is_integer(before)) and before or damaged(KEYS[2], 'result')
 end
 local have = redis.pcall('get', KEYS[1])
 if type(have) == 'table' then
     return have
 end
--- Adds nothing: the server knows what a whole number is, and refuses all else.
-local whole = have and redis.pcall('incrby', KEYS[1], '0')
-if type(whole) == 'table' then
-    return whole
+if have and not is_integer(have) then
+    return damaged(KEYS[1], 'integer')
 end
 local kept = redis.pcall('set', KEYS[2], have or '', 'PX', ARGV[1])
 if kept['err'] then

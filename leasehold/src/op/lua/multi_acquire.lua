@@ -2,8 +2,8 @@
 -- KEYS     the locks; KEYS[1] is the one that is waited for
 -- ARGV     for each lock the hold field that it gets; behind those the TTL in ms: a longer one that
 --          a lock has already is kept
--- reply    nil: all are held | -3: of these holds some are there, others not | -4: what is busy is
---          no mutex | else a list: the number of the first that is busy, from 0, and its TTL in ms,
+-- reply    nil: all are held | -3: of these holds some are there, others not
+--          | else a list: the number of the first that is busy, from 0, and its TTL in ms,
 --          -1 without one
 local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
 if type(probe) == 'table' and not string.match(probe['err'], 'WRONGTYPE') then
@@ -14,29 +14,28 @@ local left = redis.pcall('pttl', KEYS[1])
 if type(left) == 'table' then
     return left
 end
-local mine, busy, wrong = 0, nil, nil
+local mine, busy = 0, nil
 for i, key in ipairs(KEYS) do
     local have = redis.pcall('hget', key, ARGV[i])
-    local odd = type(have) == 'table'
-    if not odd and (tonumber(have or '0') or 0) > 0 then
+    if type(have) == 'table' then
+        return blame(key, have)
+    elseif not hold_count(have) then
+        return damaged(key, 'count')
+    elseif have then
         mine = mine + 1
-    elseif not busy and (odd or redis.call('exists', key) == 1) then
-        busy, wrong = i, odd and have
+    elseif not busy and redis.call('exists', key) == 1 then
+        busy = i
     end
 end
 if mine > 0 and mine < #KEYS then
     return -3
 end
-if wrong then
-    return wrong
-end
 if busy then
     local key = KEYS[busy]
     -- No release would ever end the wait for a hash of data.
-    local found = redis.call('hlen', key) == 1 and redis.call('hgetall', key) or {'', ''}
-    local client = string.match(found[1], '^(%x+%-%x+%-%x+%-%x+%-%x+):%-?%d+$')
-    if not client or #client ~= 36 or not string.match(found[2], '^%d+$') then
-        return -4
+    local found = redis.call('hlen', key) == 1 and redis.call('hgetall', key) or {}
+    if not is_hold(found[1], found[2]) then
+        return damaged(key, 'mutex')
     end
     return {busy - 1, redis.call('pttl', key)}
 end

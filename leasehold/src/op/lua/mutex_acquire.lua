@@ -8,7 +8,6 @@
 -- ARGV[3]  TTL in ms; a longer one that the lock has already is kept
 -- ARGV[4]  'write' for the write side of a read-write lock, which has a mode beside its holds
 -- reply    nil: held | a text: held, and this is its token | -3: the step's base is gone
---          | -4: no mutex | -5: the key of the tokens holds no number
 --          | else the lock's TTL in ms, -1 without one
 local have = redis.pcall('hget', KEYS[1], ARGV[1])
 local wrong = type(have) == 'table'
@@ -18,9 +17,9 @@ if type(left) == 'table' then
     return left
 end
 local want = tonumber(ARGV[2])
-local count = not wrong and tonumber(have or '0') or 0
+local count = not wrong and hold_count(have)
 local first = not wrong and want == 1 and redis.call('exists', KEYS[1]) == 0
-if first or (count > 0 and (count == want or count == want - 1)) then
+if first or (count and count > 0 and (count == want or count == want - 1)) then
     local token = nil
     if KEYS[2] then
         token = count > 0 and redis.pcall('get', KEYS[2])
@@ -40,18 +39,13 @@ if first or (count > 0 and (count == want or count == want - 1)) then
             local failed = type(minted) == 'table' and minted['err']
             token = failed and minted or redis.pcall('get', KEYS[2])
         end
-        local failed = type(token) == 'table' and token['err']
-        local odd = failed
-            and (string.match(failed, 'WRONGTYPE')
-                or string.match(failed, 'integer')
-                or string.match(failed, 'overflow'))
-            or not failed and not string.match(token, '^%d+$')
-        if failed or odd then
+        local failed = type(token) == 'table'
+        if failed or not is_integer(token) or tonumber(token) < 0 then
             local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
             if type(probe) == 'table' then
                 return probe
             end
-            return odd and -5 or token
+            return failed and blame(KEYS[2], token, 'token') or damaged(KEYS[2], 'token')
         end
     end
     local set = first and ARGV[4]
@@ -85,17 +79,19 @@ end
 if wrong then
     return have
 end
+if not count then
+    return damaged(KEYS[1], 'count')
+end
 if count > 0 or want > 1 then
     return -3
 end
 -- No release would ever end the wait for a hash of data.
 if ARGV[4] then
     local mode = redis.call('hget', KEYS[1], 'mode')
-    return (mode == 'read' or mode == 'write') and left or -4
+    return (mode == 'read' or mode == 'write') and left or damaged(KEYS[1], 'rwlock')
 end
-local found = redis.call('hlen', KEYS[1]) == 1 and redis.call('hgetall', KEYS[1]) or {'', ''}
-local client = string.match(found[1], '^(%x+%-%x+%-%x+%-%x+%-%x+):%-?%d+$')
-if not client or #client ~= 36 or not string.match(found[2], '^%d+$') then
-    return -4
+local found = redis.call('hlen', KEYS[1]) == 1 and redis.call('hgetall', KEYS[1]) or {}
+if not is_hold(found[1], found[2]) then
+    return damaged(KEYS[1], 'mutex')
 end
 return left

@@ -11,9 +11,11 @@ if type(probe) == 'table' then
     return probe
 end
 local leave = tonumber(ARGV[2])
-local count = redis.call('hget', KEYS[1], ARGV[1]) or '0'
--- A field that counts nothing is nobody's hold.
-local have = tonumber(count) or 0
+local count = redis.call('hget', KEYS[1], ARGV[1])
+local have = hold_count(count)
+if not have then
+    return damaged(KEYS[1], 'count')
+end
 if have < 1 or (leave > 0 and have ~= leave and have ~= leave + 1) then
     return -3
 end

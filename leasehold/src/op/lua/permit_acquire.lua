@@ -7,7 +7,7 @@
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
 -- ARGV     from the fourth: the ids of the permits, of 16 bytes each
--- reply    nil: held | -4: no semaphore
+-- reply    nil: held
 --          | else the ms until the next lease of others ends, -1 if none does by itself
 local time = redis.pcall('time')
 local have = redis.pcall('get', KEYS[1])
@@ -16,13 +16,11 @@ local out = redis.pcall('zcard', KEYS[2])
 for _, asked in ipairs({time, have, left, out}) do
     if type(asked) == 'table' and asked['err'] then
         local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-        return type(probe) == 'table' and probe or asked
+        return type(probe) == 'table' and blame(KEYS[2], probe) or asked
     end
 end
 local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
-local available = tonumber(have or '0')
-local whole = available and math.abs(available) < 9007199254740992
-    and string.format('%.0f', available) == (have or '0')
+local available = permit_count(have)
 -- Of the permits asked for: those that are out already, and those whose lease goes on.
 local want, mine, live = #ARGV - 3, 0, 0
 for i = 4, #ARGV do
@@ -31,7 +29,7 @@ for i = 4, #ARGV do
     live = live + (ends and tonumber(ends) > now and 1 or 0)
 end
 local over = redis.call('zcount', KEYS[2], '-inf', now)
-if have and whole and (live == want or available + over + live >= want) then
+if have and available and (live == want or available + over + live >= want) then
     -- First what a full server refuses.
     local taken = redis.pcall('decrby', KEYS[1], want - mine)
     if type(taken) == 'table' then
@@ -47,7 +45,7 @@ if have and whole and (live == want or available + over + live >= want) then
     end
     -- What has an end ends as a whole.
     if left > 0 and redis.call('pttl', KEYS[2]) < left then
-        redis.pcall('pexpire', KEYS[2], left)
+        redis.pcall('pexpire', KEYS[2], string.format('%.0f', left))
     end
     -- Those that ended first are the first in order.
     over = math.min(over - mine + live, 100 + want)
@@ -66,8 +64,8 @@ local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
 if type(probe) == 'table' then
     return probe
 end
-if not whole then
-    return -4
+if not available then
+    return damaged(KEYS[1], 'permits')
 end
 local next = redis.call('zrangebyscore', KEYS[2], string.format('(%.0f', now), '+inf',
     'withscores', 'limit', 0, 1)
@@ -75,4 +73,4 @@ local next = redis.call('zrangebyscore', KEYS[2], string.format('(%.0f', now), '
 if not next[2] or tonumber(next[2]) >= 922337203685477 then
     return -1
 end
-return tonumber(next[2]) - now
+return math.ceil(tonumber(next[2]) - now)

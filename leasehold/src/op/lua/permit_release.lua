@@ -6,10 +6,9 @@
 -- ARGV     from the third: the ids of the permits, of 16 bytes each
 -- reply    2: free, but the announcement was refused | 1: free
 --          | -3: not all of them were held any more; those that were still out are free
---          | -4: no semaphore
 local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
 if type(probe) == 'table' then
-    return probe
+    return blame(KEYS[2], probe)
 end
 local time = redis.pcall('time')
 if time['err'] then
@@ -31,10 +30,8 @@ local have = redis.pcall('get', KEYS[1])
 if type(have) == 'table' then
     return have
 end
-local available = tonumber(have or '0')
-if not available or math.abs(available) >= 9007199254740992
-    or string.format('%.0f', available) ~= (have or '0') then
-    return -4
+if not permit_count(have) then
+    return damaged(KEYS[1], 'permits')
 end
 -- Nothing comes back to a semaphore that is gone.
 local free = have and redis.pcall('incrby', KEYS[1], #mine)

@@ -5,22 +5,22 @@
 -- ARGV[2]  how many
 -- ARGV[3]  channel
 -- ARGV[4]  PUBLISH or SPUBLISH
--- reply    1: done | 0: there is a semaphore | -4: something else is there, or the number is too
---          large
+-- reply    1: done | 0: there is a semaphore
 local have = redis.pcall('get', KEYS[1])
 local out = redis.pcall('zcard', KEYS[2])
 local failed = type(have) == 'table' and have or type(out) == 'table' and out
-local before, number = not failed and tonumber(have or '0'), tonumber(ARGV[2])
-local whole = before and math.abs(before) < 9007199254740992
-    and string.format('%.0f', before) == (have or '0')
+local before, number = not failed and permit_count(have), tonumber(ARGV[2])
 -- What is out belongs to the permits in all.
-local after = whole and (ARGV[1] == 'more' and before + number or number - out)
-if failed or not whole or math.abs(after) >= 9007199254740992 or ARGV[1] == 'new' and have then
+local after = before and (ARGV[1] == 'more' and before + number or number - out)
+if not before or math.abs(after) >= 9007199254740992 or ARGV[1] == 'new' and have then
     local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
     if type(probe) == 'table' then
-        return probe
+        return blame(KEYS[2], probe)
     end
-    return failed or have and whole and ARGV[1] == 'new' and 0 or -4
+    if not before then
+        return failed or damaged(KEYS[1], 'permits')
+    end
+    return have and ARGV[1] == 'new' and 0 or damaged(KEYS[1], 'range')
 end
 -- The first write is one that a full server refuses. It keeps a TTL.
 local set = redis.pcall('set', KEYS[1], string.format('%.0f', after), 'keepttl')

@@ -6,7 +6,7 @@
 -- ARGV[1]  hold
 -- ARGV[2]  TTL in ms; a longer one that the hold has already is kept
 -- reply    nil: held | a text: held, and this is its token
---          | -5: the key of the tokens holds no number | else the lock's TTL in ms, -1 without one
+--          | else the lock's TTL in ms, -1 without one
 local have = redis.pcall('get', KEYS[1])
 local mine = have == ARGV[1]
 if have then
@@ -41,14 +41,10 @@ if KEYS[2] then
         local failed = type(minted) == 'table' and minted['err']
         token = failed and minted or redis.pcall('get', KEYS[2])
     end
-    local failed = type(token) == 'table' and token['err']
-    local odd = failed
-        and (string.match(failed, 'WRONGTYPE')
-            or string.match(failed, 'integer')
-            or string.match(failed, 'overflow'))
-        or not failed and not string.match(token, '^%d+$')
-    if failed or odd then
-        return odd and -5 or token
+    if type(token) == 'table' then
+        return blame(KEYS[2], token, 'token')
+    elseif not is_integer(token) or tonumber(token) < 0 then
+        return damaged(KEYS[2], 'token')
     end
 end
 if not mine then

@@ -3,7 +3,7 @@
 -- KEYS[1]  the lock
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH
--- reply    2: broken, but the announcement was refused | 1: broken | 0: it was free | -4: no lock
+-- reply    2: broken, but the announcement was refused | 1: broken | 0: it was free
 local have = redis.pcall('getex', KEYS[1])
 if type(have) == 'table' then
     return have
@@ -12,7 +12,7 @@ if not have then
     return 0
 end
 if #have > 1024 then
-    return -4
+    return damaged(KEYS[1], 'mutex')
 end
 redis.call('del', KEYS[1])
 if type(redis.pcall(ARGV[2], ARGV[1], '0')) == 'table' then

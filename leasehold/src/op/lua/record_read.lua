@@ -7,6 +7,6 @@ if type(probe) == 'table' then
 end
 local reply = {}
 for i, field in ipairs({'host', 'pid', 'program', 'label', 'since'}) do
-    reply[i] = redis.call('hget', KEYS[1], field) or ''
+    reply[i] = string.sub(redis.call('hget', KEYS[1], field) or '', 1, 1024)
 end
 return reply

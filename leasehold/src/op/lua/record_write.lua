@@ -16,7 +16,7 @@ local since = ARGV[1]
 if since == '0' then
     since = redis.call('hget', KEYS[1], 'since')
 end
-if not since or since == '' then
+if not since or #since > 19 or not string.match(since, '^%d+$') then
     local time = redis.pcall('time')
     since = time['err'] and '' or string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
 end

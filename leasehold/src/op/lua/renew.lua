@@ -1,7 +1,7 @@
 -- Renew, or only look at, many holds. A bad key does not stop the others. May be sent twice.
 -- KEYS     the locks
 -- ARGV     for each lock: hold field, then TTL in ms, or 0 to only look
--- reply    a list with, for each lock, 1: held | 0: not held, or of another type
+-- reply    a list with, for each lock, 1: held | 0: not held, or damaged
 local reply = {}
 for i, key in ipairs(KEYS) do
     local probe = redis.pcall('hdel', key, 'leasehold:probe')
@@ -11,7 +11,7 @@ for i, key in ipairs(KEYS) do
     reply[i] = 0
     local count = type(probe) ~= 'table' and redis.call('hget', key, ARGV[2 * i - 1])
     -- A field that counts nothing is nobody's hold.
-    if count and (tonumber(count) or 0) > 0 then
+    if (hold_count(count) or 0) > 0 then
         local ttl = tonumber(ARGV[2 * i])
         if ttl > 0 and redis.call('pttl', key) < ttl then
             redis.call('pexpire', key, ARGV[2 * i])

@@ -9,8 +9,11 @@
 -- ARGV[5]  PUBLISH or SPUBLISH
 -- reply    a text, 1: added | 0: there is no such semaphore
 local before = redis.pcall('getex', KEYS[2])
+if type(before) == 'table' then
+    return blame(KEYS[2], before)
+end
 if before then
-    return before
+    return (before == '0' or before == '1') and before or damaged(KEYS[2], 'result')
 end
 local adds = ARGV[2] == '0' or redis.call('exists', KEYS[1]) == 1
 local reply = adds and '1' or '0'
@@ -23,7 +26,7 @@ if adds then
     if type(sum) == 'table' then
         -- Forgets the request: nothing came of it.
         redis.call('getex', KEYS[2], 'PXAT', '1')
-        return sum
+        return blame(KEYS[1], sum)
     end
     -- Read back as a text, since a number would lose digits.
     redis.pcall(ARGV[5], ARGV[4], redis.call('get', KEYS[1]))

@@ -7,17 +7,28 @@
 -- reply    2: given back, but the announcement was refused | 1: given back | -3: none were taken
 local taken = redis.pcall('getex', KEYS[2])
 if type(taken) == 'table' then
-    return taken
+    return blame(KEYS[2], taken)
+end
+if taken and (not is_integer(taken) or tonumber(taken) < 0 or tonumber(taken) >= 2 ^ 32) then
+    return damaged(KEYS[2], 'result')
+end
+-- A semaphore that was deleted meanwhile is not made anew.
+local free = taken and taken ~= '0' and redis.pcall('get', KEYS[1])
+if type(free) == 'table' then
+    return free
+end
+local sum = free and redis.pcall('incrby', KEYS[1], taken)
+if type(sum) == 'table' then
+    return blame(KEYS[1], sum)
 end
 local marked = redis.pcall('set', KEYS[2], '0', 'PX', ARGV[1])
 if marked['err'] then
+    if sum then
+        redis.call('incrby', KEYS[1], string.format('-%s', taken))
+    end
     return marked
 end
--- A semaphore that was deleted meanwhile is not made anew.
-if not taken or taken == '0' or type(redis.pcall('get', KEYS[1])) ~= 'string' then
-    return -3
-end
-if type(redis.pcall('incrby', KEYS[1], taken)) == 'table' then
+if not sum then
     return -3
 end
 -- Read back as a text, since a number would lose digits.

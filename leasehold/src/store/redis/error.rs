@@ -115,18 +115,13 @@ pub(super) fn judge(error: &ServerError, key: &str) -> Verdict {
     if lower.contains("max number of clients") {
         return Verdict::untouched(Error::unavailable(words));
     }
-    if lower.contains("value is not an integer") {
-        return Verdict::perhaps_touched(op::count::no_number());
-    }
-    if lower.contains("would overflow") {
-        return Verdict::perhaps_touched(op::semaphore::too_large());
-    }
     match code(error.code(), &words) {
         "NOAUTH" | "WRONGPASS" => Verdict::redial(Error::Refused(Refusal::Auth(words))),
         "NOPERM" | "DENIED" => Verdict::untouched(Error::Refused(Refusal::Permission(words))),
         "READONLY" => Verdict::redial(Error::Refused(Refusal::ReadOnly(words))),
         "OOM" => Verdict::untouched(Error::Refused(Refusal::OutOfMemory(words))),
         "WRONGTYPE" => Verdict::untouched(op::wrong_type(key)),
+        "DAMAGED" => Verdict::untouched(Error::protocol(words)),
         "MOVED" | "ASK" | "CROSSSLOT" => Verdict {
             elsewhere: Elsewhere::read(&words),
             apart: words.starts_with("CROSSSLOT"),

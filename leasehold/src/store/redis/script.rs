@@ -9,7 +9,7 @@ use redis::{Cmd, Pipeline, ServerError, ServerErrorKind, Value};
 use super::error::{self, Verdict};
 use super::pubsub::Kind;
 use crate::error::{Error, Refusal, Result};
-use crate::op::{Args, Operation, Raw, SCRIPTS, Script};
+use crate::op::{Args, Operation, Raw, SCRIPTS, Script, check};
 use crate::planted::{Fault, planted};
 
 /// Room for the call of a lock with a name of usual length, so that it is made in one piece.
@@ -81,6 +81,9 @@ fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
 pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> Verdict {
     let keys = keys(call);
     let mut verdict = error::judge(error, keys.first().map_or("", |key| key));
+    if let Some(damaged) = check::parse_error(&error::words(error), &keys) {
+        verdict.error = damaged;
+    }
     if let Error::Refused(Refusal::Permission(words)) = &mut verdict.error {
         if words.contains(" key") {
             *words = format!("{words}: {}", keys.join(" "));

@@ -1,0 +1,254 @@
+//! The requests of each kind of lock, and the healthy states in which the tests send them.
+
+use std::time::Duration;
+
+use leasehold::HoldId;
+use leasehold::testing::{Call, Count, PermitCall};
+
+use super::damage::Format;
+
+pub(super) const CLIENT: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11";
+/// The hold that sends the requests.
+pub(super) const OWN: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+pub(super) const OTHER: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-2";
+pub(super) const LOCK: &str = "{t}a";
+pub(super) const QUEUE: &str = "redisson_lock_queue:{t}a";
+pub(super) const SCORES: &str = "redisson_lock_timeout:{t}a";
+pub(super) const HEARTBEATS: &str = "leasehold_waiting:{t}a";
+/// A deadline in the year 2100.
+pub(super) const FUTURE: &str = "4102444800000";
+const SECOND: &str = "{t}b";
+const TOKEN: &str = "redisson_lock_token:{t}a";
+const PERMITS: &str = "{t}a:timeout";
+const RESULT: &str = "leasehold_once:{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+const TTL: Duration = Duration::from_secs(3600);
+
+#[derive(Debug)]
+pub(super) enum Request {
+    Call(Call),
+    /// A script's name and its `EVAL` arguments, for a request that `Call` cannot express.
+    Eval(&'static str, String),
+}
+
+/// Each request is sent in each state, with each key damaged in turn.
+pub(super) struct Cases {
+    pub(super) keys: Vec<(&'static str, Format)>,
+    /// The commands that create a state, separated by `; `.
+    pub(super) states: Vec<String>,
+    pub(super) requests: Vec<Request>,
+}
+
+/// Builds a variant that has the field `name`, and `hold` if that is listed first.
+macro_rules! on_lock {
+    ($kind:ident::$variant:ident, hold $(, $field:ident: $value:expr)*) => {
+        $kind::$variant { name: LOCK.to_owned(), hold: own(), $($field: $value),* }
+    };
+    ($kind:ident::$variant:ident $(, $field:ident: $value:expr)*) => {
+        $kind::$variant { name: LOCK.to_owned(), $($field: $value),* }
+    };
+}
+
+fn own() -> HoldId {
+    OWN.parse().unwrap()
+}
+
+fn calls(calls: impl IntoIterator<Item = Call>) -> Vec<Request> {
+    calls.into_iter().map(Request::Call).collect()
+}
+
+fn counts(counts: impl IntoIterator<Item = Count>) -> Vec<Request> {
+    let call = |count| on_lock!(Call::Count, request: own(), count: count);
+    calls(counts.into_iter().map(call))
+}
+
+/// Lists a hold twice, to show that a batch continues after a damaged key.
+fn batch(hold: HoldId) -> Vec<(String, HoldId, Option<Duration>)> {
+    vec![(LOCK.to_owned(), hold, Some(TTL)); 2]
+}
+
+pub(super) fn mutex() -> Cases {
+    Cases {
+        keys: vec![(LOCK, Format::Holds), (TOKEN, Format::Token)],
+        states: vec![
+            format!("SET {TOKEN} 7"),
+            format!("SET {TOKEN} 7; HSET {LOCK} {OWN} 1"),
+            format!("HSET {LOCK} {OTHER} 1"),
+        ],
+        requests: calls([
+            on_lock!(Call::AcquireFenced, hold, count: 1, ttl: TTL),
+            on_lock!(Call::Acquire, hold, count: 2, ttl: TTL),
+            on_lock!(Call::Release, hold, leave: 0, ttl: TTL),
+            on_lock!(Call::Release, hold, leave: 1, ttl: TTL),
+            on_lock!(Call::ForceUnlock),
+            on_lock!(Call::Inspect),
+            Call::Renew(batch(own())),
+        ]),
+    }
+}
+
+pub(super) fn multi() -> Cases {
+    let wanted = [LOCK, SECOND].map(|name| (name.to_owned(), own())).into();
+    Cases {
+        keys: vec![(LOCK, Format::Holds), (SECOND, Format::Holds)],
+        states: vec![
+            format!("HSET {LOCK} {OTHER} 1"),
+            format!("HSET {SECOND} {OTHER} 1"),
+            format!("HSET {LOCK} {OWN} 1; HSET {SECOND} {OWN} 1"),
+        ],
+        requests: calls([Call::AcquireAll { wanted, ttl: TTL }]),
+    }
+}
+
+pub(super) fn plain() -> Cases {
+    Cases {
+        keys: vec![(LOCK, Format::AnyString), (TOKEN, Format::Token)],
+        states: vec![
+            format!("SET {TOKEN} 7"),
+            format!("SET {TOKEN} 7; SET {LOCK} {OWN}"),
+        ],
+        requests: calls([
+            on_lock!(Call::PlainAcquire, hold, ttl: TTL, fenced: true),
+            on_lock!(Call::PlainRelease, hold),
+            on_lock!(Call::PlainForceUnlock),
+            on_lock!(Call::PlainInspect),
+            Call::PlainRenew(batch(own())),
+        ]),
+    }
+}
+
+pub(super) fn fair_acquire() -> Call {
+    on_lock!(Call::FairAcquire, hold, count: 1, ttl: TTL, place: Some(TTL))
+}
+
+pub(super) fn fair_release() -> Call {
+    on_lock!(Call::FairRelease, hold, leave: 0, ttl: TTL)
+}
+
+pub(super) fn fair_heartbeat() -> Call {
+    on_lock!(Call::FairAttend, holds: vec![own()], place: TTL)
+}
+
+pub(super) fn fair() -> Cases {
+    let force_unlock = on_lock!(Call::FairForceUnlock);
+    let mut requests = calls([
+        fair_acquire(),
+        fair_release(),
+        fair_heartbeat(),
+        force_unlock,
+    ]);
+    let fenced = format!("5 {LOCK} {QUEUE} {SCORES} {HEARTBEATS} {TOKEN} {OWN} 1 3600000 0");
+    requests.push(Request::Eval("fair_acquire", fenced));
+    let scores = format!("ZADD {HEARTBEATS} {FUTURE} {OWN}; ZADD {SCORES} {FUTURE} {OWN}");
+    Cases {
+        keys: vec![
+            (LOCK, Format::Holds),
+            (QUEUE, Format::Queue),
+            (SCORES, Format::Deadlines),
+            (HEARTBEATS, Format::Deadlines),
+            (TOKEN, Format::Token),
+        ],
+        states: vec![
+            format!("HSET {LOCK} {OWN} 1"),
+            format!("SET {TOKEN} 7; RPUSH {QUEUE} {OWN} j; {scores} {FUTURE} j"),
+            format!(
+                "HSET {LOCK} {OTHER} 1; RPUSH {QUEUE} j {OWN} k; {scores} {FUTURE} j {FUTURE} k"
+            ),
+        ],
+        requests,
+    }
+}
+
+fn permit_state(available: u8) -> String {
+    let (held, expired) = ("a".repeat(16), "b".repeat(16));
+    format!("SET {LOCK} {available}; ZADD {PERMITS} {FUTURE} {held} -1 {expired}")
+}
+
+pub(super) fn permits() -> Cases {
+    let held = || "61".repeat(16).parse::<HoldId>().unwrap();
+    let new = "63".repeat(16).parse().unwrap();
+    let requests = [
+        on_lock!(PermitCall::Acquire, ttl: TTL, hold: held()),
+        on_lock!(PermitCall::Acquire, ttl: TTL, hold: new),
+        on_lock!(PermitCall::Release, hold: held()),
+        on_lock!(PermitCall::Inspect, hold: held()),
+        on_lock!(PermitCall::SetNew, permits: 3),
+        on_lock!(PermitCall::SetAll, permits: 3),
+        on_lock!(PermitCall::Add, permits: 3),
+        on_lock!(PermitCall::Delete),
+        PermitCall::Renew(batch(held())),
+    ];
+    Cases {
+        keys: vec![(LOCK, Format::PermitCount), (PERMITS, Format::Deadlines)],
+        states: vec![permit_state(0)],
+        requests: calls(requests.map(Call::Permits)),
+    }
+}
+
+fn replace(float: bool) -> Count {
+    Count::Replace(Some("3".to_owned()), ["-9", "9"].map(str::to_owned), float)
+}
+
+pub(super) fn integers() -> Cases {
+    Cases {
+        keys: vec![(LOCK, Format::Integer), (RESULT, Format::Result)],
+        states: vec![
+            format!("SET {LOCK} 2"),
+            format!("SET {LOCK} 2; SET {RESULT} 1"),
+        ],
+        requests: counts([
+            Count::Acquire(1),
+            Count::Undo,
+            Count::Release(1, true),
+            Count::Make(1, Some(TTL)),
+            Count::Delete,
+            Count::CountDown,
+            Count::Look,
+            Count::Add(1),
+            replace(false),
+        ]),
+    }
+}
+
+pub(super) fn floats() -> Cases {
+    Cases {
+        keys: vec![(LOCK, Format::Float)],
+        states: vec![format!("SET {LOCK} 2.5")],
+        requests: counts([Count::Read, Count::AddFloat(0.5), replace(true)]),
+    }
+}
+
+fn status(format: Format, states: Vec<String>) -> Cases {
+    Cases {
+        keys: vec![
+            (LOCK, format),
+            (QUEUE, Format::Queue),
+            (PERMITS, Format::Deadlines),
+        ],
+        states,
+        requests: calls([on_lock!(Call::AnyInspect)]),
+    }
+}
+
+pub(super) fn hash_status() -> Cases {
+    let fair = format!("HSET {LOCK} {OWN} 1; RPUSH {QUEUE} {OTHER}");
+    status(
+        Format::Holds,
+        vec![fair, format!("HSET {LOCK} mode write {OWN}:write 1")],
+    )
+}
+
+pub(super) fn string_status() -> Cases {
+    status(Format::AnyString, vec![permit_state(2)])
+}
+
+pub(super) fn records() -> Cases {
+    Cases {
+        keys: vec![("record", Format::Record)],
+        states: vec!["HSET record host h pid 1 since 1".to_owned()],
+        requests: vec![
+            Request::Eval("record_write", "1 record 0 3600000 h 1 p l".to_owned()),
+            Request::Eval("record_read", "1 record".to_owned()),
+            Request::Eval("record_delete", "1 record".to_owned()),
+        ],
+    }
+}

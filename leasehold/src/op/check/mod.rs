@@ -1,0 +1,90 @@
+//! Validation of stored values: the Lua functions that scripts share, and the errors they cause.
+//!
+//! A script includes only the functions it calls, because every connection uploads it.
+
+use super::wrong_type;
+use crate::error::Error;
+
+pub(super) const DAMAGED: &str = include_str!("damaged.lua");
+/// Requires [`DAMAGED`].
+pub(super) const BLAME: &str = include_str!("blame.lua");
+pub(super) const HOLD_COUNT: &str = include_str!("hold_count.lua");
+/// Requires [`HOLD_COUNT`].
+pub(super) const HOLD: &str = include_str!("hold.lua");
+pub(super) const INTEGER: &str = include_str!("integer.lua");
+pub(super) const FLOAT: &str = include_str!("float.lua");
+pub(super) const PERMIT_COUNT: &str = include_str!("permit_count.lua");
+
+/// What a damaged key should have stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Expected {
+    Lock,
+    Mutex,
+    RwLock,
+    HoldCount,
+    Token,
+    Integer,
+    Float,
+    PermitCount,
+    RequestResult,
+}
+
+impl Expected {
+    /// Returns the error for `key`. It omits the value, which may be another program's secret.
+    pub(super) fn at(self, key: &str) -> Error {
+        let expected = match self {
+            Self::Lock => "a known kind of lock",
+            Self::Mutex => "a mutex",
+            Self::RwLock => "a read-write lock",
+            Self::HoldCount => "a hold count from 1 to 2147483647",
+            Self::Token => "a usable counter for fencing tokens",
+            Self::Integer => "a 64-bit integer",
+            Self::Float => "a finite decimal number",
+            Self::PermitCount => "a permit count",
+            Self::RequestResult => "the result of a request",
+        };
+        Error::protocol(format!(
+            "the key {key:?} does not contain {expected}: repair the key or use another name"
+        ))
+    }
+}
+
+pub(super) fn overflow(key: &str) -> Error {
+    Error::protocol(format!(
+        "the number in the key {key:?} would be too large, so it was not changed"
+    ))
+}
+
+/// Converts a script's error `DAMAGED index expected` into an error that names one of its `keys`.
+pub(crate) fn parse_error(reply: &str, keys: &[impl AsRef<str>]) -> Option<Error> {
+    let mut words = reply.strip_prefix("DAMAGED ")?.split(' ');
+    let index: usize = words.next()?.parse().ok()?;
+    let key = keys.get(index.checked_sub(1)?)?.as_ref();
+    let expected = match words.next()? {
+        "type" => return Some(wrong_type(key)),
+        "range" => return Some(overflow(key)),
+        "mutex" => Expected::Mutex,
+        "rwlock" => Expected::RwLock,
+        "count" => Expected::HoldCount,
+        "token" => Expected::Token,
+        "integer" => Expected::Integer,
+        "float" => Expected::Float,
+        "permits" => Expected::PermitCount,
+        "result" => Expected::RequestResult,
+        _ => return None,
+    };
+    Some(expected.at(key))
+}
+
+/// Parses a 64-bit integer as Redis writes it.
+pub(super) fn integer(text: &str) -> Option<i64> {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let canonical = text == "0" || !digits.starts_with(['0', '+']);
+    text.parse().ok().filter(|_| canonical)
+}
+
+/// Parses a hold count, which Redisson reads as a Java `int`.
+pub(super) fn hold_count(text: &str) -> Option<u64> {
+    let count = integer(text).filter(|count| (1..=i64::from(i32::MAX)).contains(count));
+    count.map(i64::unsigned_abs)
+}
