@@ -109,6 +109,12 @@ impl Proxy {
         format!("redis://{}/", self.address)
     }
 
+    /// The port on 127.0.0.1 that the proxy listens on.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.address.port()
+    }
+
     /// Strikes one request that is yet to come.
     pub fn plan(&self, aim: Aim, point: Point, then: Then) -> Fault {
         self.shared.plans.add(Plan::new(aim, point, then))

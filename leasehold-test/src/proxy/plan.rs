@@ -19,6 +19,7 @@ pub struct Aim {
     fits: Arc<Fits>,
     connection: Option<usize>,
     nth: usize,
+    repeats: bool,
 }
 
 type Fits = dyn Fn(&[String]) -> bool + Send + Sync;
@@ -103,6 +104,7 @@ impl Aim {
             fits: Arc::new(fits),
             connection: None,
             nth: 1,
+            repeats: false,
         }
     }
 
@@ -138,6 +140,13 @@ impl Aim {
     #[must_use]
     pub fn nth(mut self, nth: usize) -> Self {
         self.nth = nth;
+        self
+    }
+
+    /// Also matches every later request that fits, until [`Proxy::calm`](super::Proxy::calm).
+    #[must_use]
+    pub fn repeating(mut self) -> Self {
+        self.repeats = true;
         self
     }
 
@@ -271,7 +280,10 @@ impl Plans {
                 plan.aim.hits(connection, &words);
             }
             if let Some(index) = hits {
-                return Some(planned.aimed.remove(index));
+                return Some(match planned.aimed[index].aim.repeats {
+                    true => planned.aimed[index].clone(),
+                    false => planned.aimed.remove(index),
+                });
             }
         }
         let (seed, one_in) = planned.random?;
