@@ -17,6 +17,7 @@ mod growth;
 mod planted;
 mod points;
 mod proxy;
+mod rediscovery;
 mod replicas;
 mod sentinel;
 mod several;

@@ -41,6 +41,8 @@ pub(super) struct Cluster {
 struct Shared {
     /// How to log in to each of the servers.
     template: Endpoint,
+    /// The hosts of the URL, which may outlast every address that the cluster has announced.
+    seeds: Vec<Endpoint>,
     limit: Duration,
     /// Where the connections live: a call may come from another one, which may end before.
     runtime: Handle,
@@ -65,6 +67,11 @@ impl Map {
     fn server(&self, slot: u16) -> Option<&Arc<Server>> {
         self.servers.get(self.slots.server(slot)?)
     }
+
+    fn is_connected_to(&self, node: &Endpoint) -> bool {
+        let server = node.address().and_then(|at| self.servers.get(&at));
+        server.is_some_and(|server| server.node.up().is_some())
+    }
 }
 
 #[derive(Debug)]
@@ -84,9 +91,10 @@ impl Cluster {
     ) -> Result<Self> {
         let template = seeds.first().cloned();
         let template = template.ok_or_else(|| Error::config("the URL names no server"))?;
-        let (slots, known) = look(seeds, limit).await?;
+        let (slots, known) = look(seeds.clone(), limit).await?;
         let shared = Arc::new(Shared {
             template,
+            seeds,
             limit,
             runtime: Handle::current(),
             kind: kind.unwrap_or(known),
@@ -321,33 +329,34 @@ impl Shared {
                 asking.spawn(async move {
                     let until = Clock::Boot.now().after(limit);
                     let replies = line.ask_all(&questions(), until, limit).await.ok()?;
-                    read(&replies, &address).ok()
+                    Some((Source::Connected, read(&replies, &address).ok()?))
                 });
             }
         }
-        let mut found: Option<Slots> = None;
-        let begun = Clock::Boot.now();
-        let mut end = Moment::NEVER;
-        while let Some(Some(answer)) = Clock::Boot.limit(end, asking.join_next()).await {
-            let Ok(Some(slots)) = answer else { continue };
-            match &mut found {
-                Some(found) => found.merge(&slots),
-                None => {
-                    // One that is silent must not hide that there is another master.
-                    let now = Clock::Boot.now();
-                    end = now.after(MOST + now.since(begun) * 4);
-                    found = Some(slots);
-                }
+        if !asking.is_empty() {
+            if asking.len() < map.servers.len() || !map.slots.is_complete() {
+                // The connected nodes may no longer be part of the cluster.
+                let seeds = self.seeds.iter().filter(|seed| !map.is_connected_to(seed));
+                self.dial_each(seeds.cloned(), &mut asking);
             }
-        }
-        if found.is_some() {
-            return found;
+            if let Some(slots) = merge_replies(&mut asking).await {
+                return Some(slots);
+            }
         }
         // Replicas know, too.
         let known = map.slots.known.iter();
         let known = known.filter_map(|address| self.template.at(address).ok());
-        let (slots, _) = look(known.collect(), self.limit).await.ok()?;
-        Some(slots)
+        let known = known.filter(|node| !self.seeds.iter().any(|seed| seed.is_at(node)));
+        self.dial_each(self.seeds.iter().cloned().chain(known), &mut asking);
+        merge_replies(&mut asking).await
+    }
+
+    /// Requests the slot map from each node over a new connection.
+    fn dial_each(&self, nodes: impl Iterator<Item = Endpoint>, requests: &mut SlotRequests) {
+        for node in nodes {
+            let request = look(vec![node], self.limit);
+            requests.spawn(async move { Some((Source::Dialled, request.await.ok()?.0)) });
+        }
     }
 
     /// Goes by the changed slots from now on: connects to who is new, leaves who has none any
@@ -398,6 +407,41 @@ impl Shared {
         let pubsub = PubSub::start(node.server(), self.limit, events, (self.kind, doubt));
         Ok(Server { node, pubsub })
     }
+}
+
+/// Where a slot map came from. Between equal epochs, a connected node wins: a seed may know the
+/// same master by another name, and switching would drop a healthy connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Connected,
+    Dialled,
+}
+
+type SlotRequests = JoinSet<Option<(Source, Slots)>>;
+
+/// Merges the first slot map that assigns any slot with those that arrive soon after it.
+async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
+    let mut replies = vec![];
+    let begun = Clock::Boot.now();
+    let mut end = Moment::NEVER;
+    while let Some(Some(reply)) = Clock::Boot.limit(end, requests.join_next()).await {
+        let Ok(Some((source, slots))) = reply else {
+            continue;
+        };
+        // A node that was reset, or a new one at a reused address, knows nothing of the cluster.
+        if slots.servers().is_empty() {
+            continue;
+        }
+        // An unresponsive node must not delay the discovery of a new master.
+        let now = Clock::Boot.now();
+        end = end.min(now.after(MOST + now.since(begun) * 4));
+        replies.push((source, slots));
+    }
+    replies.sort_by_key(|(source, _)| *source);
+    let mut maps = replies.into_iter().map(|(_, slots)| slots);
+    let mut merged = maps.next()?;
+    maps.for_each(|slots| merged.merge(&slots));
+    Some(merged)
 }
 
 /// Who has which slots by which claim, and where clients are to go for them.

@@ -151,6 +151,15 @@ impl Slots {
         (*first <= slot).then_some(address)
     }
 
+    /// Whether every slot has a master.
+    pub(super) fn is_complete(&self) -> bool {
+        let lengths = self
+            .ranges
+            .iter()
+            .map(|(last, (first, ..))| last - first + 1);
+        lengths.sum::<u16>() == SLOTS
+    }
+
     /// Everybody who has a slot.
     /// A slot of each server that has any.
     pub(super) fn samples(&self) -> Vec<u16> {
@@ -243,6 +252,7 @@ e7d1 10.0.0.1:4@11004,,tls-port=0 myself,master - 0 0 1 connected 0-5460
         let third = slots.server(16_383).unwrap();
         assert_eq!((third.host.as_str(), third.port), ("db3.example", 3));
         assert_eq!(slots.servers().len(), 3);
+        assert!(slots.is_complete() && !read(&NODES.replace("0-5460", "1-5460")).is_complete());
         assert_eq!(slots.open, BTreeSet::from([5_461]));
         assert_eq!(Slots::default().server(1), None);
     }
