@@ -18,6 +18,7 @@ mod planted;
 mod points;
 mod proxy;
 mod rediscovery;
+mod refused_batches;
 mod replicas;
 mod sentinel;
 mod several;

@@ -285,6 +285,10 @@ impl<'a> Acquisition<'a> {
             }
             Outcome::Done(Acquired::Elsewhere(number)) => Ok(self.elsewhere(number)),
             Outcome::Done(Acquired::Gone) => self.gone(),
+            Outcome::Refused(error) if !self.request.along.is_empty() && answered < until => {
+                // On this error, the multi-lock acquires its members one by one.
+                Err(Error::protocol(error.to_string()))
+            }
             Outcome::Refused(error) if !worth_waiting(&error) => Err(error),
             // Asked too late for an answer, or to be asked at all; just before, the lock was busy.
             Outcome::Unknown(Error::Timeout(_)) | Outcome::Refused(Error::Unavailable { .. })

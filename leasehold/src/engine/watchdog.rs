@@ -5,10 +5,12 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::Notify;
 use tracing::{Instrument, Span};
 
 use super::{Hold, Kind, Shared, presence};
+use crate::error::Error;
 use crate::model::{Moment, Ttl};
 use crate::op::renew::Renewal;
 use crate::planted::{Fault, planted};
@@ -305,8 +307,63 @@ fn length(hold: &Hold) -> u32 {
     period.as_millis().max(1).ilog2()
 }
 
-/// Asks the store about one batch, and tells every hold what was said of it.
+/// Renews one batch, and schedules its holds again.
+///
+/// A sharding proxy, a half-migrated slot or one bad key can fail a batch whose holds would each
+/// succeed alone. Servers word that differently, so any error reply splits the batch.
 async fn renew(shared: Arc<Shared>, kind: Kind, holds: Vec<Arc<Hold>>, span: Span) {
+    let errors = match send_batch(&shared, kind, &holds).await {
+        Ok(()) => vec![],
+        Err(failure) if failure.rejected && holds.len() > 1 => {
+            tracing::debug!(error = %failure.error, "retrying a rejected batch hold by hold");
+            let singles = holds.chunks(1).map(|hold| renew_alone(&shared, kind, hold));
+            join_all(singles).await.into_iter().flatten().collect()
+        }
+        Err(failure) => {
+            doubt(&shared, &holds);
+            vec![failure.error; holds.len()]
+        }
+    };
+    let answered = errors.is_empty();
+    span.record("outcome", if answered { "answered" } else { "unknown" });
+    if let Some(error) = errors.first() {
+        shared.observer.uncertain(errors.len(), &error.to_string());
+    }
+    // The watchdog's task sees that when this one ends.
+    let now = shared.clock.now();
+    let mut schedule = shared.watchdog.lock();
+    for hold in &holds {
+        if hold.over().is_some() {
+            schedule.remove(key(hold));
+        } else if answered || !planted(Fault::FailedRenewalIsTheLast) {
+            schedule.put_back(hold, now);
+        }
+    }
+}
+
+/// Renews one hold of a rejected batch. Returns the error if that fails too.
+async fn renew_alone(shared: &Shared, kind: Kind, hold: &[Arc<Hold>]) -> Option<Error> {
+    // It may have been released or forgotten while the batch was in flight.
+    if hold
+        .iter()
+        .any(|hold| hold.over().is_some() || hold.is_detached())
+    {
+        return None;
+    }
+    let failure = send_batch(shared, kind, hold).await.err()?;
+    doubt(shared, hold);
+    Some(failure.error)
+}
+
+/// Why a renewal request failed.
+struct Failure {
+    error: Error,
+    /// The store replied with an error, as opposed to a timeout or an I/O failure.
+    rejected: bool,
+}
+
+/// Sends one renewal request, and applies its reply to the holds.
+async fn send_batch(shared: &Shared, kind: Kind, holds: &[Arc<Hold>]) -> Result<(), Failure> {
     shared
         .counts
         .renewal_batches
@@ -331,9 +388,7 @@ async fn renew(shared: Arc<Shared>, kind: Kind, holds: Vec<Arc<Hold>>, span: Spa
     let until = until.unwrap_or(asked);
     let flight = Flight::default();
     let outcome = kind.renew(&shared.store, renewals, &flight, until).await;
-    let answered = matches!(&outcome, Outcome::Done(_));
-    span.record("outcome", if answered { "answered" } else { "unknown" });
-    match outcome {
+    let (error, rejected) = match outcome {
         Outcome::Done(held) if held.len() == holds.len() => {
             for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
                 if held {
@@ -346,26 +401,22 @@ async fn renew(shared: Arc<Shared>, kind: Kind, holds: Vec<Arc<Hold>>, span: Spa
                     hold.lose("the store no longer has it");
                 }
             }
+            return Ok(());
         }
-        Outcome::Done(_) => doubt(&shared, &holds, "a renewal's reply is of another length"),
-        Outcome::Refused(error) | Outcome::Unknown(error) => {
-            doubt(&shared, &holds, &error.to_string());
+        Outcome::Done(_) => (
+            Error::protocol("a renewal's reply is of another length"),
+            false,
+        ),
+        Outcome::Refused(error)
+        | Outcome::Unknown(error @ Error::Unavailable { source: None, .. }) => {
+            (error, shared.clock.is_before(until))
         }
-    }
-    // The watchdog's task sees that when this one ends.
-    let now = shared.clock.now();
-    let mut schedule = shared.watchdog.lock();
-    for hold in &holds {
-        if hold.over().is_some() {
-            schedule.remove(key(hold));
-        } else if answered || !planted(Fault::FailedRenewalIsTheLast) {
-            schedule.put_back(hold, now);
-        }
-    }
+        Outcome::Unknown(error) => (error, false),
+    };
+    Err(Failure { error, rejected })
 }
 
-fn doubt(shared: &Shared, holds: &[Arc<Hold>], error: &str) {
-    shared.observer.uncertain(holds.len(), error);
+fn doubt(shared: &Shared, holds: &[Arc<Hold>]) {
     for hold in holds {
         if planted(Fault::SilenceRenews) {
             hold.confirmed(shared.clock.now(), Some(hold.term().ttl()));

@@ -122,6 +122,18 @@ impl<'a> Taking<'a> {
 
     /// All locks, or none if they were busy. What is held when this is dropped is given back.
     pub(super) async fn run(mut self) -> Result<Option<Vec<Held>>> {
+        match self.acquire_parts().await {
+            // A sharding proxy or a migrating slot refuses a request for several locks that
+            // would each succeed alone. Any other cause recurs, with the right lock's name.
+            Err(Error::Protocol(_)) if self.parts.len() < self.single.len() => {
+                (self.parts, self.front) = (self.single.clone(), 0);
+                self.acquire_parts().await
+            }
+            result => result,
+        }
+    }
+
+    async fn acquire_parts(&mut self) -> Result<Option<Vec<Held>>> {
         loop {
             let part = &self.parts[self.front];
             match part.acquire(self.patience()).await? {
