@@ -20,6 +20,8 @@ mod proxy;
 mod rediscovery;
 mod refused_batches;
 mod replicas;
+mod replication;
 mod sentinel;
 mod several;
 mod support;
+mod unpolled;

@@ -28,26 +28,17 @@ async fn servers(replicas: usize) -> (Server, Vec<Server>) {
 
 /// For calls that are to fail soon.
 fn hasty(replicas: u32) -> ClientBuilder {
-    let builder = long_timeouts().call_timeout(3 * SECOND);
-    builder.response_timeout(2 * SECOND).replicas(replicas)
-}
-
-/// Makes one `WAIT` last for the whole call, so that the error reports its result. A retry just
-/// before the deadline could end in a plain timeout instead.
-fn single_wait(replicas: u32) -> ClientBuilder {
-    hasty(replicas).response_timeout(LONG)
+    long_timeouts().call_timeout(3 * SECOND).replicas(replicas)
 }
 
 fn is_missing(error: &Error) -> bool {
-    error
-        .to_string()
-        .contains("replicas that are waited for have it")
+    error.to_string().contains("acknowledged the write in time")
 }
 
 #[tokio::test]
 async fn fo_04_what_too_few_replicas_have_is_given_back_and_told() {
     let (master, replicas) = servers(1).await;
-    let client = single_wait(1).connect(&master.url()).await.unwrap();
+    let client = hasty(1).connect(&master.url()).await.unwrap();
     let other = connect(&master.url()).await;
     replicas[0].pause();
     let error = client.mutex("x").try_lock().await.unwrap_err();
@@ -144,7 +135,8 @@ async fn every_kind_waits_for_its_replicas_and_leaves_nothing_without_them() {
 #[tokio::test]
 async fn a_renewal_that_no_replica_has_moves_no_deadline() {
     let (master, replicas) = servers(1).await;
-    let client = hasty(1).connect(&master.url()).await.unwrap();
+    let client = hasty(1).response_timeout(2 * SECOND);
+    let client = client.connect(&master.url()).await.unwrap();
     let mutex = |name| client.mutex(name).ttl(6 * SECOND);
     let guard = mutex("x").lock().await.unwrap();
     replicas[0].pause();
@@ -189,10 +181,14 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
     // With this timeout, a `WAIT` for both replicas would outlast the hang guard.
     let one = long_timeouts().response_timeout(LONG).replicas(1);
     rounds(&one.connect(&master.url()).await.unwrap()).await;
-    let both = single_wait(2).connect(&master.url()).await.unwrap();
+    let both = hasty(2)
+        .response_timeout(5 * SECOND)
+        .call_timeout(5 * SECOND);
+    // The first `WAIT` ends within the call, so the error has its count.
+    let both = both.connect(&master.url()).await.unwrap();
     let error = both.mutex("x").try_lock().await.unwrap_err();
     assert!(
-        is_missing(&error) && error.to_string().contains('1'),
+        is_missing(&error) && error.to_string().contains("only 1 of 2"),
         "{error}"
     );
     let before = master.calls("wait").await;
@@ -227,7 +223,7 @@ async fn fo_07_the_replica_that_was_not_waited_for_may_know_of_nothing() {
     let cut = ["CLIENT", "KILL", "TYPE", "replica"];
     master.query::<u64>(&cut).await;
     master.is_replicated_to(1).await;
-    let both = single_wait(2).connect(&url).await.unwrap();
+    let both = hasty(2).connect(&url).await.unwrap();
     let error = both.mutex("y").try_lock().await.unwrap_err();
     assert!(is_missing(&error), "{error:?}");
     let one = hasty(1).connect(&url).await.unwrap();

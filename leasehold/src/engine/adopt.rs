@@ -5,9 +5,11 @@ use std::sync::Arc;
 use super::{Claim, Core, Grant, Hold, Kind, Request};
 use crate::error::{Error, Result};
 use crate::model::lease::Tracker;
-use crate::model::{HoldId, LeaseTerm, Ttl};
+use crate::model::{HoldId, LeaseTerm, Now, Ttl};
 use crate::op::renew::Renewal;
-use crate::op::{mutex, permit, permit_count, plain, rw_whole};
+use crate::op::{
+    Args, Operation, Raw, Script, State, mutex, permit, permit_count, plain, rw_whole,
+};
 use crate::planted::{Fault, planted};
 
 impl Core {
@@ -60,21 +62,23 @@ impl Core {
             LeaseTerm::Fixed(lease) => {
                 let (held, left) = match request.kind {
                     Kind::Mutex | Kind::Fair => {
-                        let seen = self.ask(&mutex::Inspect { name }).await?;
+                        let seen = self.ask(&Replicated(mutex::Inspect { name })).await?;
                         (seen.count_of(id) > 0, seen.remaining())
                     }
                     Kind::Plain => {
-                        let seen = self.ask(&plain::Inspect { name }).await?;
+                        let seen = self.ask(&Replicated(plain::Inspect { name })).await?;
                         (seen.is_held_by(id), seen.remaining())
                     }
                     Kind::Semaphore(_) | Kind::Latch => (false, None),
                     Kind::Permits(_) => {
                         let (keys, hold) = (permit::Keys::new(name), Some(id.clone()));
-                        let seen = self.ask(&permit_count::Inspect { keys, hold }).await?;
+                        let seen = self
+                            .ask(&Replicated(permit_count::Inspect { keys, hold }))
+                            .await?;
                         (seen.is_held(), seen.remaining())
                     }
                     kind @ (Kind::Read | Kind::Write) => {
-                        let seen = self.ask(&rw_whole::Inspect { name }).await?;
+                        let seen = self.ask(&Replicated(rw_whole::Inspect { name })).await?;
                         let seen = seen.find(id, kind == Kind::Write);
                         (seen.is_some(), seen.and_then(|seen| seen.remaining))
                     }
@@ -86,5 +90,39 @@ impl Core {
                 Ok(LeaseTerm::Fixed(left.map_or(lease, Ttl::left)))
             }
         }
+    }
+}
+
+/// A read that sets a deadline. The master's TTL may come from a write that no replica has yet,
+/// so the reply counts only once it is replicated.
+#[derive(Clone)]
+struct Replicated<O>(O);
+
+impl<O: Operation> Operation for Replicated<O> {
+    const SCRIPT: Script = O::SCRIPT;
+    type Reply = O::Reply;
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.keys()
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        self.0.args(out);
+    }
+
+    fn parse(raw: Raw) -> Result<O::Reply> {
+        O::parse(raw)
+    }
+
+    fn is_counted_on(&self, _reply: &O::Reply) -> bool {
+        true
+    }
+
+    fn denies(&self, reply: &O::Reply) -> bool {
+        self.0.denies(reply)
+    }
+
+    fn apply(&self, state: &mut State, now: Now) -> Result<O::Reply> {
+        self.0.apply(state, now)
     }
 }

@@ -149,6 +149,10 @@ macro_rules! sets {
                 done(&raw)
             }
 
+            fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
+                true
+            }
+
             fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
                 set(state, &self.0, $word, self.1)
             }

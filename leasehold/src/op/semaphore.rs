@@ -166,6 +166,10 @@ impl Operation for Add {
         Ok(raw.text()? == "1")
     }
 
+    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
+        true
+    }
+
     fn apply(&self, state: &mut State, now: Now) -> Result<bool> {
         let added = |text: &str| matches!(text, "0" | "1").then_some(text == "1");
         if let Some(before) = self.once.before(state, added)? {

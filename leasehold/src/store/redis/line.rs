@@ -8,10 +8,10 @@ use std::time::Duration;
 use redis::aio::MultiplexedConnection;
 use redis::{RedisError, Value};
 use tokio::sync::{Notify, OnceCell, mpsc};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 
 use super::courier::Parcel;
-use super::replicas::Replicas;
+use super::replicas::Pending;
 use super::{error, origin};
 use crate::error::{Error, Result};
 use crate::model::{Moment, Origin};
@@ -33,7 +33,8 @@ pub(super) struct Line {
     silences: Mutex<Silences>,
     /// Hears when an answer is late, and again while it is.
     doubt: Arc<Notify>,
-    pub(super) replicas: Replicas,
+    /// The queue of the task that sends `WAIT`.
+    pub(super) replication: mpsc::UnboundedSender<Pending>,
     made: Moment,
     origin: OnceCell<Origin>,
     /// What the connection's courier takes along.
@@ -57,6 +58,7 @@ impl Line {
         driver: AbortHandle,
         doubt: Arc<Notify>,
         parcels: mpsc::UnboundedSender<Parcel>,
+        replication: mpsc::UnboundedSender<Pending>,
     ) -> Self {
         let made = Clock::Boot.now();
         Self {
@@ -70,7 +72,7 @@ impl Line {
                 last: made,
             }),
             doubt,
-            replicas: Replicas::default(),
+            replication,
             made,
             origin: OnceCell::new(),
             parcels,
@@ -125,16 +127,20 @@ impl Line {
 
     /// Where the memory of the server begins, by what it says itself. A server that restarts ends
     /// the connection, so it is asked once.
-    pub(super) async fn origin(&self, until: Moment, limit: Duration) -> Origin {
+    pub(super) async fn origin(self: Arc<Self>, until: Moment, limit: Duration) -> Origin {
         if let Some(origin) = self.known_origin() {
             return origin;
         }
-        let asked = self
-            .origin
-            .get_or_try_init(|| origin::ask(self, self.made, until, limit));
-        // Boxed, since it is asked once.
-        let asked = Box::pin(asked).await;
-        asked.copied().unwrap_or_else(|_| origin::unknown())
+        // In a task, because other callers wait for the cell even if this one is no longer polled.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let ask = || origin::ask(&self, self.made, until, limit);
+            self.origin.get_or_try_init(ask).await.copied()
+        });
+        match task.join_next().await {
+            Some(Ok(Ok(origin))) => origin,
+            _ => origin::unknown(),
+        }
     }
 
     /// Waits for a reply until `until`, but no longer than `limit`. After an error the command

@@ -84,7 +84,7 @@ type Masters = watch::Receiver<Vec<Arc<Endpoint>>>;
 struct Question<'a> {
     script: Script,
     call: Cmd,
-    slot: u16,
+    keys: &'a [&'a str],
     /// Reads the reply, and says what hangs on it.
     read: &'a mut (dyn FnMut(Raw) -> Result<Weight> + Send),
 }
@@ -173,10 +173,11 @@ impl RedisStore {
             said = Some(reply);
             Ok(weight)
         };
+        let keys = op.keys();
         let question = Question {
             script: O::SCRIPT,
             call,
-            slot: self.reach.slot_of(&op.keys()),
+            keys: &keys,
             read: &mut read,
         };
         let outcome = self.put(question, flight, until).await;
@@ -227,7 +228,8 @@ impl RedisStore {
         flight: &Flight,
         until: Moment,
     ) -> Outcome<()> {
-        let mut line = self.reach.line(question.slot, until).await;
+        let slot = self.reach.slot_of(question.keys);
+        let mut line = self.reach.line(slot, until).await;
         let (mut asking, mut moves) = (false, 0);
         loop {
             let at = match line {
@@ -246,7 +248,8 @@ impl RedisStore {
             }
             let refused = match answer {
                 Ok(Outcome::Done(weight)) if self.replicas > 0 && weight.counts => {
-                    return self.spread(&at, flight, until).await;
+                    // Boxed, to keep the future small for clients that do not wait for replicas.
+                    return Box::pin(self.spread(&at, question.keys, asking, flight, until)).await;
                 }
                 Ok(outcome) => return outcome.map(|_| ()),
                 Err(verdict) => verdict,
@@ -265,13 +268,27 @@ impl RedisStore {
     }
 
     /// Waits until enough replicas have what was written, so that the next master knows of it.
-    async fn spread(&self, line: &Line, flight: &Flight, until: Moment) -> Outcome<()> {
+    async fn spread(
+        &self,
+        line: &Line,
+        keys: &[&str],
+        asking: bool,
+        flight: &Flight,
+        until: Moment,
+    ) -> Outcome<()> {
         // Whoever does not wait for the end of this leaves something to be given back.
         flight.sent(line.number);
-        let limit = self.response_timeout;
-        let have = line.replicas.have(line, self.replicas, until, limit);
-        match have.await {
-            Err(missing) if !planted(Fault::ReplicasAreNotAwaited) => Outcome::Unknown(missing),
+        let request = replicas::Request {
+            write: replicas::noop_write(keys),
+            asking,
+            replicas: self.replicas,
+            response_timeout: self.response_timeout,
+            until,
+        };
+        match request.confirm(line).await {
+            Err(missing) if !planted(Fault::ReplicasAreNotAwaited) => {
+                Outcome::Unknown(missing.after_silence())
+            }
             _ => {
                 flight.answered(line.number);
                 Outcome::Done(())

@@ -12,7 +12,7 @@ use super::backoff::Backoff;
 use super::dial::{Connection, Endpoint};
 use super::line::Line;
 use super::master::{Dialled, Peer, demoted, dial};
-use super::{Masters, courier};
+use super::{Masters, courier, replicas};
 use crate::error::{Error, Result};
 use crate::model::Moment;
 use crate::store::{Clock, Event, Events, observe};
@@ -300,7 +300,10 @@ impl Supervisor {
         let server = dialled.endpoint.to_string();
         let (sender, parcels) = mpsc::unbounded_channel();
         let doubt = Arc::clone(&self.doubt);
-        let line = Arc::new(Line::new(number, &server, handle, abort, doubt, sender));
+        let (replication, pending) = mpsc::unbounded_channel();
+        let line = Line::new(number, &server, handle, abort, doubt, sender, replication);
+        let line = Arc::new(line);
+        driver.spawn(replicas::run(Arc::clone(&line), pending));
         driver.spawn(courier::run(Arc::clone(&line), parcels));
         (line, driver)
     }

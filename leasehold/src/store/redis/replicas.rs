@@ -1,74 +1,163 @@
-//! Waits until replicas have what was written over a connection.
+//! Waits until replicas have the state that a reply was based on.
 //!
-//! `WAIT` speaks of all that its own connection has written before, and holds up whatever is sent
-//! behind it. So everybody who waits at one time shares one, on the connection that wrote.
+//! `WAIT` only covers its connection's last write, and a script may reply without writing, as a
+//! retried acquire does. So each request is followed by a no-op write to one of its keys.
+//!
+//! `WAIT` blocks its connection, so all pending requests share one. A task of the connection sends
+//! it: no caller depends on another caller's future being polled.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use redis::Value;
-use tokio::sync::Mutex;
+use redis::{Cmd, Value};
+use tokio::sync::{mpsc, watch};
 
-use super::error;
 use super::line::Line;
+use super::{error, script};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Moment;
 use crate::store::Clock;
 
-/// How much of the limit for an answer a server may spend on waiting for replicas: what is sent
-/// meanwhile is answered after that.
-const SHARE: u32 = 16;
+const SCRIPT: &str = include_str!("replicas.lua");
+static HASH: LazyLock<String> = LazyLock::new(|| redis::Script::new(SCRIPT).get_hash().to_owned());
 
-/// Who waits for the replicas of one connection.
-#[derive(Debug, Default)]
-pub(super) struct Replicas {
-    /// How many have asked so far.
-    asked: AtomicU64,
-    last: Mutex<Last>,
+/// Builds the no-op write for a request with these keys.
+pub(super) fn noop_write(keys: &[&str]) -> Cmd {
+    let mut write = redis::cmd("EVALSHA");
+    write.arg(HASH.as_str()).arg(keys.len()).arg(keys);
+    write
 }
 
-/// The last answer.
-#[derive(Debug, Default)]
-struct Last {
-    /// It is about the writes of so many who had asked before it.
-    of: u64,
-    have: u64,
+/// What a caller waits for. `replicas` and `response_timeout` are the same for the whole client.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) write: Cmd,
+    /// The node is importing the slot, so the write must follow `ASKING`.
+    pub(super) asking: bool,
+    pub(super) replicas: u32,
+    pub(super) response_timeout: Duration,
+    pub(super) until: Moment,
 }
 
-impl Replicas {
-    /// Returns once at least `wanted` replicas have all that `line` was seen to write before this
-    /// call. The error says how many have it so far.
-    ///
-    /// Dropping the future leaves the question to the server, which delays others a little.
-    pub(super) async fn have(
-        &self,
-        line: &Line,
-        wanted: u32,
-        until: Moment,
-        limit: Duration,
-    ) -> Result<()> {
-        let place = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-        let late = || Error::unavailable(missing(0, wanted));
-        let mut last = Clock::Boot
-            .limit(until, self.last.lock())
-            .await
-            .ok_or_else(late)?;
-        if last.of < place {
-            let of = self.asked.load(Ordering::SeqCst);
-            let left = until.since(Clock::Boot.now()).min(limit / SHARE);
-            // No time at all would be for ever.
-            let wait = wait(wanted, left.as_millis().max(1));
-            let have = read(
-                line.ask(&wait, until.max(Clock::Boot.now().after(limit)), limit)
-                    .await?,
-            )?;
-            *last = Last { of, have };
-        }
-        match last.have {
-            have if have >= u64::from(wanted) => Ok(()),
-            have => Err(Error::unavailable(missing(have, wanted))),
+/// A request that the connection's task has taken over.
+#[derive(Debug)]
+pub(super) struct Pending {
+    request: Request,
+    written: bool,
+    /// The result of the latest `WAIT` after the write. Closed when the caller gives up.
+    acknowledged: watch::Sender<Result<Option<u64>>>,
+}
+
+impl Request {
+    /// Returns once enough replicas have everything that the master did before this call.
+    pub(super) async fn confirm(self, line: &Line) -> Result<()> {
+        let (wanted, until) = (u64::from(self.replicas), self.until);
+        let (acknowledged, mut progress) = watch::channel(Ok(None));
+        // If the connection has ended, this drops the sender, which ends the loop below.
+        let _ = line.replication.send(Pending {
+            request: self,
+            written: false,
+            acknowledged,
+        });
+        let finished = async { while progress.changed().await.is_ok() {} };
+        let _ = Clock::Boot.limit(until, finished).await;
+        let count = match progress.borrow().clone()? {
+            Some(count) if count >= wanted => return Ok(()),
+            Some(count) => format!("only {count} of {wanted}"),
+            None => format!("fewer than {wanted}"),
+        };
+        let end = match line.is_usable() {
+            true => "in time; check that they are online, or raise response_timeout if they lag",
+            false => "before the connection was lost",
+        };
+        let server = &line.server;
+        Err(Error::unavailable(format!(
+            "{count} replicas of {server} acknowledged the write {end}"
+        )))
+    }
+}
+
+impl Pending {
+    fn is_active(&self) -> bool {
+        let wanted = Some(u64::from(self.request.replicas));
+        matches!(*self.acknowledged.borrow(), Ok(count) if count < wanted)
+            && !self.acknowledged.is_closed()
+            && Clock::Boot.is_before(self.request.until)
+    }
+
+    fn report(&self, result: Result<u64>) {
+        let _ = self.acknowledged.send(result.map(Some));
+    }
+}
+
+/// Serves the requests of one connection for as long as it lasts.
+pub(super) async fn run(line: Arc<Line>, mut requests: mpsc::UnboundedReceiver<Pending>) {
+    let (mut pending, mut loaded) = (vec![], false);
+    while let Some(first) = requests.recv().await {
+        pending.push(first);
+        while !pending.is_empty() {
+            // Lets the callers whose replies arrived together share the next `WAIT`.
+            tokio::task::yield_now().await;
+            pending.extend(std::iter::from_fn(|| requests.try_recv().ok()));
+            if let Err(error) = write_and_wait(&line, &mut pending, &mut loaded).await {
+                pending
+                    .iter()
+                    .for_each(|one| one.report(Err(error.clone())));
+            }
+            pending.retain(Pending::is_active);
         }
     }
+}
+
+/// Sends the outstanding writes and one `WAIT` in a pipeline, and reports the results.
+async fn write_and_wait(line: &Line, pending: &mut [Pending], loaded: &mut bool) -> Result<()> {
+    let requests = pending.iter().map(|one| &one.request);
+    let Some(latest) = requests.max_by_key(|request| request.until) else {
+        return Ok(());
+    };
+    let mut pipeline = redis::pipe();
+    let was_loaded = std::mem::replace(loaded, true);
+    if !was_loaded {
+        pipeline.cmd("SCRIPT").arg("LOAD").arg(SCRIPT);
+    }
+    let mut positions = vec![];
+    for Pending { request, .. } in pending.iter().filter(|one| !one.written) {
+        if request.asking {
+            pipeline.cmd("ASKING");
+        }
+        positions.push(pipeline.len());
+        pipeline.add_command(request.write.clone());
+    }
+    // Other commands advance the offset that the next `WAIT` requires, so a single one must cover
+    // the replicas' lag. The remaining quarter is for the requests that are queued behind it.
+    let limit = latest.response_timeout;
+    let timeout = latest.until.since(Clock::Boot.now()).min(limit / 4 * 3);
+    // A timeout of 0 would block for ever.
+    pipeline.add_command(wait(latest.replicas, timeout.as_millis() + 1));
+    let mut replies = line.ask_all(&pipeline, Moment::NEVER, limit).await?;
+    let count = read(replies.pop().unwrap_or_default())?;
+    for (one, position) in pending.iter_mut().filter(|one| !one.written).zip(positions) {
+        match replies.get(position).unwrap_or(&Value::Nil) {
+            Value::Int(1) => one.written = true,
+            reply if was_loaded && script::is_missing(reply) => *loaded = false,
+            reply => one.report(Err(write_failed(line, reply))),
+        }
+    }
+    for one in pending.iter().filter(|one| one.written) {
+        one.report(Ok(count));
+    }
+    Ok(())
+}
+
+fn write_failed(line: &Line, reply: &Value) -> Error {
+    let reason = match reply {
+        Value::ServerError(refused) => error::words(refused),
+        _ => "the user needs HSET and HDEL".to_owned(),
+    };
+    Error::unavailable(format!(
+        "{} refused the write that precedes WAIT: {reason}",
+        line.server
+    ))
 }
 
 /// Finds out whether a server can be asked for its replicas.
@@ -82,7 +171,7 @@ pub(super) async fn probe(line: &Line, until: Moment, limit: Duration) -> Result
     }
 }
 
-fn wait(replicas: u32, millis: u128) -> redis::Cmd {
+fn wait(replicas: u32, millis: u128) -> Cmd {
     let mut wait = redis::cmd("WAIT");
     wait.arg(replicas).arg(millis.to_string());
     wait
@@ -94,8 +183,4 @@ fn read(reply: Value) -> Result<u64> {
         Value::ServerError(refused) => Err(error::judge(&refused, "").error),
         other => Err(Error::protocol(format!("WAIT replied {other:?}"))),
     }
-}
-
-fn missing(have: u64, wanted: u32) -> String {
-    format!("{have} of the {wanted} replicas that are waited for have it")
 }
