@@ -300,6 +300,9 @@ impl Watch<'_> {
                 LeaseState::Lost => format!("the hold of {name} was lost: ending the command"),
                 _ => format!("the lease of {name} is about to end: ending the command"),
             });
+            if let Some(error) = self.guard.lease().renewal_error() {
+                complain(&format!("cannot renew {name}: {error}"));
+            }
         }
     }
 

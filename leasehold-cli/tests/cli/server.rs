@@ -167,3 +167,26 @@ fn a_grandchild_does_not_keep_the_lock_of_a_server() {
     assert!(place.is_free("job"));
     crate::support::kill("TERM", &place.read("child"));
 }
+
+#[test]
+fn a_failed_renewal_is_reported_with_the_servers_reason() {
+    let place = Place::redis();
+    let run = place.run(
+        &["--ttl", "6s", "--grace", "500ms"],
+        "echo $$ > pid; exec sleep 60",
+    );
+    let command = place.read("pid");
+    place.server().command("CONFIG SET min-replicas-to-write 1");
+    eventually("the end of the command", || !alive(&command));
+    place.server().command("CONFIG SET min-replicas-to-write 0");
+    let done = run.done();
+    assert_eq!(done.code, 76, "{done:?}");
+    let reason = done
+        .err
+        .lines()
+        .find(|line| line.contains("cannot renew job"));
+    assert!(
+        reason.is_some_and(|line| line.contains("NOREPLICAS")),
+        "{done:?}"
+    );
+}

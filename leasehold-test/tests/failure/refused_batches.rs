@@ -124,3 +124,21 @@ async fn locks_in_a_half_migrated_slot_are_renewed_and_acquired() {
             .is_some()
     );
 }
+
+#[tokio::test]
+async fn a_refused_hold_reports_the_reason_and_does_not_affect_its_batch() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
+    let good = client.mutex("good").ttl(2 * TTL).lock().await.unwrap();
+    let bad = client.mutex("bad").ttl(2 * TTL).lock().await.unwrap();
+    let aim = Aim::fitting(|words| words.iter().any(|word| word == "bad"));
+    proxy.refuse(aim.repeating(), "ERR shard is down");
+    assert_renewed(&[good.lease()]).await;
+    let error = || bad.lease().renewal_error();
+    eventually("a renewal fails", async || error().is_some()).await;
+    assert!(error().unwrap().to_string().contains("shard is down"));
+    assert!(good.lease().renewal_error().is_none());
+    proxy.calm();
+    eventually("a renewal succeeds", async || error().is_none()).await;
+}

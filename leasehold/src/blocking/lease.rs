@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::driver::Driver;
+use crate::error::Error;
 use crate::model::lease::LeaseState;
 use crate::store::Clock;
 
@@ -52,6 +53,15 @@ impl Lease {
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.inner.remaining()
+    }
+
+    /// Why background renewal is failing, such as the server's error reply. `None` once a renewal
+    /// succeeds; still available after the lease has expired.
+    ///
+    /// For a lease of several holds, this is the error of the first one that has any.
+    #[must_use]
+    pub fn renewal_error(&self) -> Option<Error> {
+        self.inner.renewal_error()
     }
 
     /// Waits until nothing is held any more: true if the hold was lost, false if it was given

@@ -7,6 +7,7 @@ use tokio::sync::Notify;
 
 use super::Claim;
 use super::observe::Observer;
+use crate::error::Error;
 use crate::model::lease::{End, LeaseState, Tracker};
 use crate::model::{LeaseTerm, Moment, Token, Ttl};
 use crate::planted::{Fault, planted};
@@ -34,6 +35,8 @@ struct Inner {
     told: bool,
     /// Not before then is the store asked again after a failure.
     retry: Option<Moment>,
+    /// Why renewals have failed since the last success.
+    renewal_error: Option<Box<Error>>,
     /// The longest TTL that the store was asked for.
     longest: Ttl,
     /// Whether it counts as one of the client's.
@@ -54,6 +57,7 @@ impl Hold {
             detached: false,
             told: false,
             retry: None,
+            renewal_error: None,
             longest: claim.term.ttl(),
             holding: true,
         });
@@ -177,6 +181,7 @@ impl Hold {
             }
             if !inner.tracker.is_doubted() {
                 inner.retry = None;
+                inner.renewal_error = None;
             }
         });
     }
@@ -187,6 +192,20 @@ impl Hold {
             inner.tracker.doubt(now);
             inner.retry = Some(now.after(pause));
         });
+    }
+
+    /// Records why a renewal failed. A timeout does not replace an earlier reason, because the
+    /// last attempt before the deadline may have too little time for a reply.
+    pub(crate) fn renewal_failed(&self, error: &Error) {
+        self.with(|inner, _| {
+            if inner.renewal_error.is_none() || !matches!(error, Error::Timeout(_)) {
+                inner.renewal_error = Some(Box::new(error.clone()));
+            }
+        });
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<Error> {
+        self.peek(|inner| inner.renewal_error.as_deref().cloned())
     }
 
     /// The store may have forgotten; it is to be asked at once.
@@ -265,6 +284,7 @@ impl Hold {
             inner.tracker.entered(term, asked, now);
             if !inner.tracker.is_doubted() {
                 inner.retry = None;
+                inner.renewal_error = None;
             }
         });
     }

@@ -320,7 +320,7 @@ async fn renew(shared: Arc<Shared>, kind: Kind, holds: Vec<Arc<Hold>>, span: Spa
             join_all(singles).await.into_iter().flatten().collect()
         }
         Err(failure) => {
-            doubt(&shared, &holds);
+            doubt(&shared, &holds, &failure.error);
             vec![failure.error; holds.len()]
         }
     };
@@ -351,7 +351,7 @@ async fn renew_alone(shared: &Shared, kind: Kind, hold: &[Arc<Hold>]) -> Option<
         return None;
     }
     let failure = send_batch(shared, kind, hold).await.err()?;
-    doubt(shared, hold);
+    doubt(shared, hold, &failure.error);
     Some(failure.error)
 }
 
@@ -416,8 +416,9 @@ async fn send_batch(shared: &Shared, kind: Kind, holds: &[Arc<Hold>]) -> Result<
     Err(Failure { error, rejected })
 }
 
-fn doubt(shared: &Shared, holds: &[Arc<Hold>]) {
+fn doubt(shared: &Shared, holds: &[Arc<Hold>], error: &Error) {
     for hold in holds {
+        hold.renewal_failed(error);
         if planted(Fault::SilenceRenews) {
             hold.confirmed(shared.clock.now(), Some(hold.term().ttl()));
         }

@@ -82,6 +82,18 @@ impl Lease {
         ask!(self, holds => holds.remaining())
     }
 
+    /// Why background renewal is failing, such as the server's error reply. `None` once a renewal
+    /// succeeds; still available after the lease has expired.
+    ///
+    /// For a lease of several holds, this is the error of the first one that has any.
+    #[must_use]
+    pub fn renewal_error(&self) -> Option<Error> {
+        match &self.holds {
+            Holds::One(hold) => hold.renewal_error(),
+            Holds::Several(holds) => holds.holds().iter().find_map(|hold| hold.renewal_error()),
+        }
+    }
+
     /// Returns when the hold is lost; at once if it is lost already.
     ///
     /// Giving the hold back is no loss: after that, this never returns.
