@@ -223,10 +223,12 @@ async fn fo_07_the_replica_that_was_not_waited_for_may_know_of_nothing() {
     let cut = ["CLIENT", "KILL", "TYPE", "replica"];
     master.query::<u64>(&cut).await;
     master.is_replicated_to(1).await;
-    let both = hasty(2).connect(&url).await.unwrap();
+    let both = hasty(2).connect(&master.url()).await.unwrap();
     let error = both.mutex("y").try_lock().await.unwrap_err();
     assert!(is_missing(&error), "{error:?}");
-    let one = hasty(1).connect(&url).await.unwrap();
+    // Connecting waits for the paused host for a third of this timeout.
+    let one = hasty(1).connect_timeout(6 * SECOND);
+    let one = one.connect(&url).await.unwrap();
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     master.kill();
     replicas[1].resume();
