@@ -108,14 +108,6 @@ pub(crate) struct RedisStore {
 }
 
 impl RedisStore {
-    /// Whether a URL that begins so names a server.
-    pub(crate) fn knows(scheme: &str) -> bool {
-        let several = ["-sentinel", "-cluster"].iter();
-        let server = several.filter_map(|end| scheme.strip_suffix(end)).next();
-        let server = server.unwrap_or(scheme);
-        ["redis", "rediss", "valkey", "valkeys"].contains(&server) || scheme == "unix"
-    }
-
     /// Connects, or says why not.
     pub(crate) async fn connect(
         url: &str,
