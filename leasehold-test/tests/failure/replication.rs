@@ -210,7 +210,14 @@ async fn a_lock_in_a_migrating_slot_is_replicated_by_the_importing_node() {
         .unwrap();
     step("the renewal", guard.extend(LONG)).await.unwrap();
     let replica = cluster.replicas_of(1 - from).await[0];
-    assert_eq!(cluster.servers[replica].keys().await, ["x"]);
+    let replica = &cluster.servers[replica];
+    replica.pause();
+    let unreplicated = tokio::time::timeout(WAIT, guard.extend(LONG / 2)).await;
+    assert!(unreplicated.is_err(), "{unreplicated:?}");
+    replica.resume();
+    // Redis 8 lists a key only once its shard owns the slot.
+    cluster.end_move("x", from, 1 - from).await;
+    assert_eq!(replica.keys().await, ["x"]);
 }
 
 /// Forwards a replica's connections to the master, and delays what the master sends. Unlike
