@@ -191,6 +191,8 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
         is_missing(&error) && error.to_string().contains("only 1 of 2"),
         "{error}"
     );
+    // Redis 8 counts a `WAIT` when it ends. This request queues behind the last one.
+    both.mutex("x").is_locked().await.unwrap();
     let before = master.calls("wait").await;
     rounds(&connect(&master.url()).await).await;
     assert_eq!(master.calls("wait").await, before);
