@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     /// Waits until no server reports `old` as the master for `key`.
-    pub(crate) async fn wait_for_new_master(&self, old: usize, key: &str) {
+    pub async fn wait_for_new_master(&self, old: usize, key: &str) {
         eventually("all know who took over", async || {
             self.all_say(key, |master| master != old).await
         })
@@ -306,11 +306,9 @@ impl Cluster {
 
     /// Opens the slot of a key, and moves all that is in it: what is new goes to the other master.
     pub async fn begin_move(&self, key: &str, from: usize, to: usize) {
-        self.set_slot(key, to, "IMPORTING", from).await;
-        self.set_slot(key, from, "MIGRATING", to).await;
+        self.open_slot(key, from, to).await;
         let source = &self.servers[from];
         let slot: u64 = source.query(&["CLUSTER", "KEYSLOT", key]).await;
-        let port = self.servers[to].secure_port().to_string();
         let slot = slot.to_string();
         loop {
             let list = ["CLUSTER", "GETKEYSINSLOT", &slot, "100"];
@@ -318,10 +316,22 @@ impl Cluster {
             if keys.is_empty() {
                 return;
             }
-            let mut migrate = vec!["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"];
-            migrate.extend(keys.iter().map(String::as_str));
-            source.query::<String>(&migrate).await;
+            self.migrate(&keys, from, to).await;
         }
+    }
+
+    /// Marks the slot of `key` as migrating, without moving any key.
+    pub async fn open_slot(&self, key: &str, from: usize, to: usize) {
+        self.set_slot(key, to, "IMPORTING", from).await;
+        self.set_slot(key, from, "MIGRATING", to).await;
+    }
+
+    /// Moves some keys of a migrating slot.
+    pub async fn migrate(&self, keys: &[String], from: usize, to: usize) {
+        let port = self.servers[to].secure_port().to_string();
+        let mut migrate = vec!["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"];
+        migrate.extend(keys.iter().map(String::as_str));
+        self.servers[from].query::<String>(&migrate).await;
     }
 
     /// Closes the slot again, and returns once all know who has it.

@@ -33,6 +33,8 @@ pub enum Library {
     Leasehold,
     /// Of Java.
     Redisson,
+    /// An older Redisson, by the name of its build directory, such as `redisson-3.3.2`.
+    OldRedisson(&'static str),
     /// Of Rust.
     Rslock,
     /// Of Go.
@@ -54,6 +56,7 @@ impl Library {
         match self {
             Self::Leasehold => "leasehold",
             Self::Redisson => "redisson",
+            Self::OldRedisson(name) => name,
             Self::Rslock => "rslock",
             Self::Redsync => "redsync",
             Self::Redislock => "redislock",
@@ -68,6 +71,7 @@ impl Library {
         match self {
             Self::Leasehold | Self::Rslock => None,
             Self::Redisson => Some("java"),
+            Self::OldRedisson(name) => Some(name),
             Self::Redsync | Self::Redislock => Some("go"),
             Self::RedisPy | Self::Pottery => Some("python"),
             Self::Redlock => Some("node"),

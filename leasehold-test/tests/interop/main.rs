@@ -7,6 +7,7 @@ mod beyond;
 mod counts;
 mod fair;
 mod mutex;
+mod old_redisson;
 mod plain;
 mod quorum;
 mod read_write;

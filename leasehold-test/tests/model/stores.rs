@@ -51,7 +51,7 @@ const HOLDS: [&str; 4] = [
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1",
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2",
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-7",
-    "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1",
+    "0a0f2f5c-93c1-4c53-8a5e-5a0000000000:1",
 ];
 /// Two permits of one hold, and one that is among them.
 const PERMITS: [&str; 3] = [

@@ -20,8 +20,10 @@ use leasehold_test::proxy::{Aim, Point, Then};
 use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, waiters_parked};
 use tokio::time::{Instant, sleep};
 
-const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
-const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
+const A: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:1";
+const B: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:2";
+/// Unlike [`A`] and [`B`], this id is not one of Leasehold's.
+const JAVA: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
 const CHANNEL: &str = "redisson_rwlock:{rw}";
 const STEM: &str = "{rw}:";
 const FREED: &str = "Freed { announced: true }";
@@ -273,10 +275,10 @@ async fn a_java_reader_that_goes_spares_our_readers() {
     let lock = bench.client.rw_lock("rw").owner(&owner).ttl(ttl);
     let guards = [lock.read().await.unwrap(), lock.read().await.unwrap()];
     for _ in 0..3 {
-        assert_eq!(bench.java(JAVA_READ, A, "9000").await, None);
+        assert_eq!(bench.java(JAVA_READ, JAVA, "9000").await, None);
         bench.lasts("rw", 9_000).await;
         sleep(ttl / 3).await;
-        assert_eq!(bench.java(JAVA_READ_UNLOCK, A, "").await, Some(0));
+        assert_eq!(bench.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(0));
         bench.lasts("rw", 3_000).await;
         let hold = guards[0].hold_id().as_str();
         bench.lasts(&key(hold, 1), 3_000).await;
@@ -295,12 +297,12 @@ async fn our_reader_that_goes_spares_a_java_reader() {
     // Its first lease is over, its second is not.
     let begun = Instant::now();
     for _ in 0..2 {
-        bench.java(JAVA_READ, A, "2000").await;
+        bench.java(JAVA_READ, JAVA, "2000").await;
     }
-    assert!(bench.server.query::<bool>(&["DEL", &key(A, 1)]).await);
+    assert!(bench.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
     let lock = bench.client.rw_lock("rw");
     lock.read().await.unwrap().release().await.unwrap();
-    bench.has(&[("mode", "read"), (A, "2")], 2_000).await;
+    bench.has(&[("mode", "read"), (JAVA, "2")], 2_000).await;
     // A writer hears of a Java thread that goes, and gets in at the end of one that does not.
     let (writer, waiting) = (bench.other().await, bench.other().await);
     writer
@@ -312,11 +314,11 @@ async fn our_reader_that_goes_spares_a_java_reader() {
         .await
         .unwrap();
     assert!(begun.elapsed() >= Duration::from_secs(2));
-    bench.java(JAVA_READ, A, "30000").await;
+    bench.java(JAVA_READ, JAVA, "30000").await;
     let lock = waiting.rw_lock("rw");
     let next = tokio::spawn(async move { lock.write().await.unwrap() });
     waiters_parked(&waiting).await;
-    assert_eq!(bench.java(JAVA_READ_UNLOCK, A, "").await, Some(1));
+    assert_eq!(bench.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(1));
     next.await.unwrap().release().await.unwrap();
     assert_eq!(testing::stats(&waiting).woken_by_timer, 0);
 }
@@ -341,15 +343,13 @@ async fn a_reader_that_may_have_been_the_longest_looks_at_the_others_and_no_othe
     let bench = Bench::new().await;
     bench.read(A, 90_000, None).await;
     let looks = async || bench.server.calls("hgetall").await;
-    let before = looks().await;
-    let lock = bench.client.rw_lock("rw");
-    for _ in 0..10 {
-        lock.read().await.unwrap().release().await.unwrap();
-    }
-    assert_eq!(looks().await, before);
+    let short = bench.client.rw_lock("rw").read().await.unwrap();
     bench.read(B, 60_000, None).await;
+    let before = looks().await;
+    short.release().await.unwrap();
+    assert_eq!(looks().await, before);
     bench.release(A, 0, false).await;
-    assert_eq!(looks().await, before + 1);
+    assert!(looks().await > before);
 }
 
 #[tokio::test]
@@ -446,7 +446,7 @@ async fn who_shows_a_write_hold_that_is_not_there_is_kept_out() {
 #[tokio::test]
 async fn a_reader_that_is_over_is_told_so_and_leaves_nothing() {
     let bench = Bench::new().await;
-    let third = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:3";
+    let third = "71b96ce8-2746-4f0c-9d6e-0d0000000000:3";
     bench.read(B, 30_000, None).await;
     bench.read(A, 60_000, None).await;
     bench.read_again(A, 60_000).await;
@@ -476,4 +476,54 @@ async fn a_reader_that_is_refused_half_way_leaves_no_key() {
         assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
         assert_eq!(bench.server.keys().await, Vec::<String>::new(), "{right}");
     }
+}
+
+#[tokio::test]
+async fn a_reader_that_never_had_a_lease_key_is_not_removed() {
+    let bench = Bench::new().await;
+    bench.read(A, 90_000, None).await;
+    bench.server.query::<u64>(&["HSET", "rw", JAVA, "1"]).await;
+    bench.read(B, 10_000, None).await;
+    for reader in [A, B] {
+        assert_eq!(bench.release(reader, 0, false).await, FREED);
+    }
+    bench.has(&[("mode", "read"), (JAVA, "1")], 90_000).await;
+    let lock = bench.client.rw_lock("rw").fixed_lease(TTL);
+    assert!(lock.is_read_locked().await.unwrap());
+    let adopted = lock.adopt_read(JAVA.parse().unwrap()).await;
+    assert!(matches!(adopted, Err(Error::Lost(_))), "{adopted:?}");
+}
+
+/// Otherwise each new reader would extend the lock, and no writer would ever acquire it.
+#[tokio::test]
+async fn a_crashed_java_reader_is_removed_once_its_lease_key_has_expired() {
+    let bench = Bench::new().await;
+    for java_is_first in [true, false] {
+        if !java_is_first {
+            bench.read(A, 90_000, None).await;
+        }
+        bench.java(JAVA_READ, JAVA, "30000").await;
+        if java_is_first {
+            bench.read(A, 90_000, None).await;
+        } else {
+            let check = (String::from("rw"), A.parse().unwrap(), None);
+            bench.call(RwCall::Renew(vec![check])).await;
+        }
+        assert!(bench.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
+        assert_eq!(bench.release(A, 0, false).await, FREED);
+        assert_eq!(bench.server.keys().await, Vec::<String>::new());
+    }
+}
+
+#[tokio::test]
+async fn one_release_removes_a_thousand_crashed_readers() {
+    let bench = Bench::new().await;
+    bench.read(A, 90_000, None).await;
+    let crash = "for i = 1, 1000 do redis.call('hset', KEYS[1], ARGV[1] .. i, 1) end";
+    bench
+        .server
+        .query::<()>(&["EVAL", crash, "1", "rw", B])
+        .await;
+    assert_eq!(bench.release(A, 0, false).await, FREED);
+    assert_eq!(bench.server.keys().await, Vec::<String>::new());
 }

@@ -4,6 +4,9 @@
 //! as its lease: the hash lives as long as the longest hold. Of a hold's keys the first has its
 //! longest lease. A write hold has the field `uuid:digits:write` and no key.
 
+pub(super) mod leases;
+
+use self::leases::{EXPIRED, MAX_LEASES, NO_TTL, TOLERANCE, UNKNOWN, with_leases};
 use super::mutex::{self, Acquired, NO_LOCK, Released, remaining};
 use super::renew::{self, Renewal, held, prolongs};
 use super::state::{Fields, Value};
@@ -14,27 +17,25 @@ use crate::planted::{Fault, planted};
 
 pub(crate) const READ: Script = Script {
     name: "rw_read",
-    text: include_str!("lua/rw_read.lua"),
+    text: with_leases!(include_str!("lua/rw_read.lua")),
 };
 pub(crate) const RELEASE: Script = Script {
     name: "rw_release",
-    text: include_str!("lua/rw_release.lua"),
+    text: with_leases!(include_str!("lua/rw_release.lua")),
 };
 pub(crate) const RENEW: Script = Script {
     name: "rw_renew",
-    text: include_str!("lua/rw_renew.lua"),
+    text: with_leases!(include_str!("lua/rw_renew.lua")),
 };
 pub(super) const MODE: &str = "mode";
 const READING: &str = "read";
-const WRITING: &str = "write";
+pub(super) const WRITING: &str = "write";
 /// How the field of a write hold ends.
 pub(super) const WRITE_FIELD: &str = ":write";
 /// What waiters are told by a reader that goes.
 const READER_LEFT: &str = "0";
 /// What waiters are told when all who want to read may come.
 pub(super) const WRITER_LEFT: &str = "1";
-/// How much longer than its longest hold a lock may live, in ms.
-const NEAR: i64 = 100;
 
 /// The field of a hold that writes.
 fn write_field(hold: &HoldId) -> HoldId {
@@ -92,7 +93,8 @@ impl Operation for Read {
         out.text(self.hold.as_str())
             .number(self.count)
             .number(self.ttl.as_millis())
-            .text(self.under.as_ref().map_or("", HoldId::as_str));
+            .text(self.under.as_ref().map_or("", HoldId::as_str))
+            .text(self.name.read_holds());
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -118,6 +120,7 @@ impl Operation for Read {
         };
         let fresh = open && have == 0 && self.count == 1;
         if fresh || (have > 0 && (have == self.count || have + 1 == self.count)) {
+            leases::record_clients(state, &self.name, self.ttl.as_millis(), now)?;
             if fields.is_empty() {
                 state.set_field(lock, MODE, READING)?;
             }
@@ -238,18 +241,21 @@ impl Release {
         }
     }
 
-    /// The longest lease of those who stay: -2 if nobody does, and the lock's own if that is near
-    /// enough. Forgets who is over.
-    fn longest(&self, state: &mut State, left: i64, now: Now) -> Result<i64> {
+    /// Returns the TTL that the remaining readers need, or [`EXPIRED`]. Removes expired readers.
+    fn required_ttl(&self, state: &mut State, left: i64, now: Now) -> Result<i64> {
         let lock = self.name.as_str();
-        let (mut fields, mut longest) = (state.hash(lock)?, -2);
+        let (mut fields, mut longest) = (state.hash(lock)?, EXPIRED);
         for (field, count) in fields.clone() {
             if field == MODE {
                 continue;
             }
-            match lease(state, &self.name, (&field, &count), now) {
-                -2 => _ = fields.remove(&field),
-                has if has == -1 || left - has <= NEAR => return Ok(left),
+            if !leases::are_maintained(state, &self.name, &field) {
+                return Ok(left);
+            }
+            match leases::stored(state, &self.name, (&field, &count), now) {
+                EXPIRED => _ = fields.remove(&field),
+                UNKNOWN | NO_TTL => return Ok(left),
+                has if left - has <= TOLERANCE => return Ok(left),
                 has => longest = longest.max(has),
             }
         }
@@ -292,8 +298,8 @@ impl Operation for Release {
             return Ok(Released::Gone);
         }
         let reads = self.first.is_some();
-        let own = lease(state, &self.name, (field, &have.to_string()), now);
-        let over = reads && own == -2;
+        let own = leases::stored(state, &self.name, (field, &have.to_string()), now);
+        let over = reads && own == EXPIRED;
         if self.leave > 0 {
             if over {
                 return Ok(Released::Gone);
@@ -304,9 +310,6 @@ impl Operation for Release {
             }
             return Ok(Released::StillHeld);
         }
-        for count in 1..=have {
-            state.remove(&key(&self.name, field, count));
-        }
         let reply = match over {
             true => Released::Gone,
             false => Released::Freed { announced: true },
@@ -315,25 +318,35 @@ impl Operation for Release {
         fields.remove(field);
         let writing = fields.get(MODE).is_some_and(|mode| mode == WRITING);
         let alone = fields.len() <= 1 || planted(Fault::ReaderFreesAll);
+        let keeps_ttl = reads && (writing || own != UNKNOWN && left - own > TOLERANCE);
+        if !alone && !keeps_ttl {
+            leases::record_clients(state, &self.name, 0, now)?;
+        }
+        for count in 1..=have.min(MAX_LEASES) {
+            state.remove(&key(&self.name, field, count));
+        }
         if !alone && !reads {
             fields.insert(MODE.to_owned(), READING.to_owned());
         }
         state.change(lock, Value::Hash(fields));
-        if !alone && reads && (writing || left - own > NEAR) {
+        if !alone && keeps_ttl {
             return Ok(reply);
         }
         let longest = match alone {
-            true => -2,
-            false => self.longest(state, left, now)?,
+            true => EXPIRED,
+            false => self.required_ttl(state, left, now)?,
         };
-        if longest == -2 {
+        if longest == EXPIRED {
             state.remove(lock);
+            state.remove(&leases::clients_key(&self.name));
         } else if longest != left {
-            state.cut(lock, longest.unsigned_abs(), now.mono_ms);
+            for key in [lock, &leases::clients_key(&self.name)] {
+                state.cut(key, longest.unsigned_abs(), now.mono_ms);
+            }
         } else if reads {
             return Ok(reply);
         }
-        if reads || longest == -2 || !planted(Fault::SilentDowngrade) {
+        if reads || longest == EXPIRED || !planted(Fault::SilentDowngrade) {
             state.publish(self.name.rw_channel(), self.word());
         }
         Ok(reply)
@@ -394,6 +407,12 @@ impl Operation for Batch {
     fn apply(&self, state: &mut State, now: Now) -> Result<Vec<bool>> {
         let renewed = |Renewal { name, hold, ttl }: &Renewal| {
             let (lock, ttl) = (name.as_str(), ttl.map(Ttl::as_millis));
+            if state
+                .count(lock, hold.as_str())
+                .is_ok_and(|count| count > 0)
+            {
+                leases::record_clients(state, name, ttl.unwrap_or(0), now)?;
+            }
             let keys = read_keys(state, name, hold);
             let mut longest = -1;
             for key in &keys {
@@ -410,16 +429,16 @@ impl Operation for Batch {
             if let (true, Some(ttl)) = (planted(Fault::ReaderCutsOthers), ttl) {
                 state.cut(lock, ttl, now.mono_ms);
             }
-            !keys.is_empty()
+            Ok(!keys.is_empty())
         };
-        Ok(self.renewals.iter().map(renewed).collect())
+        self.renewals.iter().map(renewed).collect()
     }
 }
 
 /// The keys that a read hold has at this moment; none if there is no such hold.
 pub(crate) fn read_keys(state: &State, name: &Name, hold: &HoldId) -> Vec<String> {
     let count = state.count(name.as_str(), hold.as_str()).unwrap_or(0);
-    let keys = (1..=count).map(|count| key(name, hold.as_str(), count));
+    let keys = (1..=count.min(MAX_LEASES)).map(|count| key(name, hold.as_str(), count));
     keys.filter(|key| state.value(key).is_some()).collect()
 }
 
@@ -435,13 +454,6 @@ pub(crate) fn free(state: &mut State, name: &Name, hold: &HoldId, now: Now) -> R
 /// The key by which a read hold lives, for one of its counts.
 pub(super) fn key(name: &Name, field: &str, count: u64) -> String {
     format!("{}{field}:rwlock_timeout:{count}", name.read_holds())
-}
-
-/// The longest lease of a read hold in ms: -2 if it is over, and for a write hold.
-pub(super) fn lease(state: &State, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
-    let counts = 1..=count.parse::<u64>().unwrap_or(0);
-    let leases = counts.map(|count| state.pttl(&key(name, field, count), now.mono_ms));
-    leases.max().unwrap_or(-2)
 }
 
 /// Whether a hash is a read-write lock.

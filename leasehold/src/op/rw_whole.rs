@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use super::mutex::{self, NO_LOCK, remaining};
-use super::rw::{MODE, WRITE_FIELD, WRITER_LEFT, has_mode, hold_of, lease, no_lock, read_keys};
+use super::rw::leases::{self, EXPIRED, UNKNOWN, with_leases};
+use super::rw::{MODE, WRITE_FIELD, WRITER_LEFT, WRITING, has_mode, hold_of, no_lock, read_keys};
 use super::{Args, Operation, Raw, Script, State};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 
 pub(crate) const FORCE_UNLOCK: Script = Script {
     name: "rw_force_unlock",
-    text: include_str!("lua/rw_force_unlock.lua"),
+    text: with_leases!(include_str!("lua/rw_force_unlock.lua")),
 };
 pub(crate) const INSPECT: Script = Script {
     name: "rw_inspect",
-    text: include_str!("lua/rw_inspect.lua"),
+    text: with_leases!(include_str!("lua/rw_inspect.lua")),
 };
 
 /// Breaks both sides, whoever holds them, and tells the waiters.
@@ -66,6 +67,7 @@ impl Operation for ForceUnlock {
             }
         }
         state.remove(lock);
+        state.remove(&leases::clients_key(&self.name));
         state.publish(self.name.rw_channel(), WRITER_LEFT);
         Ok(true)
     }
@@ -94,24 +96,38 @@ pub(crate) struct Seen {
     pub(crate) count: u64,
     /// What is left of its lease; for a write hold that of the lock.
     pub(crate) remaining: Option<Duration>,
+    /// The hold has no lease key, so `remaining` is only an upper bound.
+    unverified: bool,
 }
 
 impl Inspected {
-    /// What a hold has of one side.
+    /// Returns one side of a hold, if its lease is known.
     pub(crate) fn find(&self, hold: &HoldId, writes: bool) -> Option<&Seen> {
         let this = |seen: &&Seen| seen.hold == *hold && seen.writes == writes;
-        self.holds.iter().find(this)
+        self.holds.iter().find(this).filter(|seen| !seen.unverified)
     }
 
     fn read(pttl: i64, mut fields: Vec<(String, String, i64)>) -> Self {
         fields.sort();
+        // Redisson 2.2 stores a write hold without the suffix.
+        let bare_writer = fields
+            .iter()
+            .any(|(field, value, _)| field == MODE && value == WRITING)
+            && !fields
+                .iter()
+                .any(|(field, ..)| field.ends_with(WRITE_FIELD));
         let seen = |(field, count, lease): (String, String, i64)| {
             let write = field.strip_suffix(WRITE_FIELD);
-            let left = if write.is_some() { pttl } else { lease };
-            // A read hold without its keys is over.
-            (field != MODE && left != -2).then(|| Seen {
+            let unverified = write.is_none() && lease == UNKNOWN;
+            let left = if write.is_some() || unverified {
+                pttl
+            } else {
+                lease
+            };
+            (field != MODE && left != EXPIRED).then(|| Seen {
                 hold: HoldId::found(write.unwrap_or(&field)),
-                writes: write.is_some(),
+                writes: write.is_some() || bare_writer,
+                unverified,
                 count: count.parse().unwrap_or(u64::MAX),
                 remaining: remaining(left),
             })
@@ -153,7 +169,7 @@ impl Operation for Inspect {
             return Err(no_lock());
         }
         let field = |(field, count): (String, String)| {
-            let lease = lease(state, &self.name, (&field, &count), now);
+            let lease = leases::observed(state, &self.name, (&field, &count), now);
             (field, count, lease)
         };
         let fields = fields.into_iter().map(field).collect();

@@ -13,7 +13,7 @@ local fields = redis.call('hgetall', KEYS[1])
 if #fields == 0 then
     return 0
 end
-local keys = {}
+local keys = {clients_key(ARGV[1])}
 local mode = false
 for i = 1, #fields, 2 do
     local field, value = fields[i], fields[i + 1]
@@ -22,12 +22,12 @@ for i = 1, #fields, 2 do
     else
         local hold = string.gsub(field, ':write$', '')
         local client = string.match(hold, '^(%x+%-%x+%-%x+%-%x+%-%x+):%-?%d+$')
-        if not client or #client ~= 36 or not string.match(value, '^%d+$') then
+        if not client or #client ~= 36 or not hold_count(value) then
             return -4
         end
-        for j = 1, hold == field and tonumber(value) or 0 do
-            local key = string.format('%s%s:rwlock_timeout:%.0f', ARGV[1], field, j)
-            table.insert(keys, key)
+        -- Lease keys beyond the limit expire by themselves.
+        for j = 1, hold == field and math.min(tonumber(value), 4 * MAX_LEASES - #keys) or 0 do
+            table.insert(keys, lease_key(ARGV[1], field, j))
         end
     end
 end

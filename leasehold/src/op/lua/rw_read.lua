@@ -7,6 +7,7 @@
 -- ARGV[2]  count to reach, from the count before it or from itself; 1 also from none
 -- ARGV[3]  TTL in ms; a longer one that is there already is kept
 -- ARGV[4]  the field of a write hold that lets this one in, or an empty text
+-- ARGV[5]  the prefix of the lease keys
 -- reply    nil: held | -3: the step's base is gone | -4: no read-write lock
 --          | else the lock's TTL in ms, -1 without one
 local mode = redis.pcall('hget', KEYS[1], 'mode')
@@ -25,6 +26,9 @@ local open = not wrong and want == 1 and have == 0
     and (left == -2 or mode == 'read'
         or mode == 'write' and redis.call('hget', KEYS[1], ARGV[4]))
 if open or (have > 0 and (have == want or have == want - 1)) then
+    if left ~= -2 then
+        record_clients(KEYS[1], ARGV[5], ttl)
+    end
     local before = redis.call('pttl', KEYS[3])
     local failed = nil
     if before < ttl then

@@ -15,89 +15,92 @@ local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
 if type(probe) == 'table' then
     return probe
 end
+local lock, field, prefix, is_reader = KEYS[1], ARGV[1], ARGV[3], KEYS[2] ~= nil
+local MAX_PAGES = 32
+
+-- Returns the TTL that the remaining readers need, or EXPIRED. Removes those that have expired.
+local function required_ttl(lock_ttl)
+    local longest, expired, cursor, fields = EXPIRED, {}, '0', nil
+    for _ = 1, MAX_PAGES do
+        cursor, fields = read_page(lock, cursor)
+        for i = 1, fields and #fields or 0, 2 do
+            if fields[i] ~= 'mode' then
+                local lease = maintains_lease_keys(prefix, fields[i])
+                    and stored_lease(lock, prefix, fields[i], fields[i + 1]) or UNKNOWN
+                if lease == EXPIRED then
+                    table.insert(expired, fields[i])
+                elseif lease == UNKNOWN or lease == NO_TTL or lock_ttl - lease <= TOLERANCE then
+                    return lock_ttl
+                end
+                longest = math.max(longest, lease)
+            end
+        end
+        if not fields or cursor == '0' then
+            break
+        end
+    end
+    for _, reader in ipairs(expired) do
+        redis.call('hdel', lock, reader)
+    end
+    return cursor == '0' and longest or lock_ttl
+end
+
 local leave = tonumber(ARGV[2])
--- A field that counts nothing is nobody's hold.
-local have = tonumber(redis.call('hget', KEYS[1], ARGV[1]) or '0') or 0
+local value = redis.call('hget', lock, field)
+local have = hold_count(value) or 0
 if have < 1 or (leave > 0 and have ~= leave and have ~= leave + 1) then
     return -3
 end
-local function key(field, count)
-    return string.format('%s%s:rwlock_timeout:%.0f', ARGV[3], field, count)
-end
--- The longest lease of a read hold; -2 if it is over.
-local function lease(field, count)
-    local longest = -2
-    for i = 1, count do
-        longest = math.max(longest, redis.call('pttl', key(field, i)))
-    end
-    return longest
-end
-local own = KEYS[2] and lease(ARGV[1], have)
+local own = is_reader and stored_lease(lock, prefix, field, value)
 if leave > 0 then
-    if own == -2 then
+    if own == EXPIRED then
         return -3
     end
-    local set = redis.pcall('hset', KEYS[1], ARGV[1], ARGV[2])
+    local set = redis.pcall('hset', lock, field, ARGV[2])
     if type(set) == 'table' then
         return set
     end
-    if own and have > leave then
-        redis.pcall('del', key(ARGV[1], have))
+    if is_reader and have > leave then
+        redis.pcall('del', lease_key(prefix, field, have))
     end
     return 0
 end
-local reply = own == -2 and -3 or 1
-local mode = redis.call('hget', KEYS[1], 'mode')
-local left = redis.call('pttl', KEYS[1])
-local shared = redis.call('hlen', KEYS[1]) > 2
-if own then
-    for i = have, 1, -1 do
-        redis.call('del', key(ARGV[1], i))
+local reply = own == EXPIRED and -3 or 1
+local mode = redis.call('hget', lock, 'mode')
+local left = redis.call('pttl', lock)
+local shared = redis.call('hlen', lock) > 2
+local keeps_ttl = is_reader and (mode == 'write' or own ~= UNKNOWN and left - own > TOLERANCE)
+if shared and not keeps_ttl then
+    record_clients(lock, prefix, 0)
+end
+if is_reader then
+    redis.call('del', KEYS[2])
+    for index = 2, math.min(have, MAX_LEASES) do
+        redis.pcall('del', lease_key(prefix, field, index))
     end
 end
-local longest = -2
+local longest = EXPIRED
 if shared then
-    if not own then
-        -- Those who read under this hold go on.
-        local set = redis.pcall('hset', KEYS[1], 'mode', 'read')
+    if not is_reader then
+        -- The readers under this write hold keep the lock.
+        local set = redis.pcall('hset', lock, 'mode', 'read')
         if type(set) == 'table' then
             return set
         end
     end
-    redis.call('hdel', KEYS[1], ARGV[1])
-    if own and (mode == 'write' or left - own > 100) then
-        return reply
-    end
-    local fields = redis.pcall('hgetall', KEYS[1])
-    if fields['err'] then
-        -- Without the right to look, the lock lives as long as it would have.
-        longest = left
-    end
-    local over = {}
-    for i = 1, #fields, 2 do
-        local has = fields[i] ~= 'mode' and lease(fields[i], tonumber(fields[i + 1]) or 0)
-        if has == -2 then
-            table.insert(over, fields[i])
-        elseif has and (has == -1 or left - has <= 100) then
-            -- No need to look at the others, who may be many.
-            longest = left
-            over = {}
-            break
-        end
-        longest = math.max(longest, has or -2)
-    end
-    for _, field in ipairs(over) do
-        redis.call('hdel', KEYS[1], field)
-    end
-    if own and longest == left then
+    redis.call('hdel', lock, field)
+    longest = keeps_ttl and left or required_ttl(left)
+    if is_reader and longest == left then
         return reply
     end
 end
-if longest == -2 then
-    redis.call('del', KEYS[1])
+if longest == EXPIRED then
+    redis.call('del', lock)
+    redis.pcall('del', clients_key(prefix))
 elseif longest ~= left then
-    -- Without this right it lives longer. Whoever waits was told of a later end, too.
-    redis.pcall('pexpire', KEYS[1], longest)
+    -- Without this permission the lock only expires later.
+    redis.pcall('pexpire', lock, longest)
+    redis.pcall('pexpire', clients_key(prefix), longest)
 end
 if type(redis.pcall(ARGV[5], ARGV[4], ARGV[6])) == 'table' and reply == 1 then
     return 2

@@ -3,7 +3,7 @@
 --          their number
 -- ARGV     for each hold: its field, then TTL in ms, or 0 to only look
 -- reply    a list with, for each hold, 1: held | 0: not held, or of another type
-local reply = {}
+local reply, recorded = {}, {}
 for i = 1, #KEYS, 2 do
     local probe = redis.pcall('hdel', KEYS[i], 'leasehold:probe')
     if type(probe) == 'table' and not string.match(probe['err'], 'WRONGTYPE') then
@@ -11,10 +11,17 @@ for i = 1, #KEYS, 2 do
     end
     local count = type(probe) ~= 'table' and redis.call('hget', KEYS[i], ARGV[i]) or '0'
     local ttl = tonumber(ARGV[i + 1])
+    local prefix = string.sub(KEYS[i + 1], 1, -1 - #lease_key('', ARGV[i], 1))
+    count = hold_count(count) or 0
+    if count > 0 and ttl > (recorded[KEYS[i]] or -1) then
+        record_clients(KEYS[i], prefix, ttl)
+        recorded[KEYS[i]] = ttl
+    end
     local longest = -2
-    for j = 1, tonumber(count) or 0 do
-        local key = string.format('%s%.0f', string.sub(KEYS[i + 1], 1, -2), j)
-        local left = redis.call('pttl', key)
+    for j = 1, math.min(count, MAX_LEASES) do
+        local key = lease_key(prefix, ARGV[i], j)
+        -- Only the first key is declared. The others may be on another node.
+        local left = j == 1 and redis.call('pttl', key) or tonumber(redis.pcall('pttl', key)) or -2
         if ttl > 0 and left ~= -2 and left < ttl then
             redis.call('pexpire', key, ttl)
             left = ttl

@@ -1,0 +1,123 @@
+//! Redisson 2.x and 3.x, whose readers store their leases differently or not at all.
+
+use leasehold::Client;
+use leasehold_test::{Driver, Library, Peer, Server, Thing, eventually};
+
+const OURS: &str = env!("CARGO_BIN_EXE_peer");
+const LEASE_MS: u64 = 600_000;
+
+struct Pair {
+    server: Server,
+    ours: Client,
+    java: Peer,
+}
+
+impl Pair {
+    async fn start(version: &'static str) -> Self {
+        let server = Server::start().await;
+        let library = Library::OldRedisson(version);
+        let driver = Driver::start(library, OURS);
+        Self {
+            java: driver
+                .connect(library, &server.url(), leasehold_test::LONG)
+                .await,
+            ours: Client::connect(&server.url()).await.unwrap(),
+            server,
+        }
+    }
+
+    async fn check_exclusion(&self) {
+        self.our_release_keeps_their_reader("r").await;
+        self.our_release_keeps_their_reader("{tag}:r").await;
+        self.mutexes_exclude_each_other().await;
+        self.writers_exclude_both_sides().await;
+    }
+
+    async fn mutexes_exclude_each_other(&self) {
+        let (ours, theirs) = (self.ours.mutex("m"), Thing::new("mutex", "m"));
+        assert!(self.java.try_lock(&theirs).await);
+        assert!(ours.try_lock().await.unwrap().is_none());
+        self.java.unlock(&theirs).await;
+        let guard = ours.try_lock().await.unwrap().unwrap();
+        assert!(!self.java.try_lock(&theirs).await);
+        guard.release().await.unwrap();
+    }
+
+    async fn writers_exclude_both_sides(&self) {
+        let ours = self.ours.rw_lock("w");
+        let (read, write) = (Thing::new("read", "w"), Thing::new("write", "w"));
+        assert!(self.java.try_lock(&write).await);
+        assert!(ours.try_read().await.unwrap().is_none());
+        assert!(ours.try_write().await.unwrap().is_none());
+        assert!(ours.is_write_locked().await.unwrap());
+        self.java.unlock(&write).await;
+        let writer = ours.try_write().await.unwrap().unwrap();
+        assert!(!self.java.try_lock(&read).await);
+        assert!(!self.java.try_lock(&write).await);
+        let reader = writer.downgrade().await.unwrap();
+        assert!(!self.java.try_lock(&write).await);
+        reader.release().await.unwrap();
+    }
+
+    async fn our_release_keeps_their_reader(&self, name: &str) {
+        let theirs = Thing::new("read", name).lease(LEASE_MS);
+        assert!(self.java.try_lock(&theirs).await);
+        // Only the reader with the longest lease recomputes the lock's TTL when it releases.
+        let ours = self.ours.rw_lock(name).ttl(leasehold_test::LONG * 2);
+        for _ in 0..2 {
+            ours.read().await.unwrap().release().await.unwrap();
+            assert!(
+                ours.try_write().await.unwrap().is_none(),
+                "a writer entered"
+            );
+            assert!(ours.is_read_locked().await.unwrap());
+        }
+        self.java.unlock(&theirs).await;
+        assert!(ours.try_write().await.unwrap().is_some());
+    }
+
+    /// Returns whether our read hold is still stored after a Java reader has come and gone.
+    async fn their_release_keeps_our_reader(&self) -> bool {
+        let reader = self.ours.rw_lock("shared").read().await.unwrap();
+        let theirs = Thing::new("read", "shared");
+        assert!(self.java.try_lock(&theirs).await);
+        self.java.unlock(&theirs).await;
+        reader.release().await.is_ok()
+    }
+}
+
+#[tokio::test]
+async fn redisson_2_2_12_shares_mutexes_and_read_write_locks() {
+    let pair = Pair::start("redisson-2.2.12").await;
+    pair.check_exclusion().await;
+    assert!(pair.their_release_keeps_our_reader().await);
+}
+
+#[tokio::test]
+async fn redisson_3_3_2_keeps_its_readers_but_removes_ours() {
+    let pair = Pair::start("redisson-3.3.2").await;
+    pair.check_exclusion().await;
+    // This is why the manual requires a later version for mixed readers.
+    assert!(!pair.their_release_keeps_our_reader().await);
+
+    // With a hash tag its lease key has our name, but its watchdog renews only the lock.
+    let (name, server) = ("{tag}:renewed", &pair.server);
+    assert!(pair.java.try_lock(&Thing::new("read", name)).await);
+    let ours = pair.ours.rw_lock(name);
+    ours.read().await.unwrap().release().await.unwrap();
+    let keys: Vec<String> = server.query(&["KEYS", "{tag}:renewed:*:1"]).await;
+    let outlasts_lease_key = async || {
+        let lease: i64 = server.query(&["PTTL", &keys[0]]).await;
+        server.query::<i64>(&["PTTL", name]).await > lease + 5_000
+    };
+    eventually("the watchdog has renewed the lock", outlasts_lease_key).await;
+    ours.read().await.unwrap().release().await.unwrap();
+    assert!(outlasts_lease_key().await);
+}
+
+#[tokio::test]
+async fn redisson_3_52_shares_mutexes_and_read_write_locks() {
+    let pair = Pair::start("redisson-3.52.0").await;
+    pair.check_exclusion().await;
+    assert!(pair.their_release_keeps_our_reader().await);
+}

@@ -1,0 +1,95 @@
+//! How long the readers of a lock may hold it: the in-memory specification of `leases.lua`.
+
+use std::collections::BTreeSet;
+
+use super::{MODE, READING, key};
+use crate::error::Result;
+use crate::model::{Name, Now};
+use crate::op::state::{State, Value};
+
+/// Prepends the shared Lua functions to a script.
+macro_rules! with_leases {
+    ($script:expr) => {
+        concat!(include_str!("rw/leases.lua"), $script)
+    };
+}
+pub(in crate::op) use with_leases;
+
+pub(in crate::op) const NO_TTL: i64 = -1;
+pub(in crate::op) const EXPIRED: i64 = -2;
+/// The hold may last as long as the lock.
+pub(in crate::op) const UNKNOWN: i64 = -3;
+/// How much longer than its longest lease a lock may live, in ms.
+pub(super) const TOLERANCE: i64 = 100;
+/// How many lease keys of one hold an operation renews or deletes. The others expire.
+pub(super) const MAX_LEASES: u64 = 1024;
+
+/// The hash that says which foreign clients maintain lease keys.
+pub(in crate::op) fn clients_key(name: &Name) -> String {
+    format!("{}leasehold_clients", name.read_holds())
+}
+
+/// Returns the client id of a hold, or `None` for Leasehold's own ids, which end in ten zeros.
+fn foreign_client(field: &str) -> Option<&str> {
+    let (client, _) = field.split_once(':')?;
+    (!client.ends_with("0000000000")).then_some(client)
+}
+
+/// Returns the longest TTL among the lease keys of a hold, or [`EXPIRED`] if it has none.
+pub(super) fn stored(state: &State, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
+    let count = match count.parse::<u64>() {
+        Ok(1..) if foreign_client(field).is_none() => 1,
+        Ok(count @ 1..=MAX_LEASES) => count,
+        _ => return UNKNOWN,
+    };
+    let ttls = (1..=count).map(|index| state.pttl(&key(name, field, index), now.mono_ms));
+    ttls.max().unwrap_or(EXPIRED)
+}
+
+/// Whether the lease keys of a hold are known to say when it ends.
+pub(super) fn are_maintained(state: &State, name: &Name, field: &str) -> bool {
+    foreign_client(field).is_none_or(|client| {
+        let clients = state.hash(&clients_key(name)).unwrap_or_default();
+        clients.get(client).is_some_and(|flag| flag == "1")
+    })
+}
+
+/// Like [`stored`], but [`UNKNOWN`] where a missing key is no proof that the hold has expired.
+pub(in crate::op) fn observed(state: &State, name: &Name, hold: (&str, &str), now: Now) -> i64 {
+    match stored(state, name, hold, now) {
+        EXPIRED if !are_maintained(state, name, hold.0) => UNKNOWN,
+        lease => lease,
+    }
+}
+
+/// Records which foreign readers maintain lease keys, before the lock is extended to `ttl_ms`.
+pub(super) fn record_clients(state: &mut State, name: &Name, ttl_ms: u64, now: Now) -> Result<()> {
+    let fields = match state.value(name.as_str()) {
+        Some(Value::Hash(fields)) if fields.keys().any(|field| foreign_client(field).is_some()) => {
+            fields.clone()
+        }
+        _ => return Ok(()),
+    };
+    let key = clients_key(name);
+    let Ok(recorded) = state.hash(&key) else {
+        return Ok(());
+    };
+    let lock_ttl = state.pttl(name.as_str(), now.mono_ms);
+    let mut explained = fields.get(MODE).is_none_or(|mode| mode != READING);
+    let mut clients = BTreeSet::new();
+    for (field, count) in fields.iter().filter(|(field, _)| *field != MODE) {
+        let lease = stored(state, name, (field, count), now);
+        explained |= lease == UNKNOWN || lock_ttl - lease <= 2 * TOLERANCE;
+        clients.extend(foreign_client(field).filter(|_| lease > EXPIRED));
+    }
+    for client in clients {
+        if recorded.get(client).is_none_or(|flag| flag != "0") {
+            state.set_field(&key, client, u8::from(explained))?;
+        }
+    }
+    match u64::try_from(lock_ttl).unwrap_or(0).max(ttl_ms) {
+        0 => _ = state.remove(&key),
+        ttl_ms => state.cut(&key, ttl_ms, now.mono_ms),
+    }
+    Ok(())
+}
