@@ -54,8 +54,6 @@ pub(crate) const INSPECT: Script = Script {
 pub(super) const UNLOCKED: &str = "0";
 /// The step's base is gone, or there is no such hold.
 pub(super) const GONE: i64 = -3;
-/// The key is no lock.
-pub(super) const NO_LOCK: i64 = -4;
 
 /// Reaches a hold count: 1 takes the lock, more re-enters it.
 #[derive(Clone, Debug)]

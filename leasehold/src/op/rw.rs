@@ -7,11 +7,12 @@
 pub(super) mod leases;
 
 use self::leases::{EXPIRED, MAX_LEASES, NO_TTL, TOLERANCE, UNKNOWN, with_leases};
-use super::mutex::{self, Acquired, NO_LOCK, Released, remaining};
+use super::check::Expected;
+use super::mutex::{self, Acquired, Released, remaining};
 use super::renew::{self, Renewal, held, prolongs};
 use super::state::{Fields, Value};
 use super::{Args, Operation, Raw, Script, State};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
@@ -98,7 +99,7 @@ impl Operation for Read {
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
-        acquired(raw)
+        mutex::Acquire::parse(raw)
     }
 
     fn is_counted_on(&self, reply: &Acquired) -> bool {
@@ -108,15 +109,14 @@ impl Operation for Read {
     fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
         let (lock, [first, this]) = (self.name.as_str(), &self.keys);
         let fields = state.hash(lock)?;
+        check_mode(lock, &fields)?;
         let have = match state.pttl(first, now.mono_ms) {
             -2 => 0,
             _ => state.count(lock, self.hold.as_str())?,
         };
-        let under = |under: &HoldId| fields.contains_key(under.as_str());
-        let open = match fields.get(MODE).map(String::as_str) {
-            None => fields.is_empty(),
-            Some(WRITING) => self.under.as_ref().is_some_and(under),
-            Some(mode) => mode == READING,
+        let open = match (fields.get(MODE).map(String::as_str), &self.under) {
+            (Some(WRITING), Some(writer)) => state.count(lock, writer.as_str())? > 0,
+            (mode, _) => mode != Some(WRITING),
         };
         let fresh = open && have == 0 && self.count == 1;
         if fresh || (have > 0 && (have == self.count || have + 1 == self.count)) {
@@ -166,7 +166,7 @@ impl Operation for Write {
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
-        acquired(raw)
+        mutex::Acquire::parse(raw)
     }
 
     fn is_counted_on(&self, reply: &Acquired) -> bool {
@@ -187,17 +187,8 @@ impl Operation for Write {
     }
 }
 
-fn acquired(raw: Raw) -> Result<Acquired> {
-    match raw {
-        Raw::Int(NO_LOCK) => Err(no_lock()),
-        other => mutex::Acquire::parse(other),
-    }
-}
-
 fn busy(state: &State, lock: &str, fields: &Fields, now: Now) -> Result<Acquired> {
-    if !has_mode(fields) {
-        return Err(no_lock());
-    }
+    check_mode(lock, fields)?;
     Ok(Acquired::Busy(remaining(state.pttl(lock, now.mono_ms))))
 }
 
@@ -310,6 +301,7 @@ impl Operation for Release {
             }
             return Ok(Released::StillHeld);
         }
+        check_mode(lock, &fields)?;
         let reply = match over {
             true => Released::Gone,
             false => Released::Freed { announced: true },
@@ -462,6 +454,10 @@ pub(crate) fn has_mode(fields: &Fields) -> bool {
     matches!(mode, Some(READING | WRITING))
 }
 
-pub(super) fn no_lock() -> Error {
-    Error::protocol("the key holds something that is no read-write lock")
+/// Rejects a hash without a valid mode. An empty one is a free lock.
+pub(super) fn check_mode(lock: &str, fields: &Fields) -> Result<()> {
+    match fields.is_empty() || has_mode(fields) {
+        true => Ok(()),
+        false => Err(Expected::RwLock.at(lock)),
+    }
 }

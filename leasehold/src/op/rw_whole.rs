@@ -2,21 +2,39 @@
 
 use std::time::Duration;
 
-use super::mutex::{self, NO_LOCK, remaining};
+use super::check::{self, Expected};
+use super::mutex::{self, remaining};
 use super::rw::leases::{self, EXPIRED, UNKNOWN, with_leases};
-use super::rw::{MODE, WRITE_FIELD, WRITER_LEFT, WRITING, has_mode, hold_of, no_lock, read_keys};
-use super::{Args, Operation, Raw, Script, State};
+use super::rw::{MODE, WRITE_FIELD, WRITER_LEFT, WRITING, check_mode, read_keys};
+use super::state::Fields;
+use super::{Args, Operation, Raw, Script, State, unexpected};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 
 pub(crate) const FORCE_UNLOCK: Script = Script {
     name: "rw_force_unlock",
-    text: with_leases!(include_str!("lua/rw_force_unlock.lua")),
+    text: with_leases!(check::RW_LOCK, include_str!("lua/rw_force_unlock.lua")),
 };
 pub(crate) const INSPECT: Script = Script {
     name: "rw_inspect",
-    text: with_leases!(include_str!("lua/rw_inspect.lua")),
+    text: with_leases!(check::RW_LOCK, include_str!("lua/rw_inspect.lua")),
 };
+
+/// Returns the fields of a read-write lock, or an error if any of them is damaged.
+fn validated_fields(state: &State, lock: &str) -> Result<Fields> {
+    let fields = state.hash(lock)?;
+    if fields.len() > check::MAX_FIELDS {
+        return Err(check::too_many_fields(lock));
+    }
+    check_mode(lock, &fields)?;
+    for (field, count) in fields.iter().filter(|(field, _)| *field != MODE) {
+        let hold = field.strip_suffix(WRITE_FIELD).unwrap_or(field);
+        if !HoldId::is_of_lock(hold) || check::hold_count(count).is_none() {
+            return Err(Expected::RwLock.at(lock));
+        }
+    }
+    Ok(fields)
+}
 
 /// Breaks both sides, whoever holds them, and tells the waiters.
 #[derive(Clone, Debug)]
@@ -42,24 +60,14 @@ impl Operation for ForceUnlock {
     }
 
     fn parse(raw: Raw) -> Result<bool> {
-        match raw {
-            Raw::Int(NO_LOCK) => Err(no_lock()),
-            other => mutex::ForceUnlock::parse(other),
-        }
+        mutex::ForceUnlock::parse(raw)
     }
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
         let lock = self.name.as_str();
-        let fields = state.hash(lock)?;
+        let fields = validated_fields(state, lock)?;
         if fields.is_empty() {
             return Ok(false);
-        }
-        let counts = |count: &str| !count.is_empty() && count.bytes().all(|b| b.is_ascii_digit());
-        let holds = |(field, count): (&String, &String)| {
-            field == MODE || (hold_of(field).is_some() && counts(count))
-        };
-        if !has_mode(&fields) || !fields.iter().all(holds) {
-            return Err(no_lock());
         }
         for hold in fields.keys().filter_map(|field| field.parse().ok()) {
             for key in read_keys(state, &self.name, &hold) {
@@ -153,10 +161,7 @@ impl Operation for Inspect {
 
     fn parse(raw: Raw) -> Result<Inspected> {
         let items = raw.list()?;
-        let pttl = items.first().map_or(Ok(NO_LOCK), Raw::int)?;
-        if pttl == NO_LOCK {
-            return Err(no_lock());
-        }
+        let pttl = items.first().ok_or_else(|| unexpected(&Raw::Nil))?.int()?;
         let field = |field: &[Raw]| Ok((field[0].text()?, field[1].text()?, field[2].int()?));
         let fields = items[1..].chunks_exact(3).map(field);
         Ok(Inspected::read(pttl, fields.collect::<Result<_>>()?))
@@ -164,10 +169,7 @@ impl Operation for Inspect {
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Inspected> {
         let lock = self.name.as_str();
-        let fields = state.hash(lock)?;
-        if !fields.is_empty() && !has_mode(&fields) {
-            return Err(no_lock());
-        }
+        let fields = validated_fields(state, lock)?;
         let field = |(field, count): (String, String)| {
             let lease = leases::observed(state, &self.name, (&field, &count), now);
             (field, count, lease)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::HoldId;
-use leasehold::testing::{Call, Count, PermitCall};
+use leasehold::testing::{Call, Count, PermitCall, RwCall};
 
 use super::damage::Format;
 
@@ -21,6 +21,10 @@ const SECOND: &str = "{t}b";
 const TOKEN: &str = "redisson_lock_token:{t}a";
 const PERMITS: &str = "{t}a:timeout";
 const RESULT: &str = "leasehold_once:{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+const LEASE_1: &str = "{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:rwlock_timeout:1";
+const LEASE_2: &str = "{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:rwlock_timeout:2";
+const OTHER_LEASE: &str = "{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-2:rwlock_timeout:1";
+const CLIENTS: &str = "{t}a:leasehold_clients";
 const TTL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
@@ -155,6 +159,39 @@ pub(super) fn fair() -> Cases {
             ),
         ],
         requests,
+    }
+}
+
+pub(super) fn read_write() -> Cases {
+    let requests = [
+        on_lock!(RwCall::Read, hold, count: 1, ttl: TTL, under: Some(own())),
+        on_lock!(RwCall::Read, hold, count: 2, ttl: TTL, under: None),
+        on_lock!(RwCall::Write, hold, count: 1, ttl: TTL),
+        on_lock!(RwCall::Release, hold, leave: 0, writes: false),
+        on_lock!(RwCall::Release, hold, leave: 1, writes: false),
+        on_lock!(RwCall::Release, hold, leave: 0, writes: true),
+        on_lock!(RwCall::ForceUnlock),
+        on_lock!(RwCall::Inspect),
+        RwCall::Renew(batch(own())),
+    ];
+    Cases {
+        keys: vec![
+            (LOCK, Format::Holds),
+            (LEASE_1, Format::AnyString),
+            (LEASE_2, Format::AnyString),
+            (OTHER_LEASE, Format::AnyString),
+            (CLIENTS, Format::Record),
+        ],
+        states: vec![
+            format!(
+                "HSET {LOCK} mode read {OWN} 1 {OTHER} 1; SET {LEASE_1} 1; SET {OTHER_LEASE} 1"
+            ),
+            format!(
+                "HSET {LOCK} mode write {OWN}:write 1 {OTHER} 1; SET {OTHER_LEASE} 1; \
+                 HSET {CLIENTS} {CLIENT} 1"
+            ),
+        ],
+        requests: calls(requests.map(Call::Rw)),
     }
 }
 

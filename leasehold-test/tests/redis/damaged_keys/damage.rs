@@ -96,6 +96,17 @@ pub(super) struct Damage {
     pub(super) validity: Validity,
 }
 
+impl Damage {
+    /// Returns the hash field that has the damaged name or value.
+    pub(super) fn field(&self) -> Option<&[u8]> {
+        let write = &self.setup[self.setup.len() - 2];
+        let pair = write[2..]
+            .chunks(2)
+            .find(|pair| pair.contains(&self.value))?;
+        (write[0] == b"HSET").then_some(&pair[0][..])
+    }
+}
+
 fn values(format: Format, random: &mut Random) -> Vec<Vec<u8>> {
     let mut values = vec![b"\xff\xfe".to_vec(), vec![b'9'; 20_000]];
     match format {

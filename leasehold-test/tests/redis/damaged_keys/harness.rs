@@ -25,6 +25,12 @@ pub(super) struct Invocation {
     traced: Command,
 }
 
+impl Invocation {
+    pub(super) fn declares(&self, key: &str) -> bool {
+        self.keys.iter().any(|declared| declared == key)
+    }
+}
+
 pub(super) struct Harness {
     _server: Server,
     connection: MultiplexedConnection,
@@ -76,6 +82,11 @@ impl Harness {
             &["EVAL", include_str!("snapshot.lua"), "0"],
         )
         .await
+    }
+
+    pub(super) async fn has_field(&mut self, key: &str, field: &[u8]) -> bool {
+        let exists = pack(&["HEXISTS".into(), key.into(), field.into()]);
+        exists.query_async(&mut self.connection).await.unwrap()
     }
 
     /// Finds the script and arguments of a request in the server's command log.
@@ -143,7 +154,7 @@ impl Harness {
     }
 }
 
-fn pack(command: &Command) -> redis::Cmd {
+fn pack(command: &[Vec<u8>]) -> redis::Cmd {
     let mut packed = redis::Cmd::new();
     for arg in command {
         packed.arg(&arg[..]);

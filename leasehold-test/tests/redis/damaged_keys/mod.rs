@@ -30,7 +30,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-    mutex, multi, plain, fair, permits, integers, floats, hash_status, string_status,
+    mutex, multi, plain, fair, read_write, permits, integers, floats, hash_status, string_status,
     records
 }
 
@@ -48,9 +48,7 @@ async fn every_key_of_every_script_is_tested_with_damage() {
             covered.insert(script);
         }
     }
-    let mut all: BTreeSet<_> = testing::scripts().map(|(name, _)| name).collect();
-    // The scripts of the read-write lock have no cases.
-    all.retain(|name| !name.starts_with("rw_"));
+    let all: BTreeSet<_> = testing::scripts().map(|(name, _)| name).collect();
     assert_eq!(covered, all);
 }
 
@@ -72,8 +70,9 @@ async fn check_all(cases: Cases, mut random: Random) {
     let mut violations = BTreeMap::new();
     for request in &cases.requests {
         let invocation = harness.capture(request).await;
-        let declared = |(key, _): &&(&str, Format)| invocation.keys.iter().any(|k| k == key);
-        for &key in cases.keys.iter().filter(declared) {
+        // Only the read-write lock's scripts also use keys that they do not declare.
+        let used = |key| invocation.declares(key) || invocation.script.starts_with("rw_");
+        for &key in cases.keys.iter().filter(|(key, _)| used(*key)) {
             for state in &cases.states {
                 let healthy = setup(state);
                 let mut record = |result: Result<(), Violation>, value: &[u8]| {
@@ -101,6 +100,17 @@ async fn check_all(cases: Cases, mut random: Random) {
     assert!(violations.is_empty(), "{violations:#?}");
 }
 
+/// Whether a script only passes over this field of a read-write lock. Damage to it must not cost
+/// a healthy holder its lock, so the script leaves the field in place and continues.
+fn is_unrelated(script: &str, field: &[u8]) -> bool {
+    let is_own = field.starts_with(OWN.as_bytes());
+    match script {
+        "rw_read" | "rw_release" => !is_own && field != b"mode",
+        "rw_renew" => !is_own,
+        _ => false,
+    }
+}
+
 async fn check(
     harness: &mut Harness,
     request: &Request,
@@ -120,7 +130,16 @@ async fn check(
     let before = harness.load(setup).await;
     let outcome = harness.send(request, &invocation.keys).await;
     let after = harness.snapshot().await;
-    let must_reject = observed && *validity == Validity::Invalid;
+    let invalid = observed && *validity == Validity::Invalid && invocation.declares(key);
+    let unrelated = damage
+        .field()
+        .filter(|field| is_unrelated(invocation.script, field));
+    if let (true, Some(field)) = (invalid, unrelated)
+        && !harness.has_field(key, field).await
+    {
+        return Err(("removed another holder's field", format!("{outcome:?}")));
+    }
+    let must_reject = invalid && unrelated.is_none();
     let is_batch = invocation.script.ends_with("renew");
     let rejected = must_reject || outcome.is_err();
     let violated = match &outcome {
@@ -159,6 +178,9 @@ async fn check_growth(
     let distinct = format!("{CLIENT}:1%d");
     // Each size exceeds what the scripts read of such a key.
     let (size, entries) = match format {
+        Format::Holds if matches!(invocation.script, "rw_inspect" | "rw_force_unlock") => {
+            (100_000, vec![distinct.as_str()])
+        }
         Format::Holds | Format::Record => (1_100, vec!["junk%d", &distinct]),
         Format::Queue => (10_200, vec!["junk%d", OWN]),
         Format::Deadlines => (5_100, vec!["junk%d"]),
@@ -166,13 +188,13 @@ async fn check_growth(
     };
     for entry in entries {
         let mut work = vec![];
-        for size in [size, size + 300] {
+        for size in [size, size + 900] {
             let args = format!("1 {key} {} {size} {entry}", format.verb());
             let setup = [healthy, &[eval(include_str!("grow.lua"), &args)]].concat();
             work.push(harness.trace(invocation, &setup, ("", b"")).await.0);
         }
         // The size of an `HSCAN` page varies.
-        if work[1] > work[0] + 100 || work[1] >= MAX_WORK {
+        if work[1] > work[0] + 300 || work[1] >= MAX_WORK {
             return Err(("work grows with the key", format!("{work:?} for {entry}")));
         }
     }

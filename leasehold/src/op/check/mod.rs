@@ -11,9 +11,14 @@ pub(super) const BLAME: &str = include_str!("blame.lua");
 pub(super) const HOLD_COUNT: &str = include_str!("hold_count.lua");
 /// Requires [`HOLD_COUNT`].
 pub(super) const HOLD: &str = include_str!("hold.lua");
+/// Requires [`DAMAGED`] and [`HOLD`].
+pub(super) const RW_LOCK: &str = include_str!("rw_lock.lua");
 pub(super) const INTEGER: &str = include_str!("integer.lua");
 pub(super) const FLOAT: &str = include_str!("float.lua");
 pub(super) const PERMIT_COUNT: &str = include_str!("permit_count.lua");
+
+/// The largest read-write lock that an operation reads in full, as in `rw_lock.lua`.
+pub(super) const MAX_FIELDS: usize = 100_000;
 
 /// What a damaged key should have stored.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +60,12 @@ pub(super) fn overflow(key: &str) -> Error {
     ))
 }
 
+pub(super) fn too_many_fields(key: &str) -> Error {
+    Error::protocol(format!(
+        "the key {key:?} has more than {MAX_FIELDS} fields, too many to read in one request"
+    ))
+}
+
 /// Converts a script's error `DAMAGED index expected` into an error that names one of its `keys`.
 pub(crate) fn parse_error(reply: &str, keys: &[impl AsRef<str>]) -> Option<Error> {
     let mut words = reply.strip_prefix("DAMAGED ")?.split(' ');
@@ -63,6 +74,7 @@ pub(crate) fn parse_error(reply: &str, keys: &[impl AsRef<str>]) -> Option<Error
     let expected = match words.next()? {
         "type" => return Some(wrong_type(key)),
         "range" => return Some(overflow(key)),
+        "size" => return Some(too_many_fields(key)),
         "mutex" => Expected::Mutex,
         "rwlock" => Expected::RwLock,
         "count" => Expected::HoldCount,

@@ -8,7 +8,7 @@
 -- ARGV[3]  TTL in ms; a longer one that is there already is kept
 -- ARGV[4]  the field of a write hold that lets this one in, or an empty text
 -- ARGV[5]  the prefix of the lease keys
--- reply    nil: held | -3: the step's base is gone | -4: no read-write lock
+-- reply    nil: held | -3: the step's base is gone
 --          | else the lock's TTL in ms, -1 without one
 local mode = redis.pcall('hget', KEYS[1], 'mode')
 local wrong = type(mode) == 'table'
@@ -16,16 +16,16 @@ local left = redis.pcall('pttl', KEYS[1])
 if type(left) == 'table' then
     return left
 end
+local valid = left == -2 or mode == 'read' or mode == 'write'
 local lease = redis.call('pttl', KEYS[2])
 local want = tonumber(ARGV[2])
 local ttl = tonumber(ARGV[3])
 -- A hold whose key has run out is over, whatever stands in the lock.
-local have = not wrong and lease ~= -2 and redis.call('hget', KEYS[1], ARGV[1]) or '0'
-have = tonumber(have) or 0
-local open = not wrong and want == 1 and have == 0
-    and (left == -2 or mode == 'read'
-        or mode == 'write' and redis.call('hget', KEYS[1], ARGV[4]))
-if open or (have > 0 and (have == want or have == want - 1)) then
+local have = valid and hold_count(lease ~= -2 and redis.call('hget', KEYS[1], ARGV[1]))
+local writer = hold_count(mode == 'write' and redis.call('hget', KEYS[1], ARGV[4]))
+local counted = not wrong and have and writer
+local open = counted and want == 1 and have == 0 and (mode ~= 'write' or writer > 0)
+if open or (counted and have > 0 and (have == want or have == want - 1)) then
     if left ~= -2 then
         record_clients(KEYS[1], ARGV[5], ttl)
     end
@@ -66,11 +66,10 @@ end
 if wrong then
     return mode
 end
+if not counted then
+    return damaged(KEYS[1], valid and 'count' or 'rwlock')
+end
 if have > 0 or want > 1 then
     return -3
-end
--- No release would ever end the wait for something else.
-if mode ~= 'read' and mode ~= 'write' then
-    return -4
 end
 return left

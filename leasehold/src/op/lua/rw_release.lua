@@ -47,7 +47,10 @@ end
 
 local leave = tonumber(ARGV[2])
 local value = redis.call('hget', lock, field)
-local have = hold_count(value) or 0
+local have = hold_count(value)
+if not have then
+    return damaged(lock, 'count')
+end
 if have < 1 or (leave > 0 and have ~= leave and have ~= leave + 1) then
     return -3
 end
@@ -67,6 +70,9 @@ if leave > 0 then
 end
 local reply = own == EXPIRED and -3 or 1
 local mode = redis.call('hget', lock, 'mode')
+if mode ~= 'read' and mode ~= 'write' then
+    return damaged(lock, 'rwlock')
+end
 local left = redis.call('pttl', lock)
 local shared = redis.call('hlen', lock) > 2
 local keeps_ttl = is_reader and (mode == 'write' or own ~= UNKNOWN and left - own > TOLERANCE)

@@ -2,14 +2,14 @@
 -- KEYS     for each hold: the lock, then the first key of the hold, of which the others differ by
 --          their number
 -- ARGV     for each hold: its field, then TTL in ms, or 0 to only look
--- reply    a list with, for each hold, 1: held | 0: not held, or of another type
+-- reply    a list with, for each hold, 1: held | 0: not held, or damaged
 local reply, recorded = {}, {}
 for i = 1, #KEYS, 2 do
     local probe = redis.pcall('hdel', KEYS[i], 'leasehold:probe')
     if type(probe) == 'table' and not string.match(probe['err'], 'WRONGTYPE') then
         return probe
     end
-    local count = type(probe) ~= 'table' and redis.call('hget', KEYS[i], ARGV[i]) or '0'
+    local count = type(probe) ~= 'table' and redis.call('hget', KEYS[i], ARGV[i])
     local ttl = tonumber(ARGV[i + 1])
     local prefix = string.sub(KEYS[i + 1], 1, -1 - #lease_key('', ARGV[i], 1))
     count = hold_count(count) or 0
@@ -31,7 +31,7 @@ for i = 1, #KEYS, 2 do
     -- Others may have let the lock end before this hold. One without an end stays so.
     local left = longest ~= -2 and redis.call('pttl', KEYS[i])
     if left and left < longest and (ttl > 0 or left ~= -1) then
-        redis.call('pexpire', KEYS[i], longest)
+        redis.call('pexpire', KEYS[i], string.format('%.0f', longest))
     end
     table.insert(reply, left and 1 or 0)
 end

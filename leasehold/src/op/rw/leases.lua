@@ -15,11 +15,6 @@ local function clients_key(prefix)
     return string.format('%sleasehold_clients', prefix)
 end
 
--- Returns nil for a value that is not a hold count.
-local function hold_count(value)
-    return value and #value <= 10 and string.match(value, '^[1-9]%d*$') and tonumber(value) or nil
-end
-
 -- Returns the client id of a hold, or nil for Leasehold's own ids, which end in ten zeros.
 local function foreign_client(field)
     local client = string.match(field, '^([^:]*):')
@@ -48,7 +43,7 @@ local spare_lookups = 4 * MAX_LEASES
 -- Returns the longest TTL among the lease keys of a hold, EXPIRED if it has none, or UNKNOWN
 -- together with the error, if any, that prevented the lookup.
 local function stored_lease(lock, prefix, field, value)
-    local count = hold_count(value)
+    local count = is_hold(field, value) and hold_count(value)
     if count and not foreign_client(field) then
         -- Leasehold keeps the longest lease in the first key.
         count = 1

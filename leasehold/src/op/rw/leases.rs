@@ -4,13 +4,20 @@ use std::collections::BTreeSet;
 
 use super::{MODE, READING, key};
 use crate::error::Result;
-use crate::model::{Name, Now};
+use crate::model::{HoldId, Name, Now};
+use crate::op::check::hold_count;
 use crate::op::state::{State, Value};
 
 /// Prepends the shared Lua functions to a script.
 macro_rules! with_leases {
-    ($script:expr) => {
-        concat!(include_str!("rw/leases.lua"), $script)
+    ($($part:expr),+) => {
+        $crate::op::join::joined!(
+            $crate::op::check::DAMAGED,
+            $crate::op::check::HOLD_COUNT,
+            $crate::op::check::HOLD,
+            include_str!("rw/leases.lua"),
+            $($part),+
+        )
     };
 }
 pub(in crate::op) use with_leases;
@@ -37,9 +44,9 @@ fn foreign_client(field: &str) -> Option<&str> {
 
 /// Returns the longest TTL among the lease keys of a hold, or [`EXPIRED`] if it has none.
 pub(super) fn stored(state: &State, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
-    let count = match count.parse::<u64>() {
-        Ok(1..) if foreign_client(field).is_none() => 1,
-        Ok(count @ 1..=MAX_LEASES) => count,
+    let count = match hold_count(count).filter(|_| HoldId::is_of_lock(field)) {
+        Some(_) if foreign_client(field).is_none() => 1,
+        Some(count @ 1..=MAX_LEASES) => count,
         _ => return UNKNOWN,
     };
     let ttls = (1..=count).map(|index| state.pttl(&key(name, field, index), now.mono_ms));
