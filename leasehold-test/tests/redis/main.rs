@@ -15,6 +15,7 @@ mod fair;
 mod fencing;
 mod golden;
 mod host_lists;
+mod late_requests;
 mod permits;
 mod plain_wire;
 mod protocol_page;

@@ -288,8 +288,8 @@ async fn step(shared: &Shared, tenure: &Tenure, ttl: Duration) -> bool {
 /// Frees whatever there may be of a claim.
 async fn free(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
     let mut paid = release(shared, claim, ttl).await;
-    if let Some(line) = claim.flight.unanswered() {
-        paid |= exorcise(shared, claim, ttl, line).await;
+    if claim.flight.unanswered().is_some() {
+        paid |= exorcise(shared, claim, ttl).await;
     }
     claim.settle();
     paid
@@ -315,10 +315,9 @@ async fn release(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
     }
 }
 
-/// A request over an old line may be run late: cut the line, and release again behind it. Whether
-/// the last release was answered.
-async fn exorcise(shared: &Shared, claim: &Claim, ttl: Duration, line: u64) -> bool {
-    shared.store.cut(line).await;
+/// Repeats a release: a delayed acquire may run before the store has killed its connection, or
+/// later if the server refuses `CLIENT KILL`. Returns whether the last release was answered.
+async fn exorcise(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
     let begun = shared.clock.now();
     let mut answered = false;
     let second = Duration::from_secs(1).min(ttl / 3);

@@ -349,12 +349,11 @@ impl Tenure {
         }
     }
 
-    /// A request over an old line may be run late: cut it, and look again.
+    /// Reads the count again if a delayed request on an earlier connection may have changed it.
     pub(crate) async fn exorcise(&self, shared: &Shared, until: Moment) -> Result<()> {
-        let Some(line) = self.hold.claim.flight.unanswered() else {
+        if self.hold.claim.flight.unanswered().is_none() {
             return Ok(());
-        };
-        shared.store.cut(line).await;
+        }
         if let Some(mut steps) = shared.clock.limit(until, self.steps.lock()).await {
             steps.doubt = true;
         }

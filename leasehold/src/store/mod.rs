@@ -294,18 +294,6 @@ impl Store {
         }
     }
 
-    /// Cuts off what an old line may still deliver, as far as the server lets us.
-    pub(crate) async fn cut(&self, line: u64) {
-        match self {
-            Self::Memory(_) | Self::Local(_) => {}
-            Self::Redis(store) => {
-                if let Ok(store) = store.get() {
-                    store.cut(line).await;
-                }
-            }
-        }
-    }
-
     /// Closes the connections to a server and stops reconnecting. Later requests are refused.
     pub(crate) fn disconnect(&self) {
         match self {

@@ -231,15 +231,6 @@ impl Cluster {
             server.pubsub.unlisten(channel);
         }
     }
-
-    pub(super) async fn cut(&self, line: u64) {
-        let map = Arc::clone(&self.shared.map.borrow());
-        for server in map.servers.values() {
-            if server.node.up().is_some() {
-                server.node.cut(line, self.shared.limit).await;
-            }
-        }
-    }
 }
 
 impl Shared {

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, OnceCell, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::courier::Parcel;
+use super::peers::Peers;
 use super::replicas::Pending;
 use super::{error, origin};
 use crate::error::{Error, Result};
@@ -33,6 +34,8 @@ pub(super) struct Line {
     silences: Mutex<Silences>,
     /// Hears when an answer is late, and again while it is.
     doubt: Arc<Notify>,
+    /// Shared with the earlier connections to the same node.
+    pub(super) peers: Arc<Peers>,
     /// The queue of the task that sends `WAIT`.
     pub(super) replication: mpsc::UnboundedSender<Pending>,
     made: Moment,
@@ -57,8 +60,11 @@ impl Line {
         handle: MultiplexedConnection,
         driver: AbortHandle,
         doubt: Arc<Notify>,
-        parcels: mpsc::UnboundedSender<Parcel>,
-        replication: mpsc::UnboundedSender<Pending>,
+        peers: Arc<Peers>,
+        (parcels, replication): (
+            mpsc::UnboundedSender<Parcel>,
+            mpsc::UnboundedSender<Pending>,
+        ),
     ) -> Self {
         let made = Clock::Boot.now();
         Self {
@@ -71,6 +77,7 @@ impl Line {
                 time: Duration::ZERO,
                 last: made,
             }),
+            peers,
             doubt,
             replication,
             made,

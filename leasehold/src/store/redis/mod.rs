@@ -17,6 +17,7 @@ mod line;
 mod master;
 mod node;
 mod origin;
+mod peers;
 mod pubsub;
 mod reach;
 mod replicas;
@@ -85,6 +86,8 @@ struct Question<'a> {
     script: Script,
     call: Cmd,
     keys: &'a [&'a str],
+    /// Whether the caller can retry it after an unknown outcome.
+    idempotent: bool,
     /// Reads the reply, and says what hangs on it.
     read: &'a mut (dyn FnMut(Raw) -> Result<Weight> + Send),
 }
@@ -170,6 +173,7 @@ impl RedisStore {
             script: O::SCRIPT,
             call,
             keys: &keys,
+            idempotent: O::REPEATABLE,
             read: &mut read,
         };
         let outcome = self.put(question, flight, until).await;
@@ -238,10 +242,25 @@ impl RedisStore {
                 // It has changed nothing, so it may be asked again as if it had never been.
                 return Outcome::Refused(error);
             }
+            if let Ok(Outcome::Done(weight)) = &answer {
+                let killed = self.kill_earlier_attempts(&at, flight, until).await;
+                if weight.counts
+                    && let Err(error) = killed
+                {
+                    return Outcome::Unknown(error);
+                }
+            }
             let refused = match answer {
-                Ok(Outcome::Done(weight)) if self.replicas > 0 && weight.counts => {
-                    // Boxed, to keep the future small for clients that do not wait for replicas.
-                    return Box::pin(self.spread(&at, question.keys, asking, flight, until)).await;
+                Ok(Outcome::Done(weight)) if weight.counts => {
+                    let outcome = match self.replicas {
+                        0 => Outcome::Done(()),
+                        // Boxed, to keep the future small for clients without replicas.
+                        _ => Box::pin(self.spread(&at, question.keys, asking, flight, until)).await,
+                    };
+                    if !question.idempotent {
+                        return outcome;
+                    }
+                    return reject_if_stale(outcome, &at, flight);
                 }
                 Ok(outcome) => return outcome.map(|_| ()),
                 Err(verdict) => verdict,
@@ -257,6 +276,24 @@ impl RedisStore {
             asking = matches!(word, Elsewhere::Ask(..));
             line = self.reach.elsewhere(&at, &word, refused.error, until).await;
         }
+    }
+
+    /// Keeps the server from executing attempts that are unanswered on an earlier connection.
+    async fn kill_earlier_attempts(
+        &self,
+        line: &Line,
+        flight: &Flight,
+        until: Moment,
+    ) -> Result<()> {
+        let Some(oldest) = flight.unanswered() else {
+            return Ok(());
+        };
+        // Boxed to keep the future of an ordinary request small.
+        Box::pin(
+            line.peers
+                .kill_since(oldest, line, until, self.response_timeout),
+        )
+        .await
     }
 
     /// Waits until enough replicas have what was written, so that the next master knows of it.
@@ -448,15 +485,27 @@ impl RedisStore {
         Ok(names)
     }
 
-    /// Kills the connection that was `line`, so that nothing sent over it can run any more.
-    pub(crate) async fn cut(&self, line: u64) {
-        self.reach.cut(line, self.response_timeout).await;
-    }
-
     /// Keys of equal slot may go in one operation.
     pub(crate) fn slot(&self, name: &Name) -> u64 {
         self.reach.slot(name)
     }
+}
+
+/// Turns a grant into an unknown outcome if its connection ended before the caller read it.
+///
+/// The server may have lost its data since. The watchdog revalidates holds after a reconnect, but
+/// it may have done so before it knew of this grant.
+fn reject_if_stale(outcome: Outcome<()>, line: &Line, flight: &Flight) -> Outcome<()> {
+    if !matches!(outcome, Outcome::Done(())) || line.is_usable() {
+        return outcome;
+    }
+    // The server may also still have the hold, so a caller that gives up must release it.
+    flight.sent(line.number);
+    let message = format!(
+        "the connection to {} ended before its reply was read",
+        line.server
+    );
+    Outcome::Unknown(Error::unavailable(message).after_silence())
 }
 
 /// A server's pattern that matches at least what ours matches. A server's `?` is one byte, ours

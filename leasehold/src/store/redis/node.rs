@@ -1,9 +1,7 @@
 //! The supervisor of one server: keeps one connection for commands up, and says when it is not.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
@@ -11,21 +9,18 @@ use tokio::task::JoinSet;
 use super::backoff::Backoff;
 use super::dial::{Connection, Endpoint};
 use super::line::Line;
-use super::master::{Dialled, Peer, demoted, dial};
+use super::master::{Dialled, demoted, dial};
+use super::peers::Peers;
 use super::{Masters, courier, replicas};
 use crate::error::{Error, Result};
 use crate::model::Moment;
 use crate::store::{Clock, Event, Events, observe};
-
-/// How many old connections are remembered, for cutting them off.
-const REMEMBERED: usize = 256;
 
 /// A master and the connection to it. Dropping it ends both.
 #[derive(Debug)]
 pub(super) struct Node {
     state: watch::Receiver<State>,
     server: watch::Receiver<Arc<Endpoint>>,
-    peers: Arc<Peers>,
     _supervisor: JoinSet<()>,
 }
 
@@ -47,10 +42,6 @@ impl State {
         }
     }
 }
-
-/// How the server knows each line: client id and address, for `CLIENT KILL`.
-#[derive(Debug, Default)]
-struct Peers(Mutex<BTreeMap<u64, Peer>>);
 
 impl Node {
     /// Dials once; from then on the connection is kept up by a task.
@@ -80,14 +71,13 @@ impl Node {
         (events, doubt): (Arc<dyn Events>, Arc<Notify>),
         dialled: Option<Dialled>,
     ) -> Self {
-        let peers = Arc::new(Peers::default());
         let (place, server) = watch::channel(endpoint);
         let supervisor = Supervisor {
             masters,
             place,
             events,
             doubt,
-            peers: Arc::clone(&peers),
+            peers: Arc::default(),
         };
         let line = dialled.map(|dialled| supervisor.line(dialled));
         let (state, driver) = match line {
@@ -100,7 +90,6 @@ impl Node {
         Self {
             state,
             server,
-            peers,
             _supervisor: tasks,
         }
     }
@@ -148,44 +137,6 @@ impl Node {
                 })
             }
         }
-    }
-
-    /// Ends an old line and all between it and the present one at the server as well, as far as
-    /// the server lets us: what was repeated may be on any of them.
-    pub(super) async fn cut(&self, oldest: u64, limit: Duration) {
-        let until = Clock::Boot.now().after(limit);
-        let Ok(line) = self.line(until).await else {
-            return;
-        };
-        let mut kills = redis::pipe();
-        for peer in self.peers.between(oldest, line.number) {
-            // Client ids begin anew when a server restarts; the address tells its clients apart.
-            let kill = kills.cmd("CLIENT").arg("KILL");
-            kill.arg("ID").arg(peer.id).arg("ADDR").arg(peer.address);
-        }
-        if !kills.is_empty() {
-            let _ = line.ask_all(&kills, until, limit).await;
-        }
-    }
-}
-
-impl Peers {
-    fn between(&self, oldest: u64, present: u64) -> Vec<Peer> {
-        let peers = self.lock();
-        let old = oldest.min(present)..present;
-        peers.range(old).map(|(_, peer)| peer.clone()).collect()
-    }
-
-    fn remember(&self, number: u64, peer: Peer) {
-        let mut peers = self.lock();
-        peers.insert(number, peer);
-        if peers.len() > REMEMBERED {
-            peers.pop_first();
-        }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -301,7 +252,16 @@ impl Supervisor {
         let (sender, parcels) = mpsc::unbounded_channel();
         let doubt = Arc::clone(&self.doubt);
         let (replication, pending) = mpsc::unbounded_channel();
-        let line = Line::new(number, &server, handle, abort, doubt, sender, replication);
+        let peers = Arc::clone(&self.peers);
+        let line = Line::new(
+            number,
+            &server,
+            handle,
+            abort,
+            doubt,
+            peers,
+            (sender, replication),
+        );
         let line = Arc::new(line);
         driver.spawn(replicas::run(Arc::clone(&line), pending));
         driver.spawn(courier::run(Arc::clone(&line), parcels));

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
@@ -178,13 +177,6 @@ impl Reach {
         match self {
             Self::Master { pubsub, .. } => pubsub.unlisten(channel),
             Self::Cluster(cluster) => cluster.unlisten(channel),
-        }
-    }
-
-    pub(super) async fn cut(&self, line: u64, limit: Duration) {
-        match self {
-            Self::Master { node, .. } => node.cut(line, limit).await,
-            Self::Cluster(cluster) => cluster.cut(line).await,
         }
     }
 }

@@ -1,0 +1,66 @@
+//! Kills a client's earlier connections at the server.
+//!
+//! Closing a socket does not recall the bytes that a proxy or the network still has. The server
+//! could execute them long after their retry succeeded, and acquire a lock that nobody releases.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use redis::Value;
+
+use super::line::Line;
+use super::master::Peer;
+use crate::error::Result;
+use crate::model::Moment;
+
+/// How many connections are remembered.
+const REMEMBERED: usize = 256;
+
+/// The client id and address of each connection to one node, by connection number.
+#[derive(Debug, Default)]
+pub(super) struct Peers(Mutex<BTreeMap<u64, Peer>>);
+
+impl Peers {
+    pub(super) fn remember(&self, number: u64, peer: Peer) {
+        let mut peers = self.lock();
+        peers.insert(number, peer);
+        if peers.len() > REMEMBERED {
+            peers.pop_first();
+        }
+    }
+
+    /// Kills the connections from `oldest` up to, but excluding, `line`: each may carry a retry.
+    ///
+    /// Fails if the server does not reply. A refusal is not an error, because the permission for
+    /// `CLIENT KILL` is optional.
+    pub(super) async fn kill_since(
+        &self,
+        oldest: u64,
+        line: &Line,
+        deadline: Moment,
+        timeout: Duration,
+    ) -> Result<()> {
+        let (mut kills, mut numbers) = (redis::pipe(), vec![]);
+        for (number, peer) in self.lock().range(oldest.min(line.number)..line.number) {
+            // A restarted server reuses client ids, so match the address too.
+            let kill = kills.cmd("CLIENT").arg("KILL");
+            kill.arg("ID").arg(&peer.id).arg("ADDR").arg(&peer.address);
+            numbers.push(*number);
+        }
+        if numbers.is_empty() {
+            return Ok(());
+        }
+        let replies = line.ask_all(&kills, deadline, timeout).await?;
+        for (number, reply) in numbers.iter().zip(replies) {
+            if matches!(reply, Value::Int(_)) {
+                self.lock().remove(number);
+            }
+        }
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
