@@ -518,10 +518,10 @@ impl ClientBuilder {
     /// cannot be read or that the URL has no use for.
     pub async fn connect(self, url: &str) -> Result<Client> {
         self.check()?;
-        self.connect_to(url, parse_url(url)?).await
+        self.connect_to(parse_url(url)?).await
     }
 
-    async fn connect_to(self, text: &str, url: StoreUrl) -> Result<Client> {
+    async fn connect_to(self, url: StoreUrl) -> Result<Client> {
         let (hub, id) = (Arc::new(Hub::new()), ClientId::random());
         let introduction = Arc::new(presence::introduction(id, &self.label));
         let events = Arc::clone(&hub) as Arc<dyn Events>;
@@ -539,7 +539,7 @@ impl ClientBuilder {
             Target::Local(path) => Store::Local(LocalStore::open(path.as_deref(), events)?),
             _ => {
                 let settings = self.settings(&url, &introduction)?;
-                let store = RedisStore::connect(text, settings, events).await?;
+                let store = RedisStore::connect(&url, settings, events).await?;
                 Store::Redis(Closable::new(store))
             }
         };
@@ -618,13 +618,13 @@ impl ClientBuilder {
     /// As [`connect`](Self::connect), but for a server that can be reached and not be used.
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
         self.check()?;
-        let (text, url) = (url, parse_url(url)?);
+        let url = parse_url(url)?;
         if !url.is_local() {
             let nobody = Arc::new(presence::introduction(ClientId::random(), ""));
             let settings = self.settings(&url, &nobody)?;
-            return RedisStore::examine_at(text, &settings, &self.prefix).await;
+            return RedisStore::examine_at(&url, &settings, &self.prefix).await;
         }
-        let client = self.connect_to(text, url).await?;
+        let client = self.connect_to(url).await?;
         let found = client.examine().await;
         client.close().await;
         found

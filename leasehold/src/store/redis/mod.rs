@@ -41,6 +41,7 @@ use crate::error::{Error, Result};
 use crate::model::{Examined, Moment, Name, Origin};
 use crate::op::{Operation, Raw, Script};
 use crate::planted::{Fault, planted};
+use crate::store::url::StoreUrl;
 
 use courier::{Parcel, Typed};
 use dial::Endpoint;
@@ -113,7 +114,7 @@ pub(crate) struct RedisStore {
 impl RedisStore {
     /// Connects, or says why not.
     pub(crate) async fn connect(
-        url: &str,
+        url: &StoreUrl,
         settings: Settings,
         events: Arc<dyn Events>,
     ) -> Result<Self> {
@@ -136,7 +137,7 @@ impl RedisStore {
     /// Looks whether the servers of that URL are safe for locks whose names begin with `prefix`,
     /// also if no client could use them.
     pub(crate) async fn examine_at(
-        url: &str,
+        url: &StoreUrl,
         settings: &Settings,
         prefix: &str,
     ) -> Result<Vec<Examined>> {

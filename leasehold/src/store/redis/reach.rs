@@ -17,6 +17,7 @@ use super::url::Servers;
 use crate::error::{Error, Result};
 use crate::model::{Moment, Name};
 use crate::store::Events;
+use crate::store::url::StoreUrl;
 
 /// Dropping it closes all connections.
 #[derive(Debug)]
@@ -35,12 +36,12 @@ pub(super) enum Reach {
 
 impl Reach {
     pub(super) async fn connect(
-        url: &str,
+        url: &StoreUrl,
         settings: &Settings,
         events: Arc<dyn Events>,
     ) -> Result<Self> {
         let limit = settings.response_timeout;
-        let (masters, sentinels) = match Servers::parse(url, settings)? {
+        let (masters, sentinels) = match Servers::new(url, settings)? {
             Servers::Listed(servers) => {
                 let servers = servers.into_iter().map(Arc::new).collect();
                 (watch::channel(servers).1, None)

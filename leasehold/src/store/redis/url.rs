@@ -19,10 +19,6 @@ pub(super) enum Servers {
 }
 
 impl Servers {
-    pub(super) fn parse(url: &str, settings: &Settings) -> Result<Self> {
-        Self::new(&url.parse()?, settings)
-    }
-
     pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
         let endpoints = |hosts: &[Host]| -> Result<Vec<_>> {
             hosts

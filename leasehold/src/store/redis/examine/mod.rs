@@ -25,6 +25,7 @@ use super::slots::{SLOTS, Slots, slot_of};
 use super::url::Servers;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
+use crate::store::url::StoreUrl;
 
 use rights::Trial;
 use visit::{Role, Visit};
@@ -67,9 +68,9 @@ pub(super) struct Examiner {
 }
 
 impl Examiner {
-    pub(super) fn new(url: &str, settings: &Settings) -> Result<Self> {
+    pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
         Ok(Self {
-            servers: Arc::new(Servers::parse(url, settings)?),
+            servers: Arc::new(Servers::new(url, settings)?),
             limit: settings.response_timeout,
         })
     }
