@@ -371,8 +371,8 @@ impl ClientBuilder {
     /// uncertain and is lost at its deadline. So one replica that is away stops all work that asks
     /// for all of them.
     ///
-    /// Each takes one more round trip, and the time that the replicas need. Adoptions and changes
-    /// to semaphores, permit totals, latches and counters wait too; releasing a lease does not.
+    /// Each takes one more round trip, and the time that the replicas need. Adoptions, removing
+    /// permits and setting a permit total wait too. Counters, latches and releases do not.
     /// Replicas may lag by up to three quarters of [`response_timeout`](Self::response_timeout).
     /// A store in memory has no replicas and needs none.
     ///

@@ -134,37 +134,36 @@ async fn an_acquire_retried_on_a_new_connection_waits_for_replicas() {
     );
 }
 
-/// Makes every kind of change to a count.
+/// Reduces the number of permits in every way.
 async fn change_counts(client: &Client) -> Vec<Result<()>> {
-    let (latch, semaphore) = (client.latch("latch"), client.semaphore("semaphore"));
-    let (counter, float) = (client.counter("counter"), client.float_counter("float"));
+    let semaphore = client.semaphore("semaphore");
     let permits = client.permit_semaphore("permits");
     let changes = [
-        latch.try_set(2).map_ok(drop).boxed(),
-        latch.count_down().boxed(),
         semaphore.add_permits(-1).boxed(),
+        semaphore.drain_permits().map_ok(drop).boxed(),
         permits.set_permits(1).boxed(),
-        counter.fetch_add(1).map_ok(drop).boxed(),
-        counter.take().map_ok(drop).boxed(),
-        float.fetch_add(0.5).map_ok(drop).boxed(),
     ];
     join_all(changes).await
 }
 
 #[tokio::test]
-async fn changes_to_counts_wait_for_replicas() {
+async fn permit_reductions_wait_for_replicas_but_counters_and_releases_do_not() {
     let pair = Pair::start().await;
     let client = pair.client(long_timeouts().replicas(1)).await;
     let results = step("the changes", change_counts(&client)).await;
     assert!(results.iter().all(Result::is_ok), "{results:?}");
-    assert_eq!(
-        pair.replica.query::<String>(&["GET", "app:float"]).await,
-        "0.5"
-    );
+    assert_eq!(pair.replica.query::<u64>(&["GET", "app:permits"]).await, 1);
     pair.replica.pause();
     let results = change_counts(&pair.client(short_calls()).await).await;
     let unknown = |result: &Result<()>| result.as_ref().is_err_and(Error::outcome_is_unknown);
     assert!(results.iter().all(unknown), "{results:?}");
+    step("the calls that do not wait", async {
+        client.semaphore("semaphore").release().await.unwrap();
+        client.counter("counter").fetch_add(1).await.unwrap();
+        client.latch("latch").try_set(2).await.unwrap();
+        client.latch("latch").count_down().await.unwrap();
+    })
+    .await;
 }
 
 #[tokio::test]

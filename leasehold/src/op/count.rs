@@ -179,7 +179,8 @@ impl Operation for Put {
     }
 
     fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
-        true
+        // Draining a semaphore acquires its permits.
+        matches!(self.wanted, Wanted::Changed(_))
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<Option<i64>> {

@@ -104,10 +104,6 @@ impl Operation for Add {
         text(raw)
     }
 
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
-        true
-    }
-
     fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
         let have = at(state, key)?;
@@ -141,10 +137,6 @@ impl Operation for AddFloat {
 
     fn parse(raw: Raw) -> Result<Option<String>> {
         text(raw)
-    }
-
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
-        true
     }
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
@@ -201,10 +193,6 @@ impl Operation for Replace {
 
     fn parse(raw: Raw) -> Result<Option<String>> {
         text(raw)
-    }
-
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
-        true
     }
 
     fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {

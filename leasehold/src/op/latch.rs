@@ -82,10 +82,6 @@ impl Operation for CountDown {
         count(raw)
     }
 
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
-        true
-    }
-
     fn apply(&self, state: &mut State, now: Now) -> Result<Option<i64>> {
         if let Some(before) = self.once.before(state, previous_count)? {
             return Ok(before);

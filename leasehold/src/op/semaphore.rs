@@ -167,7 +167,7 @@ impl Operation for Add {
     }
 
     fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
-        true
+        self.permits < 0
     }
 
     fn apply(&self, state: &mut State, now: Now) -> Result<bool> {
