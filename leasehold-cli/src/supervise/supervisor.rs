@@ -347,7 +347,13 @@ impl Supervisor {
         self.ended = status.exit_status().map(Report::Exited).or(killed);
         let observed = self.monitor.map(SignalSet::pending_for).unwrap_or_default();
         let received = (self.forwarded | observed).only_terminating();
-        if killed.is_some() || !received.is_empty() || self.signalled.load(Ordering::SeqCst) {
+        // A wrapper that alone received HUP, INT, QUIT or TERM reports it as 128 plus its number.
+        let trapped = matches!(status.exit_status(), Some(129..=131 | 143));
+        if killed.is_some()
+            || trapped
+            || !received.is_empty()
+            || self.signalled.load(Ordering::SeqCst)
+        {
             self.drain = Some(Drain::new(self.group, received));
             if let Some(group) = self.living_group() {
                 // A stopped process cannot handle the signal.

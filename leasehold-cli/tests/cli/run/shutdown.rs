@@ -156,6 +156,15 @@ fn the_lock_outlasts_a_wrapper_that_is_killed_directly() {
 }
 
 #[test]
+fn the_lock_outlasts_a_wrapper_that_reports_a_signal_by_its_exit_code() {
+    let job = Job::new("trap 'exit 143' TERM; dash worker.sh & wait");
+    let run = job.start(&[]);
+    kill("TERM", &job.place.read("wrapper"));
+    job.finish_under_lock();
+    assert_eq!(run.done().code, 143);
+}
+
+#[test]
 fn a_long_shutdown_is_renewed_reported_and_receives_further_signals() {
     let job = Job::new(PLAIN);
     let mut run = job.start(SHORT_TTL);
