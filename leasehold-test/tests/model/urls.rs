@@ -183,3 +183,15 @@ fn errors_and_warnings_name_the_cause() {
         assert!(exposed(text).contains(cause), "{}", exposed(text));
     }
 }
+
+#[test]
+fn passwords_that_resemble_parameters_are_accepted_and_not_printed() {
+    for text in [
+        "redis://:a;pass=s3cret@host",
+        "redis://host?password=a&s3cret==",
+    ] {
+        let url = parse(text);
+        let shown = format!("{:?} {:?}", url.without_passwords(), url.warnings());
+        assert!(!shown.contains(SECRET), "{shown}");
+    }
+}

@@ -20,7 +20,7 @@ enum Key {
     Tls,
     CaFile,
     CertFile,
-    KeyFile,
+    ClientKeyFile,
     Verify,
     SkipVerify,
     Protocol,
@@ -40,7 +40,7 @@ impl Key {
             "ssl" | "tls" => Self::Tls,
             "sslcacerts" => Self::CaFile,
             "sslcertfile" => Self::CertFile,
-            "sslkeyfile" => Self::KeyFile,
+            "sslkeyfile" => Self::ClientKeyFile,
             "sslcertreqs" | "sslcheckhostname" | "verifypeer" | "rejectunauthorized" => {
                 Self::Verify
             }
@@ -97,7 +97,11 @@ pub(super) fn split(query: &str, is_socket: bool) -> Result<Vec<Parameter>> {
             return Err(syntax::unescaped_delimiter());
         }
         let is_name_char = |c: char| c.is_ascii_alphanumeric() || "_-.[]".contains(c);
-        let label = match key != Key::Unknown || (has_value && name.chars().all(is_name_char)) {
+        // In `password=ab&Xy9z==`, the apparent parameter is the rest of the password.
+        let continues_secret = parameters.iter().any(|earlier| earlier.key.is_secret())
+            && (value.trim_matches('=').is_empty() || name.contains(|c: char| c.is_ascii_digit()));
+        let is_name = has_value && name.chars().all(is_name_char) && !continues_secret;
+        let label = match key != Key::Unknown || is_name {
             true => format!("{name:?}"),
             false => format!("number {}", parameters.len() + 1),
         };
@@ -156,7 +160,7 @@ impl Parameter {
             }
             Key::CaFile => self.set(&mut options.ca_file, self.path()?),
             Key::CertFile => self.set(&mut options.cert_file, self.path()?),
-            Key::KeyFile => self.set(&mut options.key_file, self.path()?),
+            Key::ClientKeyFile => self.set(&mut options.key_file, self.path()?),
             Key::Verify | Key::SkipVerify | Key::Protocol | Key::Unknown => Ok(()),
         }
     }
@@ -201,7 +205,7 @@ impl Parameter {
     /// The encoded value, made independent of the current directory.
     fn portable_value(&self) -> Result<String> {
         Ok(match self.key {
-            Key::CaFile | Key::CertFile | Key::KeyFile => {
+            Key::CaFile | Key::CertFile | Key::ClientKeyFile => {
                 byte_serialize(self.path()?.as_os_str().as_encoded_bytes()).collect()
             }
             _ => self.value.clone(),

@@ -89,7 +89,6 @@ fn local(rest: &str) -> Result<StoreUrl> {
 
 /// Parses the text between the scheme and the query.
 fn server(scheme: &str, topology: Topology, base: &str) -> Result<StoreUrl> {
-    reject_embedded_password(base)?;
     let is_socket = topology == Topology::Socket;
     let (authority, path) = match base.strip_prefix("//") {
         Some(rest) => rest.split_at(rest.find('/').unwrap_or(rest.len())),
@@ -106,6 +105,12 @@ fn server(scheme: &str, topology: Topology, base: &str) -> Result<StoreUrl> {
         return Err(unescaped_delimiter());
     }
     let (userinfo, list) = authority.rsplit_once('@').unwrap_or(("", authority));
+    // `host:6379,password=a@b` looks like a user and a password too.
+    let (before, after) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+    let has_port = !before.is_empty() && after.starts_with(|c: char| c.is_ascii_digit());
+    for part in [if has_port { userinfo } else { before }, list, path] {
+        reject_embedded_password(part)?;
+    }
     let (target, number) = match topology {
         Topology::Socket => (Target::Socket(socket(list, path)?), ""),
         Topology::Hosts => (Target::Hosts(hosts(list, SERVER_PORT)?), path),
