@@ -57,7 +57,7 @@ async fn a_client_recreates_removed_directories_and_its_socket() {
         .await;
         waiters_parked(&client).await;
         guard.release().await.unwrap();
-        timeout(HANG, waiter).await.unwrap().unwrap();
+        drop(timeout(HANG, waiter).await.unwrap().unwrap());
         assert_eq!(testing::stats(&client).woken_by_message, 1, "{removed:?}");
         assert_eq!(dir.metadata().unwrap().mode() & 0o777, 0o700);
         assert!(is_locked(&dir));

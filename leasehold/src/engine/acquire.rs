@@ -227,10 +227,7 @@ impl<'a> Acquisition<'a> {
     async fn attempt(&mut self, mut turn: Option<&mut Turn>) -> Result<Attempt> {
         let core = Arc::clone(self.core);
         let clock = core.shared.clock;
-        if let (None, Some(turn)) = (self.failing, turn.as_deref()) {
-            // Who stood in line while nobody got an answer has borne that outage, too.
-            self.failing = turn.failing_since().map(|since| since.max(self.begun));
-        }
+        self.inherit_outage(turn.as_deref());
         let begun = clock.now();
         // No longer than other calls, so that those in line hear of a silence.
         let until = self.until(begun).min(begun.after(core.shared.limits.call));
@@ -251,8 +248,7 @@ impl<'a> Acquisition<'a> {
             // Boxed, since most calls have no owner.
             return Box::pin(self.enter(until)).await;
         }
-        let under = self.shows();
-        let claim = self.claim()?;
+        let (under, claim) = (self.shows(), self.claim()?);
         let asked = clock.now();
         if let Some(turn) = turn.as_deref_mut() {
             turn.asks(asked);
@@ -303,6 +299,13 @@ impl<'a> Acquisition<'a> {
                 drop((asking, opening));
                 self.failed(asked, error, turn).await
             }
+        }
+    }
+
+    /// Counts an outage that began while this caller was queued behind another waiter.
+    fn inherit_outage(&mut self, turn: Option<&Turn>) {
+        if let (None, Some(turn)) = (self.failing, turn) {
+            self.failing = turn.failing_since().map(|since| since.max(self.begun));
         }
     }
 
