@@ -1,9 +1,11 @@
 //! Redisson 2.x and 3.x, whose readers store their leases differently or not at all.
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use leasehold::Client;
-use leasehold_test::{Driver, Library, Peer, Server, Thing, eventually};
+use leasehold_test::{Driver, Library, Peer, Server, Thing};
 
-const OURS: &str = env!("CARGO_BIN_EXE_peer");
+use crate::scene::OURS;
+
 const LEASE_MS: u64 = 600_000;
 
 struct Pair {
@@ -104,15 +106,19 @@ async fn redisson_3_3_2_keeps_its_readers_but_removes_ours() {
     let (name, server) = ("{tag}:renewed", &pair.server);
     assert!(pair.java.try_lock(&Thing::new("read", name)).await);
     let ours = pair.ours.rw_lock(name);
-    ours.read().await.unwrap().release().await.unwrap();
+    let reader = ours.clone().ttl(leasehold_test::LONG).read().await.unwrap();
     let keys: Vec<String> = server.query(&["KEYS", "{tag}:renewed:*:1"]).await;
-    let outlasts_lease_key = async || {
-        let lease: i64 = server.query(&["PTTL", &keys[0]]).await;
-        server.query::<i64>(&["PTTL", name]).await > lease + 5_000
-    };
-    eventually("the watchdog has renewed the lock", outlasts_lease_key).await;
-    ours.read().await.unwrap().release().await.unwrap();
-    assert!(outlasts_lease_key().await);
+    let theirs = keys
+        .iter()
+        .find(|key| !key.contains(reader.hold_id().as_str()));
+    assert!(
+        server
+            .query::<bool>(&["PEXPIRE", theirs.unwrap(), "0"])
+            .await
+    );
+    reader.release().await.unwrap();
+    assert!(ours.try_write().await.unwrap().is_none());
+    pair.java.unlock(&Thing::new("read", name)).await;
 }
 
 #[tokio::test]

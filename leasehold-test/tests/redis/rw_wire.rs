@@ -527,3 +527,14 @@ async fn one_release_removes_a_thousand_crashed_readers() {
     assert_eq!(bench.release(A, 0, false).await, FREED);
     assert_eq!(bench.server.keys().await, Vec::<String>::new());
 }
+
+#[tokio::test]
+async fn a_reader_that_renews_only_the_lock_is_not_removed() {
+    let bench = Bench::new().await;
+    bench.java(JAVA_READ, JAVA, "30000").await;
+    bench.server.query::<u64>(&["PEXPIRE", "rw", "60000"]).await;
+    bench.read(A, 90_000, None).await;
+    assert!(bench.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
+    assert_eq!(bench.release(A, 0, false).await, FREED);
+    bench.has(&[("mode", "read"), (JAVA, "1")], 90_000).await;
+}

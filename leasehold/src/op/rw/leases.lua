@@ -75,6 +75,10 @@ end
 -- A crashed reader's field outlives its key only through such an extension, and the record then
 -- tells it from a live reader that never had a key.
 local function record_clients(lock, prefix, ttl)
+    -- For a name with a hash tag, Redisson 3.3 writes the same lease keys and never renews them.
+    if string.find(lock, '{', 1, true) then
+        return
+    end
     local cursor, fields = read_page(lock, '0')
     local key, any_foreign = clients_key(prefix), false
     for i = 1, fields and #fields or 0, 2 do

@@ -71,6 +71,9 @@ pub(in crate::op) fn observed(state: &State, name: &Name, hold: (&str, &str), no
 
 /// Records which foreign readers maintain lease keys, before the lock is extended to `ttl_ms`.
 pub(super) fn record_clients(state: &mut State, name: &Name, ttl_ms: u64, now: Now) -> Result<()> {
+    if name.as_str().contains('{') {
+        return Ok(());
+    }
     let fields = match state.value(name.as_str()) {
         Some(Value::Hash(fields)) if fields.keys().any(|field| foreign_client(field).is_some()) => {
             fields.clone()
