@@ -32,6 +32,9 @@ impl Cluster {
             "yes",
             "--cluster-node-timeout",
             "1000",
+            // Without this, Redis 7.0 aborts on a MEET whose sender has already disconnected.
+            "--cluster-announce-ip",
+            "127.0.0.1",
             // A replica stays eligible for promotion however long the election takes.
             "--cluster-replica-validity-factor",
             "0",

@@ -216,7 +216,7 @@ impl Server {
         client
             .get_multiplexed_async_connection_with_config(&patient)
             .await
-            .expect("the server takes a connection")
+            .unwrap_or_else(|error| panic!("cannot connect: {error}; log:\n{}", self.log()))
     }
 
     /// Runs one command, on a connection of its own.
