@@ -516,10 +516,10 @@ async fn a_crashed_java_reader_is_removed_once_its_lease_key_has_expired() {
 }
 
 #[tokio::test]
-async fn one_release_removes_a_thousand_crashed_readers() {
+async fn one_release_removes_several_pages_of_crashed_readers() {
     let bench = Bench::new().await;
     bench.read(A, 90_000, None).await;
-    let crash = "for i = 1, 1000 do redis.call('hset', KEYS[1], ARGV[1] .. i, 1) end";
+    let crash = "for i = 1, 600 do redis.call('hset', KEYS[1], ARGV[1] .. i, 1) end";
     bench
         .server
         .query::<()>(&["EVAL", crash, "1", "rw", B])

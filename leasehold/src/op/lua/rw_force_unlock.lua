@@ -20,7 +20,7 @@ for i = 1, #fields, 2 do
     local field, value = fields[i], fields[i + 1]
     if field ~= 'mode' and string.sub(field, -6) ~= ':write' then
         -- Lease keys beyond the limit expire by themselves.
-        for j = 1, math.min(tonumber(value), 4 * MAX_LEASES - #keys) do
+        for j = 1, math.min(tonumber(value), MAX_LEASES, 4 * MAX_LEASES - #keys) do
             table.insert(keys, lease_key(ARGV[1], field, j))
         end
     end

@@ -16,7 +16,7 @@ if type(probe) == 'table' then
     return probe
 end
 local lock, field, prefix, is_reader = KEYS[1], ARGV[1], ARGV[3], KEYS[2] ~= nil
-local MAX_PAGES = 32
+local MAX_PAGES = 8
 
 -- Returns the TTL that the remaining readers need, or EXPIRED. Removes those that have expired.
 local function required_ttl(lock_ttl)
