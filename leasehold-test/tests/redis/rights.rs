@@ -384,7 +384,7 @@ async fn the_user_of_the_manual_does_everything_and_misses_each_right() {
         assert_eq!(went, said(right), "without {right}");
     });
     // A few at a time, so that none waits for the processor.
-    let mut all = stream::iter(all).buffer_unordered(10);
+    let mut all = stream::iter(all).buffer_unordered(6);
     while all.next().await.is_some() {}
 }
 
