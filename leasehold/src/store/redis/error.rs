@@ -105,7 +105,7 @@ pub(super) fn judge(error: &ServerError, key: &str) -> Verdict {
         return Verdict::perhaps_touched(Error::Refused(Refusal::Permission(words)));
     }
     // The slot is on its way: a key that the script came to later is not here any more.
-    if lower.contains("non local key") {
+    if lower.contains("non local key") || lower.contains("accessed during rehashing") {
         return Verdict::perhaps_touched(Error::Unavailable {
             message: words,
             source: None,
