@@ -181,6 +181,7 @@ async fn check_growth(
         Format::Holds if matches!(invocation.script, "rw_inspect" | "rw_force_unlock") => {
             (100_000, vec![distinct.as_str()])
         }
+        Format::Holds if invocation.script == "rw_release" => (10_000, vec!["junk%d", &distinct]),
         Format::Holds | Format::Record => (1_100, vec!["junk%d", &distinct]),
         Format::Queue => (10_200, vec!["junk%d", OWN]),
         Format::Deadlines => (5_100, vec!["junk%d"]),
@@ -193,8 +194,13 @@ async fn check_growth(
             let setup = [healthy, &[eval(include_str!("grow.lua"), &args)]].concat();
             work.push(harness.trace(invocation, &setup, ("", b"")).await.0);
         }
-        // The size of an `HSCAN` page varies.
-        if work[1] > work[0] + 300 || work[1] >= MAX_WORK {
+        let limit = match invocation.script {
+            // It stops at the first live reader, whose position in the hash is random.
+            "rw_release" => 9_000,
+            // The size of an `HSCAN` page varies.
+            _ => work[0] + 300,
+        };
+        if work[1] > limit || work[1] >= MAX_WORK {
             return Err(("work grows with the key", format!("{work:?} for {entry}")));
         }
     }
