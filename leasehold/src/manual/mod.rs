@@ -1,19 +1,21 @@
-//! The manual: how to choose, what holds, and what does not.
+//! The Leasehold user manual.
 //!
-//! | page | answers |
+//! | Page | Contents |
 //! |---|---|
-//! | [`choosing`] | Is a lock what you need, and on which store? |
-//! | [`connecting`] | How do you reach a server, under TLS, with the rights that are needed and no others? |
-//! | [`guarantees`] | What holds under which fault, and what does not? |
-//! | [`leases_and_loss`] | How long is a lock yours, and how do you learn that it no longer is? |
-//! | [`fencing`] | How does a resource refuse a write that comes too late? |
-//! | [`reentrancy`] | Who may enter again? |
-//! | [`from_redisson`] | Which call does what a method of Redisson's locks does? |
-//! | [`cancelling`] | What is left when a future or a guard is dropped? |
-//! | [`observing`] | What is told to `tracing`, and measured for `metrics`? |
-//! | [`testing`] | How do you test code that takes locks? |
-//! | [`blocking`](crate::blocking) | How do threads take locks, without asynchronous code? |
-//! | [`the_command`] | `leasehold run` and its exit codes |
+//! | [`choosing`] | Which lock type, store and settings to use |
+//! | [`connecting`] | URLs, TLS, Sentinel and Cluster |
+//! | [`guarantees`] | What is and is not guaranteed under each failure |
+//! | [`leases_and_loss`] | Lease renewal, and detecting a lost lock |
+//! | [`cancelling`] | Cancel safety and graceful shutdown |
+//! | [`fencing`] | Rejecting stale writes with fencing tokens |
+//! | [`reentrancy`] | Reentrant locking, owners, and transferring a lock |
+//! | [`blocking`](crate::blocking) | Using locks from synchronous code |
+//! | [`testing`] | Testing your code without a Redis server |
+//! | [`operations`] | ACLs, persistence, eviction and `leasehold doctor` |
+//! | [`observing`] | Spans, events and metrics |
+//! | [`the_command`] | The `leasehold` CLI and its exit codes |
+//! | [`from_redisson`] | Redisson's methods and their Leasehold equivalents |
+//! | [`glossary`] | Terms used in the documentation, API and telemetry |
 
 #[doc = include_str!("cancelling.md")]
 pub mod cancelling {}
@@ -30,6 +32,9 @@ pub mod fencing {}
 #[doc = include_str!("from_redisson.md")]
 pub mod from_redisson {}
 
+#[doc = include_str!("glossary.md")]
+pub mod glossary {}
+
 #[doc = include_str!("guarantees.md")]
 pub mod guarantees {}
 
@@ -38,6 +43,9 @@ pub mod leases_and_loss {}
 
 #[doc = include_str!("observing.md")]
 pub mod observing {}
+
+#[doc = include_str!("operations.md")]
+pub mod operations {}
 
 #[doc = include_str!("reentrancy.md")]
 pub mod reentrancy {}
@@ -48,7 +56,7 @@ pub mod testing {}
 #[doc = include_str!("the_command.md")]
 pub mod the_command {}
 
-// The example of the README must compile, too.
+// Compile the README's examples as doctests. Its path differs in the packaged crate.
 #[cfg(doctest)]
-#[doc = include_str!("../../../README.md")]
+#[doc = include_str!(concat!("../../", env!("CARGO_PKG_README")))]
 mod readme {}
