@@ -1,4 +1,4 @@
-//! The client: wires a store to the engine.
+//! The client and its builder, which connect a store to the engine.
 
 use std::fmt;
 use std::path::Path;
@@ -21,18 +21,22 @@ use crate::store::redis::{RedisStore, Settings, Trust};
 use crate::store::url::{StoreUrl, Target};
 use crate::store::{Events, Introduction, Store, observe};
 
-/// A connection to one lock store. Cheap to clone; every clone is the same client.
+/// A client for one lock store, such as a Redis deployment.
+///
+/// Cloning is cheap, and all clones share the same connections and state.
 ///
 /// # Runtime
 ///
-/// A client belongs to the tokio runtime that made it: its watchdog and its connections live
-/// there. When that runtime ends, every call fails with [`Error::Closed`]. So do not keep one
-/// client in a `static` for several `#[tokio::test]`s; make one in each.
+/// The client's connections and its watchdog (the task that renews leases) run on the tokio runtime
+/// that created it. Once that runtime shuts down, every call fails with [`Error::Closed`]. Each
+/// `#[tokio::test]` has its own runtime, so create a client per test instead of sharing one in a
+/// `static`.
 ///
 /// # Closing
 ///
-/// A dropped guard queues its release. Call [`Client::close`] before the end of `main`, or the
-/// last releases are not sent and their locks stay until their TTL.
+/// Dropping a guard queues its release for a background task. Call [`Client::close`] before `main`
+/// returns; otherwise queued releases may not be sent, and those locks stay held until their TTL
+/// expires.
 ///
 /// # Examples
 ///
@@ -42,13 +46,14 @@ use crate::store::{Events, Introduction, Store, observe};
 /// use leasehold::Client;
 ///
 /// let client = Client::memory(); // or Client::connect("redis://127.0.0.1/").await?
-/// let guard = client.mutex("orders:42").lock().await?;
-/// // one at a time in here
+/// let guard = client.mutex("lock:orders:42").lock().await?;
+/// // Critical section.
 /// guard.release().await?;
 /// client.close().await;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RedissonClient")]
 #[derive(Clone)]
 pub struct Client {
     core: Arc<Core>,
@@ -67,115 +72,154 @@ pub(crate) struct StoreIdentity {
 }
 
 impl Client {
-    /// Connects to the store that `url` names.
+    /// Connects to the store at `url` with the default settings.
     ///
-    /// | URL | store |
+    /// | URL | Store |
     /// |---|---|
-    /// | `redis://[user:password@]host[:port][/database]` | a Redis or Valkey server |
-    /// | `rediss://[user:password@]host[:port][/database]` | the same under TLS; the server must be who it is called |
-    /// | `redis://host1[:port],host2[:port]` | the same, of which one is the master and the others are its replicas |
-    /// | `redis-sentinel://[user:password@]host[:port],host[:port]/SERVICE[/database]` | the master that these sentinels call SERVICE |
-    /// | `redis-cluster://[user:password@]host[:port],host[:port]` | a cluster, of which these are some servers |
-    /// | `unix:///path[?db=1&user=name&pass=word]` | a server on this machine, by its socket |
-    /// | `local:` or `local:/path` | this machine only, in that directory |
+    /// | `redis://[user:password@]host[:port][/database]` | A Redis or Valkey server |
+    /// | `rediss://[user:password@]host[:port][/database]` | The same over TLS, with hostname verification |
+    /// | `redis://host1[:port],host2[:port]` | A master and its replicas |
+    /// | `redis-sentinel://[user:password@]host[:port],host[:port]/SERVICE[/database]` | The master that these sentinels monitor as `SERVICE` |
+    /// | `redis-cluster://[user:password@]host[:port],host[:port]` | A Redis Cluster with these seed nodes |
+    /// | `unix:///path[?db=1&user=name&pass=word]` | A server on a Unix socket (not on Windows) |
+    /// | `local:` or `local:/path` | The local store: lock files in a directory on this host (not on Windows) |
     ///
-    /// `valkey:` and `valkeys:` are the same as `redis:` and `rediss:`, also before `-sentinel` and
-    /// `-cluster`. The manual lists the [query parameters](crate::manual::connecting#parameters).
+    /// `valkey` and `valkeys` are aliases for `redis` and `rediss`, including in the `-sentinel`
+    /// and `-cluster` schemes. The manual lists the [query parameters](crate::manual::connecting).
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for an invalid URL or a list of independent masters, [`Error::Refused`]
-    /// for a wrong password, a missing right or a bad certificate, [`Error::Unavailable`] when the
-    /// server cannot be reached.
+    /// - [`Error::Config`] if the URL is invalid or lists independent masters.
+    /// - [`Error::Refused`] if authentication fails, an ACL permission is missing, or a certificate
+    ///   is rejected.
+    /// - [`Error::Unavailable`] if the server is unreachable.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future closes whatever was opened.
+    /// Dropping the future closes any connections that it opened.
+    #[doc(alias = "open")]
     pub async fn connect(url: &str) -> Result<Self> {
         Self::builder().connect(url).await
     }
 
-    /// A client on a store of its own in this process, for tests and examples.
+    /// Creates a client with its own in-memory store, for tests and examples.
     ///
     /// # Panics
     ///
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
+    #[doc(alias = "in_memory")]
+    #[doc(alias = "mock")]
     #[must_use]
     #[track_caller]
     pub fn memory() -> Self {
         Self::builder().memory(&Memory::new())
     }
 
-    /// Settings for a client that is not the default one.
+    /// Returns a builder for a client with custom settings.
     #[must_use]
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// The [`Mutex`] of this name: one hold at a time. Nothing is sent before it is used.
+    /// Returns a handle to the [`Mutex`] named `name`.
+    ///
+    /// Creating a handle sends no request.
+    ///
+    /// # Lock names
+    ///
+    /// **The name is used as a Redis key, so it must not be the key of any application data.** To
+    /// protect the data at `orders:42`, name the lock `lock:orders:42`, or set a
+    /// [`prefix`](ClientBuilder::prefix) on the client. The same applies to all other lock types,
+    /// and to semaphores, latches and counters.
+    ///
+    /// The key must not be empty, and may contain braces only if it has a non-empty Redis Cluster
+    /// hash tag, as in `lock:{orders}:42`. An invalid name is reported as [`Error::Config`] when
+    /// the handle is used.
+    #[doc(alias = "getLock")]
+    #[doc(alias = "getNonReentrantLock")]
     #[must_use]
     pub fn mutex(&self, name: &str) -> Mutex {
         Mutex::new(Arc::clone(&self.core), name)
     }
 
-    /// The [`FairMutex`] of this name: one hold at a time, in the order of arrival. Nothing is sent
-    /// before it is used.
+    /// Returns a handle to the [`FairMutex`] named `name`, which serves waiters in FIFO order.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getFairLock")]
+    #[doc(alias = "getNonReentrantFairLock")]
     #[must_use]
     pub fn fair_mutex(&self, name: &str) -> FairMutex {
         FairMutex::fair(Arc::clone(&self.core), name)
     }
 
-    /// The [`RwLock`] of this name: many read, or one writes. Nothing is sent before it is used.
+    /// Returns a handle to the [`RwLock`] named `name`, which allows many readers or one writer.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getReadWriteLock")]
     #[must_use]
     pub fn rw_lock(&self, name: &str) -> RwLock {
         RwLock::new(Arc::clone(&self.core), name)
     }
 
-    /// The mutexes of these names, taken together: all or none. Nothing is sent before it is used.
+    /// Returns a [`MultiLock`] that acquires all of the named mutexes or none of them.
     ///
-    /// [`MultiLock::of`] takes handles instead, also of other kinds, and with settings.
+    /// This sends no request. Each name is a Redis key; see [`mutex`](Self::mutex). To combine
+    /// other lock types or handles with their own settings, use [`MultiLock::of`].
+    #[doc(alias = "getMultiLock")]
     #[must_use]
     pub fn multi_lock(&self, names: impl IntoIterator<Item: AsRef<str>>) -> MultiLock {
         MultiLock::new(&self.core, names.into_iter())
     }
 
-    /// The [`PermitSemaphore`] of this name: so many at once, each with a lease. Nothing is sent
-    /// before it is used.
+    /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getPermitExpirableSemaphore")]
     #[must_use]
     pub fn permit_semaphore(&self, name: &str) -> PermitSemaphore {
         PermitSemaphore::new(Arc::clone(&self.core), name)
     }
 
-    /// The [`Semaphore`] of this name: permits that are counted and no more. Nothing is sent before
-    /// it is used.
+    /// Returns a handle to the [`Semaphore`] named `name`, whose permits have no owner or lease.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getSemaphore")]
     #[must_use]
     pub fn semaphore(&self, name: &str) -> Semaphore {
         Semaphore::new(Arc::clone(&self.core), name)
     }
 
-    /// The [`Latch`] of this name: waits until so many things are done. Nothing is sent before it
-    /// is used.
+    /// Returns a handle to the countdown [`Latch`] named `name`.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getCountDownLatch")]
     #[must_use]
     pub fn latch(&self, name: &str) -> Latch {
         Latch::new(Arc::clone(&self.core), name)
     }
 
-    /// The [`Counter`] of this name: a whole number. Nothing is sent before it is used.
+    /// Returns a handle to the [`Counter`] named `name`, an atomic integer.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getAtomicLong")]
     #[must_use]
     pub fn counter(&self, name: &str) -> Counter {
         Counter::new(Arc::clone(&self.core), name)
     }
 
-    /// The [`FloatCounter`] of this name: a number with a fraction. Nothing is sent before it is
-    /// used.
+    /// Returns a handle to the [`FloatCounter`] named `name`, an atomic float.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getAtomicDouble")]
     #[must_use]
     pub fn float_counter(&self, name: &str) -> FloatCounter {
         FloatCounter::new(Arc::clone(&self.core), name)
     }
 
-    /// A new owner: whoever shows it may enter again what it holds. See [`Mutex::owner`].
+    /// Creates a new [`Owner`], an identity for reentrant locking.
     ///
-    /// Nothing is sent.
+    /// Pass it to [`Mutex::owner`] to re-enter a lock that the owner already holds. This sends no
+    /// request.
     #[must_use]
     pub fn owner(&self) -> Owner {
         self.core.fresh_owner()
@@ -186,7 +230,7 @@ impl Client {
         self.core.id
     }
 
-    /// The directory of a local store; none for the others.
+    /// Returns the directory of the local store, or `None` for any other store.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {
         match &self.core.shared.store {
@@ -195,28 +239,31 @@ impl Client {
         }
     }
 
-    /// Closes the client: waiters end with [`Error::Closed`], queued releases are sent.
+    /// Closes the client and waits for queued releases to complete.
     ///
-    /// Holds that a guard still has are not released, since their work may go on: they are no
-    /// longer renewed, and end with their leases. Drop or release the guards first.
-    /// [`Client::close_and_release`] gives them back as well.
+    /// Waiting calls fail with [`Error::Closed`]. Locks that still have a guard are not released,
+    /// because their critical sections may still be running; renewal stops and their leases expire.
+    /// Release or drop the guards first, or use [`Client::close_and_release`].
     ///
-    /// If the store does not answer a release within the [call timeout], the lock is left to
+    /// If the store does not confirm a release within the [call timeout], the lock is left to
     /// expire. The client disconnects once no release is pending and no guard has a valid lease.
-    ///
-    /// [call timeout]: ClientBuilder::call_timeout
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves the client closed and the releases under way.
+    /// If the future is dropped, the client stays closed and the releases continue in the
+    /// background.
+    ///
+    /// [call timeout]: ClientBuilder::call_timeout
+    #[doc(alias = "shutdown")]
     pub async fn close(self) -> CloseReport {
         self.close_with(LiveHolds::Keep).await
     }
 
-    /// As [`Client::close`], but first tells the holders of all outstanding holds that these are
-    /// lost, and then gives them back.
+    /// Closes the client and releases all of its locks, including those that still have a guard.
     ///
-    /// Work that does not stop when its lease is lost goes on without the lock.
+    /// Each of those leases is marked as lost before its lock is released. Code that does not stop
+    /// when its lease is lost keeps running without the lock. In other respects this behaves like
+    /// [`Client::close`].
     pub async fn close_and_release(self) -> CloseReport {
         self.close_with(LiveHolds::Release).await
     }
@@ -240,7 +287,7 @@ impl Client {
     }
 }
 
-/// Who it is, as its holds begin, and no more: it is printed into the records of traces, too.
+/// Prints only the client ID (the prefix of its hold IDs), since the output can appear in traces.
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
@@ -249,22 +296,25 @@ impl fmt::Debug for Client {
     }
 }
 
-/// What [`Client::close`] found.
+/// Release statistics returned by [`Client::close`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CloseReport {
-    /// Releases that nobody awaited and that the store has answered, in the client's whole life.
+    /// The number of background releases that the store confirmed over the client's lifetime.
     pub released: usize,
-    /// Releases that the store has not answered: their locks may stay until their TTL.
+    /// The number of unconfirmed releases. Those locks may stay held until their TTL expires.
     pub unreleased: usize,
-    /// Holds that guards still had; they end with their leases.
+    /// The number of locks that still had a guard. Their leases are no longer renewed.
     pub outstanding: usize,
 }
 
 /// How long a label may be, in bytes.
 const LONGEST_LABEL: usize = 100;
 
-/// Settings of a [`Client`]; see [`Client::builder`].
+/// A builder for a [`Client`] with custom settings, created by [`Client::builder`].
+///
+/// Every timeout must be greater than zero and at most one hour.
+#[doc(alias = "Config")]
 #[derive(Clone, Debug)]
 pub struct ClientBuilder {
     connect_timeout: Duration,
@@ -297,34 +347,41 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// How long name look-up, connect and log-in may take together. 3 s unless set.
+    /// Sets the total timeout for DNS resolution, connecting and authentication.
+    ///
+    /// Defaults to 3 seconds.
+    #[doc(alias = "connectTimeout")]
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// How long one command may stay without an answer. 2 s unless set.
+    /// Sets how long the client waits for the reply to a single command.
     ///
-    /// Two such silences in a row, and the connection is replaced.
+    /// Defaults to 2 seconds. After two consecutive timeouts, the client replaces the connection.
+    #[doc(alias = "command_timeout")]
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {
         self.response_timeout = timeout;
         self
     }
 
-    /// How long a call that does not wait for a lock may take, repeats included. 5 s unless set.
+    /// Sets the timeout, including retries, for calls that do not wait for a lock.
+    ///
+    /// Defaults to 5 seconds.
+    #[doc(alias = "operation_timeout")]
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {
         self.call_timeout = timeout;
         self
     }
 
-    /// Puts `prefix` in front of the name of every lock, as in `app:`.
+    /// Sets a prefix, such as `lock:`, that is prepended to every lock name.
     ///
-    /// Everything else, such as the channel of a lock, is derived from the whole name. A client
-    /// without a prefix gets the same lock by the whole name. [`Client::list`] and
-    /// names without it.
+    /// Related keys and pub/sub channels are derived from the prefixed name, so a client without a
+    /// prefix can use the same lock by its full name. [`Client::list`] returns only names that
+    /// start with the prefix, and strips it from them. By default there is no prefix.
     ///
     /// # Examples
     ///
@@ -334,47 +391,55 @@ impl ClientBuilder {
     /// use leasehold::{Client, Memory};
     ///
     /// let memory = Memory::new();
-    /// let shop = Client::builder().prefix("shop:").memory(&memory);
-    /// let all = Client::builder().memory(&memory);
-    /// let guard = shop.mutex("orders").lock().await?;
-    /// assert!(all.mutex("shop:orders").is_locked().await?);
-    /// assert_eq!(shop.list("*").await?[0].name, "orders");
+    /// let prefixed = Client::builder().prefix("lock:").memory(&memory);
+    /// let unprefixed = Client::builder().memory(&memory);
+    /// let guard = prefixed.mutex("orders").lock().await?;
+    /// assert!(unprefixed.mutex("lock:orders").is_locked().await?);
+    /// assert_eq!(prefixed.list("*").await?[0].name, "orders");
     /// # drop(guard);
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "namespace")]
+    #[doc(alias = "key_prefix")]
     #[must_use]
     pub fn prefix(mut self, prefix: &str) -> Self {
         prefix.clone_into(&mut self.prefix);
         self
     }
 
-    /// Says what this client is for, in a few words for people: they see it with its locks, and,
-    /// with other characters than a server takes replaced, in the server's list of clients.
+    /// Sets a short label that identifies this client to operators.
     ///
-    /// At most 100 bytes, without control characters. No secret: everybody at the store reads it.
+    /// The label appears in [`Holder::label`](crate::Holder::label) and in `CLIENT LIST`, where
+    /// spaces and non-ASCII characters are replaced with `_`. It must be at most 100 bytes long and
+    /// contain no control characters. Other clients can read it, so do not include secrets.
+    #[doc(alias = "client_name")]
+    #[doc(alias = "clientName")]
     #[must_use]
     pub fn label(mut self, label: &str) -> Self {
         label.clone_into(&mut self.label);
         self
     }
 
-    /// How many replicas must have a lock or permit before it counts as held, and each of its
-    /// renewals before it counts as renewed. None unless set.
+    /// Sets how many replicas must acknowledge each acquisition and renewal of a lock or permit.
     ///
-    /// A master may die before its replicas have heard of a lock, and the next master gives it out
-    /// again. With as many replicas as a master has, whichever takes over knows of every hold. With
-    /// fewer, one of the others may take over.
+    /// Defaults to 0. Redis replication is asynchronous: if the master fails before it replicates a
+    /// lock, the new master can grant that lock again. If you require all replicas, whichever one
+    /// is promoted has every lock. If you require fewer, a replica without the lock may be
+    /// promoted.
     ///
-    /// Where too few have it in time, a call that takes a lock goes on trying as if the server were
-    /// away, and then gives back what the master has, with [`Error::Unavailable`]. A hold stays
-    /// uncertain and is lost at its deadline. So one replica that is away stops all work that asks
-    /// for all of them.
+    /// The client treats too few acknowledgments as an outage. An acquisition retries until it
+    /// times out, then releases the lock on the master and returns [`Error::Unavailable`]. An
+    /// existing lease becomes uncertain and is lost at its deadline. A single unreachable replica
+    /// therefore stops all clients that require every replica.
     ///
-    /// Each takes one more round trip, and the time that the replicas need. Adoptions, removing
-    /// permits and setting a permit total wait too. Counters, latches and releases do not.
-    /// Replicas may lag by up to three quarters of [`response_timeout`](Self::response_timeout).
-    /// A store in memory has no replicas and needs none.
+    /// Each acquisition and renewal costs an extra round trip for `WAIT`, plus the replication lag.
+    /// Adopting a lock, removing permits and setting a permit total also wait; counters, latches
+    /// and releases do not. Replicas may lag by up to three quarters of
+    /// [`response_timeout`](Self::response_timeout).
+    ///
+    /// The in-memory store needs no replicas and ignores this setting. The local store rejects a
+    /// nonzero value.
     ///
     /// # Examples
     ///
@@ -385,16 +450,20 @@ impl ClientBuilder {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "WAIT")]
+    #[doc(alias = "min_replicas")]
     #[must_use]
     pub fn replicas(mut self, replicas: u32) -> Self {
         self.replicas = replicas;
         self
     }
 
-    /// Trusts servers whose certificate is signed by one of these authorities, in PEM, and no
-    /// others. Unless set, a server is trusted as far as this system does.
+    /// Sets the PEM-encoded CA certificates used to verify the server.
     ///
-    /// For `rediss:` URLs only: with another server's URL, connecting fails.
+    /// They replace the system's root certificates, which are the default. Connecting fails unless
+    /// the URL uses TLS, as `rediss:` does.
+    #[doc(alias = "root_certificate")]
+    #[doc(alias = "cacert")]
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn ca_certificate(mut self, pem: impl Into<Vec<u8>>) -> Self {
@@ -402,10 +471,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Shows this certificate (or chain, the client's own first) to a server that asks for one,
-    /// and proves it by the private key. Both in PEM. The key is not shown by `Debug`.
+    /// Sets the PEM-encoded client certificate and private key for mutual TLS.
     ///
-    /// For `rediss:` URLs only: with another server's URL, connecting fails.
+    /// `certificate_pem` may be a chain, with the client's certificate first. The key is omitted
+    /// from `Debug` output. Connecting fails unless the URL uses TLS, as `rediss:` does.
     ///
     /// # Examples
     ///
@@ -421,6 +490,7 @@ impl ClientBuilder {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "mtls")]
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn client_certificate(
@@ -433,12 +503,14 @@ impl ClientBuilder {
         self
     }
 
-    /// Says where servers are reached that are elsewhere than they say: behind a translation of
-    /// addresses, or in containers. Adds to what was set before.
+    /// Maps the addresses that Sentinel or Cluster advertises to addresses the client can reach.
     ///
-    /// Each pair is what sentinels or a cluster announce, and what is right. Both are `host:port`,
-    /// or `host` for every port of it. What stands in the URL is used as it is. Under TLS, the
-    /// certificate must be for the host that is right.
+    /// Use this when the servers are behind NAT or in containers. Each pair is
+    /// `(advertised, reachable)`. Both are either `host:port`, or `host` to map every port of that
+    /// host. Repeated calls add to the map.
+    ///
+    /// Addresses in the URL are not mapped. With TLS, the server's certificate must be valid for
+    /// the reachable host.
     ///
     /// # Examples
     ///
@@ -454,6 +526,8 @@ impl ClientBuilder {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "nat")]
+    #[doc(alias = "natMapper")]
     #[must_use]
     pub fn map_addresses(
         mut self,
@@ -466,56 +540,64 @@ impl ClientBuilder {
         self
     }
 
-    /// Says how releases are announced in a cluster: by `SPUBLISH`, or by `PUBLISH`. Unless set,
-    /// by `SPUBLISH` if the first server that answers knows it, as Redisson decides. Elsewhere it
-    /// means nothing.
+    /// Sets whether release notifications in a cluster use `SPUBLISH` instead of `PUBLISH`.
     ///
-    /// All who wait for one lock must agree with all who release it, or they learn of a release
-    /// only when its TTL is over. So set it where a Redisson client has another
-    /// `shardedSubscriptionMode` than `AUTO`, and while the servers are of several versions. It is
-    /// not checked whether they know `SPUBLISH`.
+    /// By default the client, like Redisson, uses `SPUBLISH` if the first node that replies
+    /// supports it. This setting has no effect outside a cluster.
+    ///
+    /// All clients of a lock must use the same mode. Otherwise waiters miss notifications and may
+    /// not notice a release until the lock's TTL has elapsed. Set the mode explicitly if a Redisson
+    /// client's `shardedSubscriptionMode` is not `AUTO`, or while the nodes run different versions.
+    /// The client then does not check that the nodes support `SPUBLISH`.
+    #[doc(alias = "SPUBLISH")]
+    #[doc(alias = "shardedSubscriptionMode")]
     #[must_use]
     pub fn sharded_pubsub(mut self, sharded: bool) -> Self {
         self.sharded = Some(sharded);
         self
     }
 
-    /// Lets [`connect`](Self::connect) return before the server is reached, and go on trying.
+    /// Makes [`connect`](Self::connect) return without waiting for the server.
     ///
-    /// For the clients of a [`RedLock`](crate::RedLock): some of its servers may be away from the
-    /// start. A wrong address or password is told by the calls only. Of sentinels and of a cluster,
-    /// one has to answer all the same.
+    /// The client connects in the background and retries until it succeeds. Use this to let a
+    /// service start while Redis is down or still starting, or for the clients of a
+    /// [`RedLock`](crate::RedLock), which needs only a majority of its servers.
+    ///
+    /// A wrong address or password is then reported by later calls instead of by `connect`. With
+    /// Sentinel or Cluster, `connect` still needs a reply from one sentinel or seed node.
     ///
     /// # Examples
     ///
     /// ```no_run
     /// # async fn connect() -> leasehold::Result<()> {
-    /// use leasehold::{Client, RedLock};
-    ///
-    /// let mut clients = vec![];
-    /// for host in ["10.0.0.1", "10.0.0.2", "10.0.0.3"] {
-    ///     let url = format!("redis://{host}/");
-    ///     clients.push(Client::builder().lazy().connect(&url).await?);
-    /// }
-    /// let guard = RedLock::new(&clients, "orders:42").lock().await?;
+    /// // Succeeds even if Redis is not up yet.
+    /// let client = leasehold::Client::builder().lazy().connect("redis://127.0.0.1/").await?;
+    /// // Waits for the server, up to the outage timeout.
+    /// let guard = client.mutex("lock:orders:42").lock().await?;
     /// guard.release().await?;
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "connect_lazy")]
+    #[doc(alias = "lazyInitialization")]
     #[must_use]
     pub fn lazy(mut self) -> Self {
         self.lazy = true;
         self
     }
 
-    /// Connects to the store that `url` names; see [`Client::connect`].
+    /// Connects to the store at `url` with these settings.
+    ///
+    /// See [`Client::connect`] for the URL formats.
     ///
     /// # Errors
     ///
-    /// As [`Client::connect`]; also [`Error::Config`] for a server that cannot wait for
-    /// [`replicas`](Self::replicas), a timeout of zero, a label that is too long, a prefix whose
-    /// braces break the slots of names, mapped addresses that are none, and certificates that
-    /// cannot be read or that the URL has no use for.
+    /// Returns the same errors as [`Client::connect`], and [`Error::Config`] if:
+    ///
+    /// - a timeout, the label or a mapped address is invalid;
+    /// - the prefix has an empty or unbalanced hash tag;
+    /// - [`replicas`](Self::replicas) is set and the store does not support `WAIT`;
+    /// - a certificate cannot be parsed, or is set for a URL without TLS.
     pub async fn connect(self, url: &str) -> Result<Client> {
         self.check()?;
         self.connect_to(parse_url(url)?).await
@@ -528,13 +610,16 @@ impl ClientBuilder {
         let store = match &url.target {
             Target::Local(_) if self.trust.is_set() => {
                 return Err(Error::config(
-                    "certificates are set, but no server is named",
+                    "certificates are set, but the local store does not use TLS; remove them or \
+                     use a rediss:// URL",
                 ));
             }
             Target::Local(_) if self.replicas > 0 => {
-                return Err(Error::config(
-                    "replicas are to be waited for, but no server is named",
-                ));
+                return Err(Error::config(format!(
+                    "`replicas` is {}, but the local store has no replicas; remove the setting or \
+                     use a Redis URL",
+                    self.replicas
+                )));
             }
             Target::Local(path) => Store::Local(LocalStore::open(path.as_deref(), events)?),
             _ => {
@@ -547,13 +632,14 @@ impl ClientBuilder {
         Ok(self.start(store, hub, id, introduction, Some(url)))
     }
 
-    /// A client on a store in this process; clients on the same [`Memory`] contend.
+    /// Creates a client on a shared in-memory store.
     ///
-    /// A setting that cannot work is reported as [`Error::Config`] by the first call.
+    /// Clients on the same [`Memory`] contend for the same locks. An invalid setting is reported as
+    /// [`Error::Config`] when the client is first used.
     ///
     /// # Panics
     ///
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     #[must_use]
     #[track_caller]
     pub fn memory(self, memory: &Memory) -> Client {
@@ -609,13 +695,17 @@ impl ClientBuilder {
         })
     }
 
-    /// Looks whether the store that `url` names is safe for locks, as [`Client::examine`] does for
-    /// a client that is connected. This also goes for servers that no client can use, such as a
-    /// replica: it says why.
+    /// Checks whether the store at `url` is configured safely for locking.
+    ///
+    /// This runs the same checks as [`Client::examine`], but also works on servers that a client
+    /// cannot use, such as a replica.
     ///
     /// # Errors
     ///
-    /// As [`connect`](Self::connect), but for a server that can be reached and not be used.
+    /// Returns the same errors as [`connect`](Self::connect), except that a reachable but unusable
+    /// server is reported as a finding.
+    #[doc(alias = "doctor")]
+    #[doc(alias = "diagnose")]
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
         self.check()?;
         let url = parse_url(url)?;
@@ -643,26 +733,38 @@ impl ClientBuilder {
 
     fn check(&self) -> Result<()> {
         let hour = Duration::from_secs(3600);
-        for timeout in [
-            self.connect_timeout,
-            self.response_timeout,
-            self.call_timeout,
+        for (setting, timeout) in [
+            ("connect_timeout", self.connect_timeout),
+            ("response_timeout", self.response_timeout),
+            ("call_timeout", self.call_timeout),
         ] {
             if timeout.is_zero() || timeout > hour {
-                return Err(Error::config(
-                    "a timeout must be more than zero and at most an hour",
-                ));
+                return Err(Error::config(format!(
+                    "`{setting}` must be greater than zero and at most 1 hour, got {timeout:?}"
+                )));
             }
         }
-        if self.label.len() > LONGEST_LABEL || self.label.contains(char::is_control) {
+        if self.label.len() > LONGEST_LABEL {
             return Err(Error::config(format!(
-                "a label has at most {LONGEST_LABEL} bytes and no control characters"
+                "`label` must be at most {LONGEST_LABEL} bytes long, got {} bytes",
+                self.label.len()
             )));
         }
-        // With a name that is good by itself.
-        Name::new(&format!("{}x", self.prefix))
-            .map(drop)
-            .map_err(|_| Error::config("the braces of the prefix break the slots of names"))
+        if self.label.contains(char::is_control) {
+            return Err(Error::config(format!(
+                "`label` must not contain control characters, got {:?}",
+                self.label
+            )));
+        }
+        // Append a valid name, so that only the prefix can fail the check.
+        if Name::new(&format!("{}x", self.prefix)).is_err() {
+            return Err(Error::config(format!(
+                "`prefix` {:?} has an empty or unbalanced hash tag; remove the braces or use a \
+                 tag such as \"{{app}}:\"",
+                self.prefix
+            )));
+        }
+        Ok(())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The client, for threads.
+//! The blocking client and its builder.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -16,20 +16,22 @@ use crate::lock::Status;
 use crate::model::{Examined, Owner};
 use crate::store::memory::Memory;
 
-/// A connection to one lock store, for threads. Cheap to clone; every clone is the same client.
+/// A blocking client for one lock store, such as a Redis deployment.
 ///
-/// It owns one thread, named `leasehold`, on which renewals, connections and queued releases run.
-/// Calls run on their callers' threads, any number at a time.
+/// Cloning is cheap, and all clones share the same connections and state. The client owns a
+/// background thread, named `leasehold`, that runs renewals, connections and queued releases. Calls
+/// run on the calling thread, and any number of threads can make calls concurrently.
 ///
 /// # Closing
 ///
-/// [`close`](Self::close) sends what is queued and waits for the thread. Dropping the last client,
-/// handle and guard does the same without waiting: at the end of `main` the process may be gone
-/// before the last releases are sent, and their locks stay until their TTL.
+/// [`close`](Self::close) sends queued releases and waits for the background thread. Dropping the
+/// last client, handle and guard also closes the client, but does not wait. If the process exits
+/// before the releases are sent, those locks stay held until their TTL expires.
 ///
 /// # Panics
 ///
-/// Calls that talk to the store panic in asynchronous code. Dropping a client never does.
+/// Methods that access the store panic if called from an async context. Dropping a client never
+/// panics.
 ///
 /// # Examples
 ///
@@ -38,130 +40,159 @@ use crate::store::memory::Memory;
 /// use leasehold::blocking::Client;
 ///
 /// let client = Client::memory(); // or Client::connect("redis://127.0.0.1/")?
-/// let guard = client.mutex("orders:42").lock()?;
-/// // one at a time in here
+/// let guard = client.mutex("lock:orders:42").lock()?;
+/// // Critical section.
 /// guard.release()?;
 /// client.close();
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RedissonClient")]
 #[derive(Clone)]
 pub struct Client {
     pub(super) driver: Arc<Driver>,
 }
 
 impl Client {
-    /// Connects to the store that `url` names; see [`connect`](crate::Client::connect).
+    /// Connects to the store at `url` with the default settings.
+    ///
+    /// See the async [`connect`](crate::Client::connect) for the URL formats.
     ///
     /// # Errors
     ///
-    /// As the asynchronous one; also [`Unavailable`](crate::Error::Unavailable) if the system has
-    /// no thread left.
+    /// Returns the same errors as the async method, and [`Unavailable`](crate::Error::Unavailable)
+    /// if the background thread cannot be started.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "open")]
     #[track_caller]
     pub fn connect(url: &str) -> Result<Self> {
         Self::builder().connect(url)
     }
 
-    /// A client on a store of its own in this process, for tests and examples.
+    /// Creates a client with its own in-memory store, for tests and examples.
     ///
     /// # Panics
     ///
-    /// If the system has no thread left.
+    /// Panics if the background thread cannot be started.
     #[must_use]
     #[track_caller]
     pub fn memory() -> Self {
         Self::builder().memory(&Memory::new())
     }
 
-    /// Settings for a client that is not the default one.
+    /// Returns a builder for a client with custom settings.
     #[must_use]
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// The [`Mutex`] of this name: one hold at a time. Nothing is sent before it is used.
+    /// Returns a handle to the [`Mutex`] named `name`.
+    ///
+    /// **The name is used as a Redis key, so it must not be the key of any application data.**
+    /// Start it with `lock:`, or set a [`prefix`](ClientBuilder::prefix) on the client. See the
+    /// async [`mutex`](crate::Client::mutex).
+    #[doc(alias = "getLock")]
     #[must_use]
     pub fn mutex(&self, name: &str) -> Mutex {
         Mutex::new(self.driver.client.mutex(name), &self.driver)
     }
 
-    /// The [`FairMutex`] of this name: one hold at a time, in the order of arrival. Nothing is sent
-    /// before it is used.
+    /// Returns a handle to the [`FairMutex`] named `name`, which serves waiters in FIFO order.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getFairLock")]
+    #[doc(alias = "getNonReentrantFairLock")]
     #[must_use]
     pub fn fair_mutex(&self, name: &str) -> FairMutex {
         FairMutex::new(self.driver.client.fair_mutex(name), &self.driver)
     }
 
-    /// The [`RwLock`] of this name: many read, or one writes. Nothing is sent before it is used.
+    /// Returns a handle to the [`RwLock`] named `name`, which allows many readers or one writer.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getReadWriteLock")]
     #[must_use]
     pub fn rw_lock(&self, name: &str) -> RwLock {
         RwLock::new(self.driver.client.rw_lock(name), &self.driver)
     }
 
-    /// The mutexes of these names, taken together: all or none. Nothing is sent before it is used.
+    /// Returns a [`MultiLock`] that acquires all of the named mutexes or none of them.
     ///
-    /// [`MultiLock::of`] takes handles instead, also of other kinds, and with settings.
+    /// See the async [`multi_lock`](crate::Client::multi_lock).
+    #[doc(alias = "getMultiLock")]
     #[must_use]
     pub fn multi_lock(&self, names: impl IntoIterator<Item: AsRef<str>>) -> MultiLock {
         MultiLock::new(self.driver.client.multi_lock(names), &self.driver)
     }
 
-    /// The [`PermitSemaphore`] of this name: so many at once, each with a lease. Nothing is sent
-    /// before it is used.
+    /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getPermitExpirableSemaphore")]
     #[must_use]
     pub fn permit_semaphore(&self, name: &str) -> PermitSemaphore {
         PermitSemaphore::new(self.driver.client.permit_semaphore(name), &self.driver)
     }
 
-    /// The [`Semaphore`] of this name: permits that are counted and no more. Nothing is sent before
-    /// it is used.
+    /// Returns a handle to the [`Semaphore`] named `name`, whose permits have no owner or lease.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getSemaphore")]
     #[must_use]
     pub fn semaphore(&self, name: &str) -> Semaphore {
         Semaphore::new(self.driver.client.semaphore(name), &self.driver)
     }
 
-    /// The [`Latch`] of this name: waits until so many things are done. Nothing is sent before it
-    /// is used.
+    /// Returns a handle to the countdown [`Latch`] named `name`.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getCountDownLatch")]
     #[must_use]
     pub fn latch(&self, name: &str) -> Latch {
         Latch::new(self.driver.client.latch(name), &self.driver)
     }
 
-    /// The [`Counter`] of this name: a whole number. Nothing is sent before it is used.
+    /// Returns a handle to the [`Counter`] named `name`, an atomic integer.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getAtomicLong")]
     #[must_use]
     pub fn counter(&self, name: &str) -> Counter {
         Counter::new(self.driver.client.counter(name), &self.driver)
     }
 
-    /// The [`FloatCounter`] of this name: a number with a fraction. Nothing is sent before it is
-    /// used.
+    /// Returns a handle to the [`FloatCounter`] named `name`, an atomic float.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "getAtomicDouble")]
     #[must_use]
     pub fn float_counter(&self, name: &str) -> FloatCounter {
         FloatCounter::new(self.driver.client.float_counter(name), &self.driver)
     }
 
-    /// A new owner: whoever shows it may enter again what it holds; see
-    /// [`owner`](crate::Client::owner).
+    /// Creates a new [`Owner`], an identity for reentrant locking.
+    ///
+    /// See the async [`owner`](crate::Client::owner).
     #[must_use]
     pub fn owner(&self) -> Owner {
         self.driver.client.owner()
     }
 
-    /// The owner that the calling thread is: the same at every call on this thread and client.
+    /// Returns the calling thread's [`Owner`] for this client.
     ///
-    /// With `mutex.owner(&client.thread_owner())` a thread enters again what it holds, as with
-    /// Redisson. Nothing uses it unless it is shown.
+    /// Every call on the same thread and client returns the same owner. Use
+    /// `mutex.owner(&client.thread_owner())` to make a lock reentrant for this thread, as in
+    /// Redisson. Locks never use this owner implicitly.
     ///
     /// # Examples
     ///
     /// ```
     /// # fn main() -> leasehold::Result<()> {
     /// let client = leasehold::blocking::Client::memory();
-    /// let mutex = client.mutex("orders:42").owner(&client.thread_owner());
+    /// let mutex = client.mutex("lock:orders:42").owner(&client.thread_owner());
     /// let outer = mutex.lock()?;
     /// let inner = mutex.lock()?;
     /// assert_eq!(mutex.hold_count(&client.thread_owner())?, 2);
@@ -170,6 +201,7 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "current_thread")]
     #[must_use]
     pub fn thread_owner(&self) -> Owner {
         let client = &self.driver.client;
@@ -183,92 +215,108 @@ impl Client {
         })
     }
 
-    /// The directory of a local store; none for the others.
+    /// Returns the directory of the local store, or `None` for any other store.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {
         self.driver.client.directory()
     }
 
-    /// What stands under a name, whatever kind of lock it is; see
-    /// [`status`](crate::Client::status).
+    /// Returns the status of the lock named `name`, of any kind, or `None` if it does not exist.
+    ///
+    /// See the async [`status`](crate::Client::status).
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "isExists")]
+    #[doc(alias = "inspect")]
     #[track_caller]
     pub fn status(&self, name: &str) -> Result<Option<Status>> {
         self.driver.call(self.driver.client.status(name))
     }
 
-    /// Breaks the lock of that name, whatever its kind; see
-    /// [`force_unlock`](crate::Client::force_unlock).
+    /// Releases the lock named `name` regardless of kind or holder, and returns `true` if it was
+    /// held.
+    ///
+    /// See the async [`force_unlock`](crate::Client::force_unlock).
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "forceUnlock")]
+    #[doc(alias = "delete")]
+    #[doc(alias = "unlink")]
     #[track_caller]
     pub fn force_unlock(&self, name: &str) -> Result<bool> {
         self.driver.call(self.driver.client.force_unlock(name))
     }
 
-    /// What is held under the names that match `pattern`; see [`list`](crate::Client::list).
+    /// Lists the held locks whose names match `pattern`, sorted by name.
+    ///
+    /// See the async [`list`](crate::Client::list).
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "scan")]
     #[track_caller]
     pub fn list(&self, pattern: &str) -> Result<Vec<Status>> {
         self.driver.call(self.driver.client.list(pattern))
     }
 
-    /// Looks whether the store is safe for locks; see
-    /// [`examine`](crate::Client::examine).
+    /// Checks whether the store is configured safely for locking.
+    ///
+    /// See the async [`examine`](crate::Client::examine).
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "doctor")]
+    #[doc(alias = "diagnose")]
+    #[doc(alias = "health_check")]
     #[track_caller]
     pub fn examine(&self) -> Result<Vec<Examined>> {
         self.driver.call(self.driver.client.examine())
     }
 
-    /// Closes the client and waits for its thread: waiters end with
-    /// [`Closed`](crate::Error::Closed), queued releases are sent.
+    /// Closes the client, sends queued releases, and waits for the background thread to exit.
     ///
-    /// Holds that a guard still has are not released; see [`close`](crate::Client::close). From
-    /// then on every call says [`Closed`](crate::Error::Closed), on every clone. A second close
-    /// gives the report of the first.
+    /// Waiting and later calls on all clones fail with [`Closed`](crate::Error::Closed). Locks that
+    /// still have a guard are not released; see the async [`close`](crate::Client::close). Closing
+    /// another clone returns the same report.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "shutdown")]
     #[track_caller]
     pub fn close(self) -> CloseReport {
         self.driver.close(false)
     }
 
-    /// As [`close`](Self::close), but first tells the holders of all outstanding holds that these
-    /// are lost, and then gives them back.
+    /// Closes the client and releases all of its locks, including those that still have a guard.
+    ///
+    /// See the async [`close_and_release`](crate::Client::close_and_release).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn close_and_release(self) -> CloseReport {
         self.driver.close(true)
@@ -286,61 +334,81 @@ thread_local! {
     static OWNERS: RefCell<Vec<Owner>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Settings of a [`Client`]; see [`Client::builder`].
+/// A builder for a blocking [`Client`] with custom settings, created by [`Client::builder`].
 #[derive(Clone, Debug, Default)]
 pub struct ClientBuilder {
     inner: crate::ClientBuilder,
 }
 
 impl ClientBuilder {
-    /// How long name look-up, connect and log-in may take together; see
-    /// [`connect_timeout`](crate::ClientBuilder::connect_timeout).
+    /// Sets the total timeout for DNS resolution, connecting and authentication.
+    ///
+    /// See the async [`connect_timeout`](crate::ClientBuilder::connect_timeout).
+    #[doc(alias = "connectTimeout")]
     #[must_use]
     pub fn connect_timeout(self, timeout: Duration) -> Self {
         let inner = self.inner.connect_timeout(timeout);
         Self { inner }
     }
 
-    /// How long one command may stay without an answer; see
-    /// [`response_timeout`](crate::ClientBuilder::response_timeout).
+    /// Sets how long the client waits for the reply to a single command.
+    ///
+    /// See the async [`response_timeout`](crate::ClientBuilder::response_timeout).
+    #[doc(alias = "command_timeout")]
     #[must_use]
     pub fn response_timeout(self, timeout: Duration) -> Self {
         let inner = self.inner.response_timeout(timeout);
         Self { inner }
     }
 
-    /// How long a call that does not wait for a lock may take; see
-    /// [`call_timeout`](crate::ClientBuilder::call_timeout).
+    /// Sets the timeout, including retries, for calls that do not wait for a lock.
+    ///
+    /// See the async [`call_timeout`](crate::ClientBuilder::call_timeout).
+    #[doc(alias = "operation_timeout")]
     #[must_use]
     pub fn call_timeout(self, timeout: Duration) -> Self {
         let inner = self.inner.call_timeout(timeout);
         Self { inner }
     }
 
-    /// What stands in front of the name of every lock; see
-    /// [`prefix`](crate::ClientBuilder::prefix).
+    /// Sets a prefix, such as `lock:`, that is prepended to every lock name.
+    ///
+    /// See the async [`prefix`](crate::ClientBuilder::prefix).
+    #[doc(alias = "namespace")]
+    #[doc(alias = "key_prefix")]
     #[must_use]
     pub fn prefix(self, prefix: &str) -> Self {
         let inner = self.inner.prefix(prefix);
         Self { inner }
     }
 
-    /// Says what this client is for; see [`label`](crate::ClientBuilder::label).
+    /// Sets a short label that identifies this client to operators.
+    ///
+    /// See the async [`label`](crate::ClientBuilder::label).
+    #[doc(alias = "client_name")]
+    #[doc(alias = "clientName")]
     #[must_use]
     pub fn label(self, label: &str) -> Self {
         let inner = self.inner.label(label);
         Self { inner }
     }
 
-    /// How many replicas must have a hold; see [`replicas`](crate::ClientBuilder::replicas).
+    /// Sets how many replicas must acknowledge each acquisition and renewal of a lock or permit.
+    ///
+    /// See the async [`replicas`](crate::ClientBuilder::replicas).
+    #[doc(alias = "WAIT")]
+    #[doc(alias = "min_replicas")]
     #[must_use]
     pub fn replicas(self, replicas: u32) -> Self {
         let inner = self.inner.replicas(replicas);
         Self { inner }
     }
 
-    /// Trusts servers by these authorities and no others; see
-    /// [`ca_certificate`](crate::ClientBuilder::ca_certificate).
+    /// Sets the PEM-encoded CA certificates used to verify the server.
+    ///
+    /// See the async [`ca_certificate`](crate::ClientBuilder::ca_certificate).
+    #[doc(alias = "root_certificate")]
+    #[doc(alias = "cacert")]
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn ca_certificate(self, pem: impl Into<Vec<u8>>) -> Self {
@@ -348,8 +416,10 @@ impl ClientBuilder {
         Self { inner }
     }
 
-    /// Shows this certificate to the server; see
-    /// [`client_certificate`](crate::ClientBuilder::client_certificate).
+    /// Sets the PEM-encoded client certificate and private key for mutual TLS.
+    ///
+    /// See the async [`client_certificate`](crate::ClientBuilder::client_certificate).
+    #[doc(alias = "mtls")]
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn client_certificate(
@@ -361,8 +431,11 @@ impl ClientBuilder {
         Self { inner }
     }
 
-    /// Says where servers are reached that are elsewhere than they say; see
-    /// [`map_addresses`](crate::ClientBuilder::map_addresses).
+    /// Maps the addresses that Sentinel or Cluster advertises to addresses the client can reach.
+    ///
+    /// See the async [`map_addresses`](crate::ClientBuilder::map_addresses).
+    #[doc(alias = "nat")]
+    #[doc(alias = "natMapper")]
     #[must_use]
     pub fn map_addresses(
         self,
@@ -372,31 +445,38 @@ impl ClientBuilder {
         Self { inner }
     }
 
-    /// Says how releases are announced in a cluster; see
-    /// [`sharded_pubsub`](crate::ClientBuilder::sharded_pubsub).
+    /// Sets whether release notifications in a cluster use `SPUBLISH` instead of `PUBLISH`.
+    ///
+    /// See the async [`sharded_pubsub`](crate::ClientBuilder::sharded_pubsub).
+    #[doc(alias = "SPUBLISH")]
+    #[doc(alias = "shardedSubscriptionMode")]
     #[must_use]
     pub fn sharded_pubsub(self, sharded: bool) -> Self {
         let inner = self.inner.sharded_pubsub(sharded);
         Self { inner }
     }
 
-    /// Lets [`connect`](Self::connect) return before the server is reached; see
-    /// [`lazy`](crate::ClientBuilder::lazy).
+    /// Makes [`connect`](Self::connect) return without waiting for the server.
+    ///
+    /// See the async [`lazy`](crate::ClientBuilder::lazy).
+    #[doc(alias = "connect_lazy")]
+    #[doc(alias = "lazyInitialization")]
     #[must_use]
     pub fn lazy(self) -> Self {
         let inner = self.inner.lazy();
         Self { inner }
     }
 
-    /// Connects to the store that `url` names; see [`Client::connect`].
+    /// Connects to the store at `url` with these settings.
     ///
     /// # Errors
     ///
-    /// As [`Client::connect`].
+    /// Returns the same errors as the async [`connect`](crate::ClientBuilder::connect), and
+    /// [`Unavailable`](crate::Error::Unavailable) if the background thread cannot be started.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn connect(self, url: &str) -> Result<Client> {
         let thread = Thread::start()?;
@@ -405,32 +485,37 @@ impl ClientBuilder {
         Ok(Client { driver })
     }
 
-    /// Looks whether the store that `url` names is safe for locks; see
-    /// [`examine`](crate::ClientBuilder::examine).
+    /// Checks whether the store at `url` is configured safely for locking.
+    ///
+    /// See the async [`examine`](crate::ClientBuilder::examine).
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "doctor")]
+    #[doc(alias = "diagnose")]
     #[track_caller]
     pub fn examine(self, url: &str) -> Result<Vec<Examined>> {
         let thread = Thread::start()?;
         thread.handle().block_on(self.inner.examine(url))
     }
 
-    /// A client on a store in this process; clients on the same [`Memory`] contend, asynchronous
-    /// ones, too.
+    /// Creates a client on a shared in-memory store.
+    ///
+    /// Blocking and async clients on the same [`Memory`] contend for the same locks.
     ///
     /// # Panics
     ///
-    /// If the system has no thread left.
+    /// Panics if the background thread cannot be started.
     #[must_use]
     #[track_caller]
     pub fn memory(self, memory: &Memory) -> Client {
-        let thread = Thread::start().expect("the client's thread starts");
+        let thread =
+            Thread::start().expect("failed to start the blocking client's background thread");
         let client = {
             let _inside = thread.handle().enter();
             self.inner.memory(memory)

@@ -1,4 +1,5 @@
-//! The thread that runs a blocking client, and the gate before it.
+//! The blocking client's runtime thread, which shuts down only after all active calls have
+//! returned.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -35,7 +36,7 @@ struct Order {
 impl Thread {
     pub(super) fn start() -> Result<Self> {
         let failed = |cause: std::io::Error| Error::Unavailable {
-            message: "the client's thread cannot be started".to_owned(),
+            message: "failed to start the blocking client's background thread".to_owned(),
             source: Some(Arc::new(cause)),
             outcome_unknown: false,
         };
@@ -140,7 +141,7 @@ impl Driver {
         if let Some(Err(cause)) = joining.map(JoinHandle::join) {
             std::panic::resume_unwind(cause);
         }
-        told.expect("the thread that closes a client says what it found")
+        told.expect("the client's background thread exited without a close report")
     }
 
     fn end(&self, release: bool) {

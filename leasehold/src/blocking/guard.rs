@@ -1,4 +1,4 @@
-//! Guards, for threads.
+//! RAII guards for the blocking API.
 
 use std::fmt;
 use std::fs::File;
@@ -12,33 +12,37 @@ use crate::lock::guard::{self, Exclusive, Leased, Reading, Side, Writing};
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
-/// A hold of a [`Mutex`](super::Mutex), given back when dropped. See [`Guard`].
+/// A [`Guard`] that releases a [`Mutex`](super::Mutex) when dropped.
 pub type MutexGuard = Guard<Exclusive>;
 
-/// One or several permits of a [`PermitSemaphore`](super::PermitSemaphore), given back when
-/// dropped. See [`Guard`].
+/// A [`Guard`] that releases one or more [`PermitSemaphore`](super::PermitSemaphore) permits when
+/// dropped.
+#[doc(alias = "SemaphorePermit")]
 pub type Permit = Guard<Leased>;
-/// A hold of the read side of a [`RwLock`](super::RwLock), given back when dropped. See [`Guard`].
+/// A [`Guard`] that releases a read lock on a [`RwLock`](super::RwLock) when dropped.
+#[doc(alias = "RwLockReadGuard")]
 pub type ReadGuard = Guard<Reading>;
 
-/// A hold of the write side of a [`RwLock`](super::RwLock), given back when dropped. See [`Guard`].
+/// A [`Guard`] that releases the write lock on a [`RwLock`](super::RwLock) when dropped.
+#[doc(alias = "RwLockWriteGuard")]
 pub type WriteGuard = Guard<Writing>;
 
-/// A hold of a lock, given back when dropped.
+/// An RAII guard that releases its lock when dropped.
 ///
-/// As the asynchronous [`Guard`](crate::guard::Guard), which says what a hold promises. It may
-/// be dropped on any thread, in asynchronous code, and after its client.
+/// See the async [`Guard`](crate::guard::Guard) for guarantees. This guard can be dropped on any
+/// thread, in an async context, or after its client has been dropped.
 ///
 /// # Release
 ///
-/// In order of preference: [`with`](super::Mutex::with) and [`release`](Self::release) report;
-/// dropping the guard queues the release, which the client's thread sends. The program must live
-/// until it has: [`close`](super::Client::close) waits for that.
+/// Prefer [`with`](super::Mutex::with) or [`release`](Self::release), which report whether the lock
+/// was lost. Dropping the guard queues the release for the client's background thread. Call
+/// [`close`](super::Client::close) before the process exits to wait for queued releases.
 ///
 /// # Panics
 ///
-/// The calls that talk to the store or wait panic in asynchronous code.
-#[must_use = "the lock is given back when the guard is dropped"]
+/// Methods that access the store or block panic if called from an async context.
+#[doc(alias = "LockGuard")]
+#[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct Guard<S: Side> {
     // Goes before the driver: the last release is queued before the thread is told to end.
@@ -54,97 +58,108 @@ impl<S: Side> Guard<S> {
         }
     }
 
-    /// Gives the lock back, and says whether it was held all the while; see
-    /// [`release`](crate::guard::Guard::release).
+    /// Releases the lock, returning an error if it had been lost.
+    ///
+    /// See the async [`release`](crate::guard::Guard::release).
     ///
     /// # Errors
     ///
-    /// [`Lost`](crate::Error::Lost) if the hold had ended before;
-    /// [`Timeout`](crate::Error::Timeout), [`Unavailable`](crate::Error::Unavailable) and
-    /// [`Refused`](crate::Error::Refused) if the store did not take the release yet;
-    /// [`Closed`](crate::Error::Closed) if the client is closed.
+    /// - [`Error::Lost`] if the lock was lost before the release.
+    /// - [`Error::Timeout`], [`Error::Unavailable`] or [`Error::Refused`] if the store has not
+    ///   confirmed the release yet.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Panics
     ///
-    /// In asynchronous code. The lock is given back all the same.
+    /// Panics if called from an async context. The lock is still released.
+    #[doc(alias = "unlock")]
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.driver.call(self.inner.release())
     }
 
-    /// Waits until the hold is lost; returns at once if it is lost already.
+    /// Blocks until the lock is lost, returning immediately if it already is.
     ///
-    /// For a thread beside the work, which has a [lease](Self::lease): that wait ends with a
-    /// release, too.
+    /// To monitor the lock from another thread, give that thread the [`lease`](Self::lease) and
+    /// call [`Lease::lost`], which also returns when the lock is released.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
-    /// As [`lost`](Self::lost), but for no longer than `wait`: false if the hold was not lost in
-    /// that time.
+    /// Blocks for up to `wait` until the lock is lost, and returns `true` if it was lost.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     #[must_use]
     pub fn lost_for(&self, wait: Duration) -> bool {
         self.lease().lost_for(wait)
     }
 
-    /// Whether the hold is inside its lease, so that nobody else can have the lock.
+    /// Returns `true` if the lease is still valid.
+    ///
+    /// See the async [`is_held`](crate::guard::Guard::is_held).
+    #[doc(alias = "is_valid")]
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.inner.is_held()
     }
 
-    /// How much the hold may be relied upon at this moment.
+    /// Returns the current state of the lease.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         self.inner.lease().state()
     }
 
-    /// The lease, to be passed to whoever works under this hold.
+    /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.
     #[must_use]
     pub fn lease(&self) -> Lease {
         Lease::new(self.inner.lease(), &self.driver)
     }
 
-    /// The name of the lock; see [`name`](crate::guard::Guard::name).
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// The identity of this hold, as it stands at the store.
+    /// Returns the ID that identifies this acquisition in the store.
     #[must_use]
     pub fn hold_id(&self) -> &HoldId {
         self.inner.hold_id()
     }
 
-    /// The fencing token of this hold; see [`token`](crate::guard::Guard::token).
+    /// Returns the fencing token, or `None` if the lock was acquired without one.
+    ///
+    /// See the async [`token`](crate::guard::Guard::token).
+    #[doc(alias = "fencing_token")]
+    #[doc(alias = "getToken")]
     #[must_use]
     pub fn token(&self) -> Option<Token> {
         self.inner.token()
     }
 
-    /// Lets a fixed lease last for `lease` from now; see [`extend`](crate::guard::Guard::extend).
+    /// Extends a fixed lease so that it lasts for at least `lease` from now.
+    ///
+    /// See the async [`extend`](crate::guard::Guard::extend).
     ///
     /// # Errors
     ///
-    /// [`Config`](crate::Error::Config) for a lease that is renewed anyway or a length that cannot
-    /// work; [`Lost`](crate::Error::Lost) if the hold has ended. After
-    /// [`Timeout`](crate::Error::Timeout) or [`Unavailable`](crate::Error::Unavailable) the lease
-    /// may or may not have been extended.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "renew")]
+    #[doc(alias = "refresh")]
+    #[doc(alias = "updateLeaseTime")]
     #[track_caller]
     pub fn extend(&self, lease: Duration) -> Result<()> {
         self.driver.call(self.inner.extend(lease))
@@ -160,37 +175,47 @@ impl<S: Side> Guard<S> {
         }
     }
 
-    /// Another guard of the same hold. The lock is given back when the last one goes.
+    /// Returns another guard for the same acquisition.
+    ///
+    /// See the async [`reenter`](crate::guard::Guard::reenter).
+    #[doc(alias = "reentrant")]
     pub fn reenter(&self) -> Self {
         Self::new(self.inner.reenter(), &self.driver)
     }
 
-    /// Lets the hold go on without this client; see [`forget`](crate::guard::Guard::forget).
+    /// Consumes the guard without releasing the lock, and returns the hold ID.
+    ///
+    /// See the async [`forget`](crate::guard::Guard::forget).
+    #[doc(alias = "detach")]
+    #[doc(alias = "leak")]
     #[must_use]
     pub fn forget(self) -> HoldId {
         self.inner.forget()
     }
 
-    /// On the local store, a descriptor that keeps this hold alive; see
-    /// [`hold_file`](crate::guard::Guard::hold_file).
+    /// Returns the file whose OS lock keeps this lock held, or `None` if the store is not local.
+    ///
+    /// See the async [`hold_file`](crate::guard::Guard::hold_file).
     ///
     /// # Errors
     ///
-    /// [`Unavailable`](crate::Error::Unavailable) if the descriptor cannot be copied.
+    /// Returns the same errors as the async method.
     pub fn hold_file(&self) -> Result<Option<File>> {
         self.inner.hold_file()
     }
 
-    /// As [`release`](Self::release), unless another process still has the hold file open. Whether
-    /// the lock stays; see [`hand_over`](crate::guard::Guard::hand_over).
+    /// Transfers the lock to a process that inherited its file, or releases it if there is none.
+    ///
+    /// See the async [`hand_over`](crate::guard::Guard::hand_over).
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "transfer")]
     #[track_caller]
     pub fn hand_over(self) -> Result<bool> {
         self.driver.call(self.inner.hand_over())
@@ -198,16 +223,15 @@ impl<S: Side> Guard<S> {
 }
 
 impl WriteGuard {
-    /// Becomes a read hold with the same lease, and lets other readers in; see
-    /// [`downgrade`](crate::WriteGuard::downgrade).
+    /// Downgrades the write lock to a read lock, without letting another writer in between.
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async [`downgrade`](crate::WriteGuard::downgrade).
     ///
     /// # Panics
     ///
-    /// In asynchronous code. Both holds are given back.
+    /// Panics if called from an async context. The lock is then released.
     #[track_caller]
     pub fn downgrade(self) -> Result<ReadGuard> {
         let guard = self.driver.call(self.inner.downgrade())?;

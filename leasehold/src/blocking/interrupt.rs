@@ -1,4 +1,4 @@
-//! What ends a wait from another thread.
+//! Cancellation of blocking waits from another thread.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use tokio::sync::watch;
 
 use crate::error::{Error, Result};
 
-/// A request to stop waiting, made on one thread and seen by another.
+/// A flag that lets one thread cancel blocking waits on other threads.
 ///
-/// Only the calls that are given it are ended by it: [`lock_interruptibly`] and
-/// [`try_lock_for_interruptibly`]. A plain [`lock`] waits on. The request is kept until
-/// [`clear`](Self::clear), so one that comes before the wait, or during a plain `lock`, is not
-/// lost. Clones are the same request; one may end the waits of many threads.
+/// It affects only the calls that it is passed to, such as [`lock_interruptibly`] and
+/// [`try_lock_for_interruptibly`]; a plain [`lock`] keeps waiting. The flag stays set until
+/// [`clear`](Self::clear) is called, so an interrupt that arrives before the wait starts is not
+/// missed. Clones share the flag, and one flag can interrupt many threads.
 ///
-/// In asynchronous code nothing of this kind is needed: drop the future.
+/// In async code, drop the future instead.
 ///
 /// # Examples
 ///
@@ -23,15 +23,15 @@ use crate::error::{Error, Result};
 /// use leasehold::blocking::{Client, Interrupt};
 ///
 /// let client = Client::memory();
-/// let guard = client.mutex("orders:42").lock()?;
+/// let guard = client.mutex("lock:orders:42").lock()?;
 ///
 /// let interrupt = Interrupt::new();
-/// let waiting = std::thread::spawn({
-///     let (mutex, interrupt) = (client.mutex("orders:42"), interrupt.clone());
+/// let waiter = std::thread::spawn({
+///     let (mutex, interrupt) = (client.mutex("lock:orders:42"), interrupt.clone());
 ///     move || mutex.lock_interruptibly(&interrupt).map(drop)
 /// });
 /// interrupt.interrupt();
-/// assert!(matches!(waiting.join(), Ok(Err(Error::Interrupted))));
+/// assert!(matches!(waiter.join(), Ok(Err(Error::Interrupted))));
 /// # guard.release()?;
 /// # Ok(())
 /// # }
@@ -40,32 +40,37 @@ use crate::error::{Error, Result};
 /// [`lock`]: super::Mutex::lock
 /// [`lock_interruptibly`]: super::Mutex::lock_interruptibly
 /// [`try_lock_for_interruptibly`]: super::Mutex::try_lock_for_interruptibly
+#[doc(alias = "CancellationToken")]
 #[derive(Clone, Debug, Default)]
 pub struct Interrupt {
     asked: Arc<watch::Sender<bool>>,
 }
 
 impl Interrupt {
-    /// One that nobody has asked for yet.
+    /// Creates a flag that is not set.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Ends the waits that were given this, those that are under way and those to come.
+    /// Sets the flag, which interrupts all current and future waits that use it.
     ///
-    /// Never blocks; may be called anywhere, in asynchronous code, too.
+    /// This never blocks, and can be called from any thread or from an async context.
+    #[doc(alias = "cancel")]
     pub fn interrupt(&self) {
         self.asked.send_replace(true);
     }
 
-    /// Whether it was asked for and not yet cleared.
+    /// Returns `true` if the flag is set.
+    #[doc(alias = "isInterrupted")]
+    #[doc(alias = "is_cancelled")]
     #[must_use]
     pub fn is_interrupted(&self) -> bool {
         *self.asked.borrow()
     }
 
-    /// Takes the request back, so that later waits are not ended. Whether there was one.
+    /// Clears the flag so that later waits are not interrupted, and returns `true` if it was set.
+    #[doc(alias = "reset")]
     pub fn clear(&self) -> bool {
         self.asked.send_replace(false)
     }

@@ -1,4 +1,4 @@
-//! The lease of a hold, for threads that work under it.
+//! A read-only view of a lock's lease, for the blocking API.
 
 use std::fmt;
 use std::future::pending;
@@ -14,15 +14,15 @@ use crate::store::Clock;
 /// How often a thread looks at a lease when its client no longer tells.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// What is known of a hold, for threads: as the asynchronous [`Lease`](crate::Lease).
+/// A read-only view of a lock's lease; the blocking version of [`Lease`](crate::Lease).
 ///
-/// Nothing can stop a thread from outside. So work that goes on for long asks
-/// [`state`](Self::state) or [`remaining`](Self::remaining) between its steps, or has another
-/// thread wait in [`lost`](Self::lost).
+/// A thread cannot be canceled when its lock is lost. Long-running work should check
+/// [`state`](Self::state) or [`remaining`](Self::remaining) between steps, or have another thread
+/// wait in [`lost`](Self::lost).
 ///
 /// # Panics
 ///
-/// The calls that wait panic in asynchronous code, as every call of [this module](super).
+/// Methods that block panic if called from an async context.
 #[derive(Clone)]
 pub struct Lease {
     inner: crate::Lease,
@@ -37,65 +37,71 @@ impl Lease {
         }
     }
 
-    /// How much the hold may be relied upon at this moment.
+    /// Returns the current state of the lease.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         self.inner.state()
     }
 
-    /// Whether the hold is inside its lease: neither lost nor given back.
+    /// Returns `true` if the lease is still valid: the lock has been neither lost nor released.
+    #[doc(alias = "is_valid")]
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.inner.is_held()
     }
 
-    /// How long the hold may be relied upon if nothing renews it. Zero once it is lost.
+    /// Returns how long the lease stays valid without another renewal, or zero once it is lost.
+    ///
+    /// See the async [`remaining`](crate::Lease::remaining).
+    #[doc(alias = "validity_time")]
+    #[doc(alias = "getLeaseTime")]
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.inner.remaining()
     }
 
-    /// Why background renewal is failing, such as the server's error reply. `None` once a renewal
-    /// succeeds; still available after the lease has expired.
+    /// Returns the error that is causing background renewal to fail, if any.
     ///
-    /// For a lease of several holds, this is the error of the first one that has any.
+    /// See the async [`renewal_error`](crate::Lease::renewal_error).
     #[must_use]
     pub fn renewal_error(&self) -> Option<Error> {
         self.inner.renewal_error()
     }
 
-    /// Waits until nothing is held any more: true if the hold was lost, false if it was given
-    /// back.
+    /// Blocks until the lock is lost or released, and returns `true` if it was lost.
     ///
-    /// The asynchronous [`lost`](crate::Lease::lost) never returns for a hold that was given
-    /// back; a thread could not leave that wait.
+    /// Unlike the async [`lost`](crate::Lease::lost), this also returns on release, because the
+    /// thread would otherwise block forever.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) -> bool {
         self.ended_within(Duration::MAX);
         self.state() == LeaseState::Lost
     }
 
-    /// As [`lost`](Self::lost), but for no longer than `wait`: false if the hold was not lost in
-    /// that time.
+    /// Blocks for up to `wait` until the lock is lost or released, and returns `true` if it was
+    /// lost.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost_for(&self, wait: Duration) -> bool {
         self.ended_within(wait);
         self.state() == LeaseState::Lost
     }
 
-    /// Waits until at most `margin` of the lease is left, or nothing is held any more.
+    /// Blocks until at most `margin` of the lease remains, or the lock is lost or released.
+    ///
+    /// See the async [`ends_within`](crate::Lease::ends_within).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "expires_within")]
     #[track_caller]
     pub fn ends_within(&self, margin: Duration) {
         let near = async {

@@ -1,4 +1,4 @@
-//! The reentrant lock, for threads.
+//! The blocking mutex.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use crate::lock::{Holder, Status};
 use crate::model::owner::Identity;
 use crate::model::{HoldId, Owner, Wait, Wire};
 
-/// A lock with one holder at a time, across processes and machines: for threads.
+/// A blocking distributed lock with one holder at a time, across processes and hosts.
 ///
-/// As the asynchronous [`Mutex`](crate::Mutex), which says what it promises and when not to use
-/// it. Every acquisition is its own owner, on the same thread, too: a second [`lock`](Self::lock)
-/// waits for the first.
+/// See the async [`Mutex`](crate::Mutex) for guarantees and limitations. The mutex is not reentrant
+/// by default: a second [`lock`](Self::lock) waits for the first guard to be released, even on the
+/// same thread.
 ///
 /// # Panics
 ///
-/// Every call that talks to the store panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
@@ -29,7 +29,7 @@ use crate::model::{HoldId, Owner, Wait, Wire};
 /// use std::time::Duration;
 ///
 /// let client = leasehold::blocking::Client::memory();
-/// let mutex = client.mutex("orders:42").ttl(Duration::from_secs(10));
+/// let mutex = client.mutex("lock:orders:42").ttl(Duration::from_secs(10));
 /// let guard = mutex.lock()?;
 /// assert!(mutex.try_lock()?.is_none());
 /// assert!(mutex.try_lock_for(Duration::from_millis(20))?.is_none());
@@ -38,29 +38,36 @@ use crate::model::{HoldId, Owner, Wait, Wire};
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RLock")]
 #[derive(Clone)]
 pub struct Mutex<O: Order = Unfair> {
     pub(super) inner: crate::Mutex<O>,
     pub(super) driver: Arc<Driver>,
 }
 
-/// A [`Mutex`] that goes to who has waited longest: for threads. See the asynchronous
-/// [`FairMutex`](crate::FairMutex).
+/// A blocking [`Mutex`] that serves waiters in FIFO order.
+///
+/// See the async [`FairMutex`](crate::FairMutex).
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let guard = client.fair_mutex("orders:42").lock()?;
+/// let guard = client.fair_mutex("lock:orders:42").lock()?;
 /// guard.release()?;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RFairLock")]
 pub type FairMutex = Mutex<Fair>;
 
 impl Mutex {
-    /// In which format the lock is kept; see [`wire`](crate::Mutex::wire).
+    /// Sets the key format, which determines the other libraries that can share this lock.
+    ///
+    /// See the async [`wire`](crate::Mutex::wire).
+    #[doc(alias = "key_format")]
+    #[doc(alias = "SETNX")]
     #[must_use]
     pub fn wire(self, wire: Wire) -> Self {
         let inner = self.inner.wire(wire);
@@ -69,8 +76,11 @@ impl Mutex {
 }
 
 impl Mutex<Fair> {
-    /// How long a waiter that gives no sign of life keeps its place; see
-    /// [`keep_place`](crate::Mutex::keep_place).
+    /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.
+    ///
+    /// See the async [`keep_place`](crate::Mutex::keep_place).
+    #[doc(alias = "waiter_ttl")]
+    #[doc(alias = "fairLockWaitTimeout")]
     #[must_use]
     pub fn keep_place(self, longest: Duration) -> Self {
         let inner = self.inner.keep_place(longest);
@@ -84,139 +94,175 @@ impl<O: Order> Mutex<O> {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::mutex`](super::Client::mutex).
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// Takes the lock for `lease` and does not renew it; see
-    /// [`fixed_lease`](crate::Mutex::fixed_lease).
+    /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
+    ///
+    /// See the async [`fixed_lease`](crate::Mutex::fixed_lease).
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         let inner = self.inner.fixed_lease(lease);
         Self { inner, ..self }
     }
 
-    /// Takes the lock with this TTL and renews it; see [`ttl`](crate::Mutex::ttl).
+    /// Sets the TTL of an automatically renewed lease.
+    ///
+    /// See the async [`ttl`](crate::Mutex::ttl).
+    #[doc(alias = "lockWatchdogTimeout")]
+    #[doc(alias = "watchdog")]
+    #[doc(alias = "auto_renew")]
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         let inner = self.inner.ttl(ttl);
         Self { inner, ..self }
     }
 
-    /// Stops renewing after `longest`; see [`max_hold`](crate::Mutex::max_hold).
+    /// Stops renewal once the lock has been held for `longest`.
+    ///
+    /// See the async [`max_hold`](crate::Mutex::max_hold).
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         let inner = self.inner.max_hold(longest);
         Self { inner, ..self }
     }
 
-    /// How long [`lock`](Self::lock) bears a store that does not answer; see
-    /// [`outage`](crate::Mutex::outage).
+    /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
+    /// unavailable.
+    ///
+    /// See the async [`outage`](crate::Mutex::outage).
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         let inner = self.inner.outage(longest);
         Self { inner, ..self }
     }
 
-    /// How a busy lock is waited for; see [`wait`](crate::Mutex::wait).
+    /// Sets whether waiters subscribe to release notifications (the default) or poll.
+    #[doc(alias = "getSpinLock")]
+    #[doc(alias = "RSpinLock")]
+    #[doc(alias = "spin_lock")]
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {
         let inner = self.inner.wait(wait);
         Self { inner, ..self }
     }
 
-    /// Takes the lock for `owner`, who enters again where it holds already; see
-    /// [`owner`](crate::Mutex::owner). The owner that a thread is comes from
-    /// [`thread_owner`](super::Client::thread_owner).
+    /// Makes the lock reentrant for `owner`.
+    ///
+    /// Use [`thread_owner`](super::Client::thread_owner) for per-thread reentrancy. See the async
+    /// [`owner`](crate::Mutex::owner).
+    #[doc(alias = "reentrant")]
     #[must_use]
     pub fn owner(self, owner: &Owner) -> Self {
         let inner = self.inner.owner(owner);
         Self { inner, ..self }
     }
 
-    /// Gives every hold a fencing token; see [`fenced`](crate::Mutex::fenced).
+    /// Requests a fencing token with each acquisition.
+    ///
+    /// See the async [`fenced`](crate::Mutex::fenced).
+    #[doc(alias = "RFencedLock")]
+    #[doc(alias = "getFencedLock")]
+    #[doc(alias = "lockAndGetToken")]
+    #[doc(alias = "tryLockAndGetToken")]
     #[must_use]
     pub fn fenced(self) -> Self {
         let inner = self.inner.fenced();
         Self { inner, ..self }
     }
 
-    /// Waits until it has the lock. No [`Interrupt`] ends this wait.
+    /// Acquires the lock, blocking until it is available.
+    ///
+    /// To cancel the wait from another thread, use
+    /// [`lock_interruptibly`](Self::lock_interruptibly).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`lock`](crate::Mutex::lock).
+    /// Returns the same errors as the async [`lock`](crate::Mutex::lock).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "acquire")]
     #[track_caller]
     pub fn lock(&self) -> Result<MutexGuard> {
         let guard = self.driver.call(self.inner.lock())?;
         Ok(MutexGuard::new(guard, &self.driver))
     }
 
-    /// As [`lock`](Self::lock), until `interrupt` is asked for: then it holds nothing.
+    /// Acquires the lock, blocking until it is available or `interrupt` is set.
     ///
-    /// A request that was already sent is undone by the client's thread. An interrupt that comes
-    /// when the lock is already had changes nothing: the guard is returned.
+    /// If the wait is interrupted, the client rolls back an in-flight request in the background. If
+    /// the lock is acquired before the interrupt, the guard is returned as usual.
     ///
     /// # Errors
     ///
-    /// [`Interrupted`](crate::Error::Interrupted); otherwise as [`lock`](Self::lock).
+    /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
+    /// interrupted. Other errors are the same as for [`lock`](Self::lock).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MutexGuard> {
         let guard = self.driver.call(interrupt.unless(self.inner.lock()))?;
         Ok(MutexGuard::new(guard, &self.driver))
     }
 
-    /// Takes the lock if it is free at this moment; none if somebody holds it.
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_lock`](crate::Mutex::try_lock).
+    /// Returns the same errors as the async [`try_lock`](crate::Mutex::try_lock).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
+    #[doc(alias = "try_acquire")]
     #[track_caller]
     pub fn try_lock(&self) -> Result<Option<MutexGuard>> {
         let guard = self.driver.call(self.inner.try_lock())?;
         Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
     }
 
-    /// Waits for the lock at most `wait`; none if it was busy all that time.
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_lock_for`](crate::Mutex::try_lock_for).
+    /// Returns the same errors as the async [`try_lock_for`](crate::Mutex::try_lock_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
+    #[doc(alias = "lock_timeout")]
+    #[doc(alias = "waitTime")]
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
         let guard = self.driver.call(self.inner.try_lock_for(wait))?;
         Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
     }
 
-    /// As [`try_lock_for`](Self::try_lock_for), until `interrupt` is asked for: then it holds
-    /// nothing.
+    /// Waits up to `wait` to acquire the lock, stopping early if `interrupt` is set.
+    ///
+    /// Returns `None` if the lock is still busy after `wait`.
     ///
     /// # Errors
     ///
-    /// [`Interrupted`](crate::Error::Interrupted); otherwise as
-    /// [`try_lock_for`](Self::try_lock_for).
+    /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
+    /// interrupted. Other errors are the same as for [`try_lock_for`](Self::try_lock_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for_interruptibly(
         &self,
@@ -228,134 +274,150 @@ impl<O: Order> Mutex<O> {
         Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
     }
 
-    /// Takes the lock, runs `work` on this thread, gives the lock back; also when `work` panics.
+    /// Acquires the lock, runs `work` on the calling thread, and releases the lock.
     ///
-    /// Unlike the asynchronous [`with`](crate::Mutex::with) it cannot stop `work` when the hold is
-    /// lost: `work` must ask its [`Lease`].
+    /// Unlike the async [`with`](crate::Mutex::with), this cannot cancel `work` if the lock is
+    /// lost, so `work` must check its [`Lease`].
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock); [`Lost`](crate::Error::Lost) if the hold was lost before `work`
-    /// ended. A release that the store has not answered yet is no error.
+    /// Returns the same errors as [`lock`](Self::lock), and [`Lost`](crate::Error::Lost) if the
+    /// lock is lost before `work` returns. An unconfirmed release is not an error.
     ///
     /// # Panics
     ///
-    /// In asynchronous code, and when `work` does.
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[doc(alias = "with_lock")]
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.lock()?.over(work)
     }
 
-    /// Breaks the lock, whoever holds it, and wakes a waiter. Whether somebody held it.
+    /// Releases the lock regardless of its holder, and returns `true` if it was held.
+    ///
+    /// See the async [`force_unlock`](crate::Mutex::force_unlock).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`force_unlock`](crate::Mutex::force_unlock).
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "forceUnlock")]
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.driver.call(self.inner.force_unlock())
     }
 
-    /// Whether somebody holds the lock at this moment.
+    /// Returns `true` if any client currently holds the lock.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as the async [`is_locked`](crate::Mutex::is_locked).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "isLocked")]
     #[track_caller]
     pub fn is_locked(&self) -> Result<bool> {
         self.driver.call(self.inner.is_locked())
     }
 
-    /// Whether `who` holds the lock at this moment; see [`is_held_by`](crate::Mutex::is_held_by).
+    /// Queries the store and returns `true` if `who`, a [`HoldId`] or [`Owner`], holds the lock.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as the async [`is_held_by`](crate::Mutex::is_held_by).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "isHeldByCurrentThread")]
+    #[doc(alias = "isHeldByThread")]
     #[track_caller]
     pub fn is_held_by(&self, who: &impl Identity) -> Result<bool> {
         self.driver.call(self.inner.is_held_by(who))
     }
 
-    /// Takes over a hold that another process, or an earlier run, has made; see
-    /// [`adopt`](crate::Mutex::adopt).
+    /// Takes over a lock that another process, or an earlier run, acquired with the ID `hold`.
+    ///
+    /// See the async [`adopt`](crate::Mutex::adopt).
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "take_over")]
     #[track_caller]
     pub fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
         let guard = self.driver.call(self.inner.adopt(hold))?;
         Ok(MutexGuard::new(guard, &self.driver))
     }
 
-    /// Every hold of the lock with what is known of its client; see
-    /// [`holders`](crate::Mutex::holders).
+    /// Returns the lock's holders and their client details, or an empty list if it is free.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as the async [`holders`](crate::Mutex::holders).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
     }
 
-    /// How many times `who` has entered; 0 if it does not hold the lock.
+    /// Queries the store for the reentrant hold count of `who`, a [`HoldId`] or [`Owner`].
+    ///
+    /// See the async [`hold_count`](crate::Mutex::hold_count).
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "getHoldCount")]
     #[track_caller]
     pub fn hold_count(&self, who: &impl Identity) -> Result<u64> {
         self.driver.call(self.inner.hold_count(who))
     }
 
-    /// What is left of the lease; none if the lock is free or has no TTL.
+    /// Returns the remaining TTL of the lock, or `None` if it is free or has no expiry.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as the async [`remaining`](crate::Mutex::remaining).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "remainTimeToLive")]
+    #[doc(alias = "PTTL")]
     #[track_caller]
     pub fn remaining(&self) -> Result<Option<Duration>> {
         self.driver.call(self.inner.remaining())
     }
 
-    /// Who holds the lock; none if it is free.
+    /// Returns the lock's holder and remaining TTL, or `None` if it is free.
+    ///
+    /// See the async [`status`](crate::Mutex::status).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`status`](crate::Mutex::status).
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())

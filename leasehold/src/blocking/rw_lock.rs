@@ -1,4 +1,4 @@
-//! The read-write lock, for threads.
+//! The blocking read-write lock.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,30 +11,31 @@ use crate::lock::{Holder, Status};
 use crate::model::owner::Identity;
 use crate::model::{HoldId, Owner, Wait};
 
-/// A lock that many may hold to read, or one alone to write: for threads.
+/// A blocking distributed lock that allows many readers or one writer.
 ///
-/// As the asynchronous [`RwLock`](crate::RwLock), which says what it promises and when not to use
-/// it. Every acquisition is its own owner, on the same thread, too: a thread that reads and asks to
-/// write waits for itself.
+/// See the async [`RwLock`](crate::RwLock) for guarantees and limitations. The lock is not
+/// reentrant by default: a thread deadlocks if it requests the write lock while holding a read
+/// lock.
 ///
 /// # Panics
 ///
-/// Every call that talks to the store panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let prices = client.rw_lock("prices");
-/// let (one, two) = (prices.read()?, prices.read()?);
+/// let prices = client.rw_lock("lock:prices");
+/// let (first, second) = (prices.read()?, prices.read()?);
 /// assert!(prices.try_write()?.is_none());
-/// one.release()?;
-/// two.release()?;
+/// first.release()?;
+/// second.release()?;
 /// prices.write()?.downgrade()?.release()?;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RReadWriteLock")]
 #[derive(Clone)]
 pub struct RwLock {
     pub(super) inner: crate::RwLock,
@@ -47,352 +48,399 @@ impl RwLock {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::rw_lock`](super::Client::rw_lock).
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// Takes either side for `lease` and does not renew it; see
-    /// [`fixed_lease`](crate::RwLock::fixed_lease).
+    /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
+    ///
+    /// See the async [`fixed_lease`](crate::RwLock::fixed_lease).
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         let inner = self.inner.fixed_lease(lease);
         Self { inner, ..self }
     }
 
-    /// Takes either side with this TTL and renews it; see [`ttl`](crate::RwLock::ttl).
+    /// Sets the TTL of an automatically renewed lease for read and write locks.
+    ///
+    /// See the async [`ttl`](crate::RwLock::ttl).
+    #[doc(alias = "lockWatchdogTimeout")]
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         let inner = self.inner.ttl(ttl);
         Self { inner, ..self }
     }
 
-    /// Stops renewing after `longest`; see [`max_hold`](crate::RwLock::max_hold).
+    /// Stops renewal once the lock has been held for `longest`.
+    ///
+    /// See the async [`max_hold`](crate::RwLock::max_hold).
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         let inner = self.inner.max_hold(longest);
         Self { inner, ..self }
     }
 
-    /// How long a wait bears a store that does not answer; see [`outage`](crate::RwLock::outage).
+    /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
+    /// while the store is unavailable.
+    ///
+    /// See the async [`outage`](crate::RwLock::outage).
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         let inner = self.inner.outage(longest);
         Self { inner, ..self }
     }
 
-    /// How a busy lock is waited for; see [`wait`](crate::RwLock::wait).
+    /// Sets whether waiters subscribe to release notifications (the default) or poll.
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {
         let inner = self.inner.wait(wait);
         Self { inner, ..self }
     }
 
-    /// Takes either side for `owner`; see [`owner`](crate::RwLock::owner).
+    /// Makes the lock reentrant for `owner`.
+    ///
+    /// See the async [`owner`](crate::RwLock::owner).
+    #[doc(alias = "reentrant")]
     #[must_use]
     pub fn owner(self, owner: &Owner) -> Self {
         let inner = self.inner.owner(owner);
         Self { inner, ..self }
     }
 
-    /// Gives every write hold a fencing token; see [`fenced`](crate::RwLock::fenced).
+    /// Requests a fencing token with each write lock.
+    ///
+    /// See the async [`fenced`](crate::RwLock::fenced).
     #[must_use]
     pub fn fenced(self) -> Self {
         let inner = self.inner.fenced();
         Self { inner, ..self }
     }
 
-    /// Waits until it may read. No [`Interrupt`] ends this wait.
+    /// Acquires a shared read lock, blocking until there is no writer.
+    ///
+    /// To cancel the wait from another thread, use
+    /// [`read_interruptibly`](Self::read_interruptibly).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`read`](crate::RwLock::read).
+    /// Returns the same errors as the async [`read`](crate::RwLock::read).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "readLock")]
     #[track_caller]
     pub fn read(&self) -> Result<ReadGuard> {
         let guard = self.driver.call(self.inner.read())?;
         Ok(ReadGuard::new(guard, &self.driver))
     }
 
-    /// As [`read`](Self::read), until `interrupt` is asked for: then it holds nothing.
+    /// Acquires a read lock, blocking until it is available or `interrupt` is set.
     ///
     /// # Errors
     ///
-    /// [`Interrupted`](crate::Error::Interrupted); otherwise as [`read`](Self::read).
+    /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
+    /// interrupted. Other errors are the same as for [`read`](Self::read).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn read_interruptibly(&self, interrupt: &Interrupt) -> Result<ReadGuard> {
         let guard = self.driver.call(interrupt.unless(self.inner.read()))?;
         Ok(ReadGuard::new(guard, &self.driver))
     }
 
-    /// Takes the read side if it may at this moment.
+    /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_read`](crate::RwLock::try_read).
+    /// Returns the same errors as the async [`try_read`](crate::RwLock::try_read).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
     #[track_caller]
     pub fn try_read(&self) -> Result<Option<ReadGuard>> {
         let guard = self.driver.call(self.inner.try_read())?;
         Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
     }
 
-    /// Waits at most `wait` until it may read.
+    /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_read_for`](crate::RwLock::try_read_for).
+    /// Returns the same errors as the async [`try_read_for`](crate::RwLock::try_read_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
         let guard = self.driver.call(self.inner.try_read_for(wait))?;
         Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
     }
 
-    /// Runs `work` on this thread under a read hold, and gives that back; also when `work` panics.
+    /// Acquires a read lock, runs `work` on the calling thread, and releases the lock.
     ///
-    /// It cannot stop `work` when the hold is lost: `work` must ask its [`Lease`].
+    /// Unlike the async [`with_read`](crate::RwLock::with_read), this cannot cancel `work` if the
+    /// lock is lost, so `work` must check its [`Lease`].
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read); [`Lost`](crate::Error::Lost) if the hold was lost
-    /// before `work` ended.
+    /// Returns the same errors as [`read`](Self::read), and [`Lost`](crate::Error::Lost) if the
+    /// lock is lost before `work` returns. An unconfirmed release is not an error.
     ///
     /// # Panics
     ///
-    /// In asynchronous code, and when `work` does.
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
     #[track_caller]
     pub fn with_read<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.read()?.over(work)
     }
 
-    /// Waits until it may write. No [`Interrupt`] ends this wait.
+    /// Acquires the exclusive write lock, blocking until there is no other reader or writer.
+    ///
+    /// To cancel the wait from another thread, use
+    /// [`write_interruptibly`](Self::write_interruptibly).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`write`](crate::RwLock::write).
+    /// Returns the same errors as the async [`write`](crate::RwLock::write).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "writeLock")]
     #[track_caller]
     pub fn write(&self) -> Result<WriteGuard> {
         let guard = self.driver.call(self.inner.write())?;
         Ok(WriteGuard::new(guard, &self.driver))
     }
 
-    /// As [`write`](Self::write), until `interrupt` is asked for: then it holds nothing.
+    /// Acquires the write lock, blocking until it is available or `interrupt` is set.
     ///
     /// # Errors
     ///
-    /// [`Interrupted`](crate::Error::Interrupted); otherwise as [`write`](Self::write).
+    /// Returns [`Interrupted`](crate::Error::Interrupted), without holding the lock, if the wait is
+    /// interrupted. Other errors are the same as for [`write`](Self::write).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn write_interruptibly(&self, interrupt: &Interrupt) -> Result<WriteGuard> {
         let guard = self.driver.call(interrupt.unless(self.inner.write()))?;
         Ok(WriteGuard::new(guard, &self.driver))
     }
 
-    /// Takes the write side if it may at this moment.
+    /// Attempts to acquire the write lock without waiting, returning `None` if there is another
+    /// reader or writer.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_write`](crate::RwLock::try_write).
+    /// Returns the same errors as the async [`try_write`](crate::RwLock::try_write).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "tryLock")]
     #[track_caller]
     pub fn try_write(&self) -> Result<Option<WriteGuard>> {
         let guard = self.driver.call(self.inner.try_write())?;
         Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
     }
 
-    /// Waits at most `wait` until it may write.
+    /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_write_for`](crate::RwLock::try_write_for).
+    /// Returns the same errors as the async [`try_write_for`](crate::RwLock::try_write_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
         let guard = self.driver.call(self.inner.try_write_for(wait))?;
         Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
     }
 
-    /// Runs `work` on this thread under a write hold, and gives that back; also when `work` panics.
+    /// Acquires the write lock, runs `work` on the calling thread, and releases the lock.
     ///
-    /// It cannot stop `work` when the hold is lost: `work` must ask its [`Lease`].
+    /// Unlike the async [`with_write`](crate::RwLock::with_write), this cannot cancel `work` if the
+    /// lock is lost, so `work` must check its [`Lease`].
     ///
     /// # Errors
     ///
-    /// As [`write`](Self::write); [`Lost`](crate::Error::Lost) if the hold was lost
-    /// before `work` ended.
+    /// Returns the same errors as [`write`](Self::write), and [`Lost`](crate::Error::Lost) if the
+    /// lock is lost before `work` returns. An unconfirmed release is not an error.
     ///
     /// # Panics
     ///
-    /// In asynchronous code, and when `work` does.
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
     #[track_caller]
     pub fn with_write<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.write()?.over(work)
     }
 
-    /// Breaks every hold of both sides and wakes all who wait. Whether there was one.
+    /// Releases all read and write locks regardless of holder, and returns `true` if any was held.
+    ///
+    /// See the async [`force_unlock`](crate::RwLock::force_unlock).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`force_unlock`](crate::RwLock::force_unlock).
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "forceUnlock")]
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.driver.call(self.inner.force_unlock())
     }
 
-    /// Whether anybody reads at this moment.
+    /// Returns `true` if any read lock is currently held, including one held by the writer.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`is_read_locked`](crate::RwLock::is_read_locked).
+    /// Returns the same errors as the async [`is_read_locked`](crate::RwLock::is_read_locked).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "isLocked")]
     #[track_caller]
     pub fn is_read_locked(&self) -> Result<bool> {
         self.driver.call(self.inner.is_read_locked())
     }
 
-    /// Whether anybody writes at this moment.
+    /// Returns `true` if the write lock is currently held.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`is_write_locked`](crate::RwLock::is_write_locked).
+    /// Returns the same errors as the async [`is_write_locked`](crate::RwLock::is_write_locked).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "isLocked")]
     #[track_caller]
     pub fn is_write_locked(&self) -> Result<bool> {
         self.driver.call(self.inner.is_write_locked())
     }
 
-    /// How many times `who` has entered the read side.
+    /// Returns the reentrant read lock count of `who`, a [`HoldId`] or [`Owner`].
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`read_hold_count`](crate::RwLock::read_hold_count).
+    /// Returns the same errors as the async [`read_hold_count`](crate::RwLock::read_hold_count).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "getHoldCount")]
     #[track_caller]
     pub fn read_hold_count(&self, who: &impl Identity) -> Result<u64> {
         self.driver.call(self.inner.read_hold_count(who))
     }
 
-    /// How many times `who` has entered the write side.
+    /// Returns the reentrant write lock count of `who`, a [`HoldId`] or [`Owner`].
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`write_hold_count`](crate::RwLock::write_hold_count).
+    /// Returns the same errors as the async [`write_hold_count`](crate::RwLock::write_hold_count).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "getHoldCount")]
     #[track_caller]
     pub fn write_hold_count(&self, who: &impl Identity) -> Result<u64> {
         self.driver.call(self.inner.write_hold_count(who))
     }
 
-    /// How long the lock lasts if nobody renews or releases anything.
+    /// Returns the remaining TTL of the whole lock, or `None` if it is free or has no expiry.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`remaining`](crate::RwLock::remaining).
+    /// Returns the same errors as the async [`remaining`](crate::RwLock::remaining).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "remainTimeToLive")]
     #[track_caller]
     pub fn remaining(&self) -> Result<Option<Duration>> {
         self.driver.call(self.inner.remaining())
     }
 
-    /// Who reads, who writes, and for how long; none if the lock is free.
+    /// Returns the lock's readers, writer and remaining TTL, or `None` if it is free.
+    ///
+    /// See the async [`status`](crate::RwLock::status).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`status`](crate::RwLock::status).
+    /// Returns the same errors as the async method.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn status(&self) -> Result<Option<Status>> {
         self.driver.call(self.inner.status())
     }
 
-    /// Every hold of either side, the writer's first.
+    /// Returns the lock's holders with the writer first, or an empty list if it is free.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`holders`](crate::RwLock::holders).
+    /// Returns the same errors as the async [`holders`](crate::RwLock::holders).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
     }
 
-    /// Takes over a read hold that another process, or an earlier run, has made.
+    /// Takes over a read lock that another process, or an earlier run, acquired with the ID `hold`.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`adopt_read`](crate::RwLock::adopt_read).
+    /// Returns the same errors as the async [`adopt_read`](crate::RwLock::adopt_read).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn adopt_read(&self, hold: HoldId) -> Result<ReadGuard> {
         let guard = self.driver.call(self.inner.adopt_read(hold))?;
         Ok(ReadGuard::new(guard, &self.driver))
     }
 
-    /// Takes over a write hold that another process, or an earlier run, has made.
+    /// Takes over a write lock that another process, or an earlier run, acquired with the ID
+    /// `hold`.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`adopt_write`](crate::RwLock::adopt_write).
+    /// Returns the same errors as the async [`adopt_write`](crate::RwLock::adopt_write).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn adopt_write(&self, hold: HoldId) -> Result<WriteGuard> {
         let guard = self.driver.call(self.inner.adopt_write(hold))?;

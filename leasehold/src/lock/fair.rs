@@ -1,4 +1,4 @@
-//! In which order waiters get a mutex.
+//! The fair mutex, and the marker types that select a mutex's fairness.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,39 +8,43 @@ use super::mutex::Mutex;
 use crate::engine::{Core, Kind, Request};
 use crate::error::{Error, Result};
 
-/// A [`Mutex`] that goes to who has waited longest, across processes and machines.
+/// A [`Mutex`] that serves waiters in FIFO order across processes and hosts.
 ///
 /// # When not to use it
 ///
-/// Where order does not matter, a [`Mutex`] does as well with less work for the store, and a
-/// waiter that hangs keeps nobody back. Let all who use one name use one kind of mutex: who asks
-/// by an unfair one pushes in, and its release wakes nobody in the queue, who then notice only at
-/// their next sign of life.
+/// If order does not matter, prefer a [`Mutex`]: it puts less load on the store, and a stalled
+/// waiter cannot delay others.
+///
+/// Do not use a fair and an unfair mutex with the same name. The unfair mutex bypasses the queue,
+/// and its release does not notify queued waiters, so they notice it only at their next heartbeat.
 ///
 /// # Fairness
 ///
-/// Waiters stand in a queue at the store in the order in which they asked; only the first is woken
-/// by a release. [`try_lock`] never stands there, and gets the lock only if nobody does. Who gives
-/// up leaves the queue. A waiter that dies, hangs, or cannot reach the store loses its place after
-/// [a while](Mutex::keep_place), and takes a new one at the end if it comes back.
+/// The store queues waiters in arrival order, and a release wakes only the first. [`try_lock`]
+/// never joins the queue, and succeeds only if the lock is free and the queue is empty. A waiter
+/// that times out or is canceled leaves the queue. A waiter that crashes, stalls or cannot reach
+/// the store is removed after the [waiter TTL](Mutex::keep_place), and rejoins at the back if it
+/// recovers.
 ///
-/// A Java client of Redisson is an equal in the queue. One that dies there, however, keeps its
-/// place for as long as its own library says: five minutes, unless it was told how long to wait.
-/// One of ours that dies keeps Java's clients back for longer than ours: see
+/// Redisson clients share the same queue. A crashed Redisson waiter keeps its position until
+/// Redisson's own timeout expires: five minutes, unless it specified a wait time. A crashed
+/// Leasehold waiter delays Redisson clients longer than it delays Leasehold clients; see
 /// [`keep_place`](Mutex::keep_place).
 ///
 /// # Reentrancy
 ///
-/// As a [`Mutex`]: by showing a guard or a named [`owner`](Mutex::owner), who waits for nobody.
+/// As with a [`Mutex`], re-enter through a guard or an [`owner`](Mutex::owner). A reentrant
+/// acquisition bypasses the queue.
 ///
 /// # Cancel safety
 ///
-/// Dropping a future that waits gives its place up, in the background. [`try_lock_for`] gives it up
-/// before it returns, for which a slow store may take up to 250 ms more.
+/// Dropping a waiting future removes it from the queue in the background. When [`try_lock_for`]
+/// times out, it leaves the queue before returning, which can add up to 250 ms if the store is
+/// slow.
 ///
 /// # Limits
 ///
-/// On the local store every waiter keeps a file open.
+/// On the local store, each waiter keeps a file open.
 ///
 /// # Examples
 ///
@@ -48,11 +52,11 @@ use crate::error::{Error, Result};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let mutex = client.fair_mutex("orders:42");
+/// let mutex = client.fair_mutex("lock:orders:42");
 /// let guard = mutex.lock().await?;
 /// let (next, ()) = tokio::join!(mutex.lock(), async {
-///     // Somebody waits: whoever comes now comes behind.
-///     assert!(mutex.try_lock().await.is_ok_and(|got| got.is_none()));
+///     // `try_lock` does not bypass the holder or the queue.
+///     assert!(mutex.try_lock().await.is_ok_and(|guard| guard.is_none()));
 ///     guard.release().await.unwrap();
 /// });
 /// next?.release().await?;
@@ -62,19 +66,26 @@ use crate::error::{Error, Result};
 ///
 /// [`try_lock`]: Mutex::try_lock
 /// [`try_lock_for`]: Mutex::try_lock_for
+#[doc(alias = "RFairLock")]
+#[doc(alias = "RedissonFairLock")]
+#[doc(alias = "FairLock")]
+#[doc(alias = "fifo")]
 pub type FairMutex = Mutex<Fair>;
 
-/// In which order waiters get a [`Mutex`]: [`Unfair`] or [`Fair`]. Nothing else implements it.
+/// The fairness policy of a [`Mutex`]: [`Unfair`] or [`Fair`].
+///
+/// This trait is sealed and cannot be implemented outside this crate.
+#[doc(alias = "Fairness")]
 pub trait Order: Sealed {}
 
-/// Whoever asks first after a release gets the lock.
+/// Marks a mutex that is granted to the first request that arrives after a release.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "nobody has a value of it")]
+#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Unfair {}
 
-/// Whoever has waited longest gets the lock.
+/// Marks a mutex that is granted to waiters in FIFO order.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "nobody has a value of it")]
+#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Fair {}
 
 impl Order for Unfair {}
@@ -89,13 +100,15 @@ mod sealed {
     pub trait Sealed: Copy + std::fmt::Debug + 'static {}
 }
 
-/// Whether who polls does so often enough to keep its place in the queue.
+/// Checks that a polling waiter polls often enough to keep its queue position.
 pub(super) fn check_place(request: &Request) -> Result<()> {
-    let seldom = request.place.as_duration() / 3;
+    let waiter_ttl = request.place.as_duration();
     match &request.polls {
-        Some(backoff) if backoff.longest() > seldom => Err(Error::config(
-            "who polls for a fair mutex must do so every third of the time that its place is kept",
-        )),
+        Some(backoff) if backoff.longest() > waiter_ttl / 3 => Err(Error::config(format!(
+            "the maximum poll interval ({:?}) must not exceed one third of `keep_place` \
+             ({waiter_ttl:?}), or the waiter could lose its queue position",
+            backoff.longest()
+        ))),
         Some(_) | None => Ok(()),
     }
 }
@@ -105,17 +118,24 @@ impl Mutex<Fair> {
         Self::of(Handle::new(core, name), Kind::Fair)
     }
 
-    /// How long a waiter that gives no sign of life keeps its place. 5 s unless set.
+    /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.
     ///
-    /// This, and up to a third of it, is how much longer others may wait when the first in the
-    /// queue dies. The client gives the signs, every third of that time, but not for the one whose
-    /// turn it is: a future that waits and is not polled loses its place, too. At least 150 ms, at
-    /// most an hour. A waiter that [polls](Mutex::wait) must do so every third of that time.
+    /// Defaults to 5 seconds, and must be between 150 ms and one hour. If the first waiter crashes,
+    /// it can delay the others by up to four thirds of the waiter TTL.
     ///
-    /// Java's clients of Redisson do not see the signs. They pass a dead waiter by after six times
-    /// as long, 30 s unless set, and take the place of a living one if their clock is fast by five
-    /// times as long. Where a dead one stood behind one of theirs, it may take up to five minutes
-    /// more.
+    /// The client sends heartbeats every third of the waiter TTL, except for a waiter whose turn
+    /// has come. A waiting future that is no longer polled therefore also loses its position. With
+    /// [`Wait::Poll`](crate::Wait::Poll), the poll interval must not exceed one third of the waiter
+    /// TTL.
+    ///
+    /// # Redisson clients
+    ///
+    /// Redisson clients do not see the heartbeats. They skip a crashed Leasehold waiter after six
+    /// times the waiter TTL (30 seconds by default), or up to five minutes later if it was queued
+    /// behind a Redisson waiter. They also evict a live waiter if their clock is ahead by five
+    /// times the waiter TTL.
+    #[doc(alias = "waiter_ttl")]
+    #[doc(alias = "fairLockWaitTimeout")]
     #[must_use]
     pub fn keep_place(mut self, longest: Duration) -> Self {
         self.handle.place = longest;

@@ -1,6 +1,7 @@
-//! Guards: a hold of a lock, in your hands.
+//! RAII guards that release a lock when dropped.
 //!
-//! All guards are one type, [`Guard`], that says by its parameter of what it is a hold.
+//! Mutexes, read-write locks and leased permits share one type, [`Guard`], whose type parameter
+//! identifies the lock mode.
 
 use std::fmt;
 use std::fs::File;
@@ -11,47 +12,54 @@ use std::time::Duration;
 use super::Lease;
 use crate::engine::{Core, Grant, Hold, Kind, Patience, Request, Stake};
 use crate::error::{Error, Result};
+use crate::model::lease::NOT_IN_STORE;
 use crate::model::{HoldId, LeaseTerm, Stay, Token, Ttl};
 use crate::op::renew::Renewal;
 
-/// A hold of a [`Mutex`](crate::Mutex), given back when dropped. See [`Guard`].
+/// A [`Guard`] that releases a [`Mutex`](crate::Mutex) when dropped.
 pub type MutexGuard = Guard<Exclusive>;
 
-/// A hold of the read side of a [`RwLock`](crate::RwLock), given back when dropped. See [`Guard`].
+/// A [`Guard`] that releases a read lock on a [`RwLock`](crate::RwLock) when dropped.
+#[doc(alias = "RwLockReadGuard")]
 pub type ReadGuard = Guard<Reading>;
 
-/// A hold of the write side of a [`RwLock`](crate::RwLock), given back when dropped. See [`Guard`].
+/// A [`Guard`] that releases the write lock on a [`RwLock`](crate::RwLock) when dropped.
+#[doc(alias = "RwLockWriteGuard")]
 pub type WriteGuard = Guard<Writing>;
 
-/// One or several permits of a [`PermitSemaphore`](crate::PermitSemaphore), given back when
-/// dropped. See [`Guard`].
+/// A [`Guard`] that releases one or more [`PermitSemaphore`](crate::PermitSemaphore) permits when
+/// dropped.
+#[doc(alias = "SemaphorePermit")]
 pub type Permit = Guard<Leased>;
 
 /// Marks the guards of a [`Mutex`](crate::Mutex).
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "nobody has a value of it")]
+#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Exclusive {}
 
 /// Marks the guards of a [`PermitSemaphore`](crate::PermitSemaphore).
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "nobody has a value of it")]
+#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Leased {}
 
-/// Marks the guards of readers.
+/// Marks the read guards of a [`RwLock`](crate::RwLock).
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "nobody has a value of it")]
+#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Reading {}
 
-/// Marks the guards of writers.
+/// Marks the write guards of a [`RwLock`](crate::RwLock).
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "nobody has a value of it")]
+#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Writing {}
 
 /// Marks the guards that a [`MultiGuard`](crate::MultiGuard) keeps, of whatever kind.
 #[derive(Debug)]
 pub(super) enum Any {}
 
-/// Of what a guard is a hold. Nothing else implements it.
+/// The lock mode of a [`Guard`]: [`Exclusive`], [`Reading`], [`Writing`] or [`Leased`].
+///
+/// This trait is sealed and cannot be implemented outside this crate.
+#[doc(alias = "LockMode")]
 pub trait Side: Named {}
 
 impl Side for Any {}
@@ -90,23 +98,30 @@ mod sealed {
     }
 }
 
-/// A hold of a lock, given back when dropped.
+/// An RAII guard that releases its lock when dropped.
 ///
-/// It guards no data: a lock over a network can be lost while you hold it. Watch [`lost`]
-/// or work inside [`with`], and let the resource check a token where a late write does harm.
+/// The guard wraps no data, because a distributed lock can be lost while its guard exists. Watch
+/// [`lost`] or run the critical section in [`with`]. If a delayed write could cause damage, have
+/// the resource check a [fencing token](Self::token).
 ///
 /// # Release
 ///
-/// In order of preference: [`with`] releases and reports; [`release`] reports; dropping the guard
-/// stops the renewal at once and queues the release, which a task of the client sends. Dropping
-/// needs no runtime, never blocks and never fails. If the client's runtime has ended, the lock
-/// stays until its TTL. Several guards of one hold come from [`reenter`]; the last one releases.
+/// There are three ways to release a lock, in order of preference:
+///
+/// - [`with`] releases it automatically and reports whether it was lost.
+/// - [`release`] waits for the store's reply and reports whether the lock was lost.
+/// - Dropping the guard stops renewal immediately and queues the release for a background task.
+///   This needs no runtime context, never blocks and never fails. If the client's runtime has shut
+///   down, the lock stays held until its TTL expires.
+///
+/// If [`reenter`] has created several guards, only the last remaining one releases the lock.
 ///
 /// [`lost`]: Self::lost
 /// [`with`]: crate::Mutex::with
 /// [`release`]: Self::release
 /// [`reenter`]: Self::reenter
-#[must_use = "the lock is given back when the guard is dropped"]
+#[doc(alias = "LockGuard")]
+#[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct Guard<S: Side> {
     held: Arc<Held>,
@@ -163,26 +178,31 @@ impl<S: Side> Guard<S> {
         Self { held, side }
     }
 
-    /// Gives the lock back, and says whether it was held all the while.
+    /// Releases the lock, returning an error if it had been lost.
     ///
-    /// Repeats the request while no answer comes, for as long as the client's call timeout. After
-    /// that, the client goes on trying in the background for as long as the TTL may keep the lock.
-    /// A release whose answer got lost and that finds nothing when repeated counts as released; if
-    /// somebody broke the lock in just that moment, you are not told.
+    /// The client retries for up to the [call timeout](crate::ClientBuilder::call_timeout), and
+    /// then in the background until the TTL must have expired. If a reply is lost and the retry
+    /// finds the lock gone, the release counts as successful, so a force-unlock at that moment goes
+    /// undetected.
     ///
-    /// With other guards from [`reenter`](Self::reenter) around, this one just goes. With other
-    /// entries of its [owner](crate::Owner) around, it takes one off the count at the store.
+    /// If other guards from [`reenter`](Self::reenter) exist, this only drops the guard. If the
+    /// [owner](crate::Owner) acquired the lock more than once, this decrements the hold count in
+    /// the store.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if the hold had ended before. [`Error::Timeout`], [`Error::Unavailable`]
-    /// and [`Error::Refused`] if the store did not take the release yet. [`Error::Closed`] after
-    /// the client was closed: the client still releases the lock in the background, and retries
-    /// for one call timeout.
+    /// - [`Error::Lost`] if the lock was lost before the release.
+    /// - [`Error::Timeout`], [`Error::Unavailable`] or [`Error::Refused`] if the store has not
+    ///   confirmed the release yet.
+    /// - [`Error::Closed`] if the client is closed. It still releases the lock in the background,
+    ///   retrying for one call timeout.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future loses the answer, not the release: the client finishes it.
+    /// If the future is dropped, the client finishes the release in the background and discards the
+    /// result.
+    #[doc(alias = "unlock")]
+    #[doc(alias = "unlockAsync")]
     pub async fn release(self) -> Result<()> {
         let Some(mut last) = Arc::into_inner(self.held) else {
             return Ok(());
@@ -195,34 +215,39 @@ impl<S: Side> Guard<S> {
         }
     }
 
-    /// Whether the hold is inside its lease, so that nobody else can have the lock.
+    /// Returns `true` if the lease is still valid.
+    ///
+    /// This checks local state and sends no request, so it reflects a force-unlock or data loss
+    /// only after the client has detected it.
+    #[doc(alias = "is_valid")]
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.lease().is_held()
     }
 
-    /// Returns when the hold is lost; at once if it is lost already.
+    /// Waits until the lock is lost, returning immediately if it already is.
     ///
-    /// Lost means: the store said so, or the lease ran out without a renewal. It is latched.
+    /// A lock is lost when the store reports that it is no longer held, or when its lease expires
+    /// without a renewal. Loss is permanent.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
     pub async fn lost(&self) {
         self.held.seen.lost().await;
     }
 
-    /// The lease, to be passed to whoever works under this hold.
+    /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.
     #[must_use]
     pub fn lease(&self) -> Lease {
         Lease::of(&self.held.seen)
     }
 
-    /// Runs `work` until it is done or the hold is lost; then `work` is dropped.
+    /// Runs `work`, canceling it if the lock is lost first.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] when the hold was lost first.
+    /// Returns [`Error::Lost`] if the lock is lost before `work` completes.
     ///
     /// # Examples
     ///
@@ -230,7 +255,7 @@ impl<S: Side> Guard<S> {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
     /// let client = leasehold::Client::memory();
-    /// let guard = client.mutex("report").lock().await?;
+    /// let guard = client.mutex("lock:report").lock().await?;
     /// let sum = guard.while_held(async { 40 + 2 }).await?;
     /// assert_eq!(sum, 42);
     /// guard.release().await?;
@@ -252,7 +277,8 @@ impl<S: Side> Guard<S> {
         }
     }
 
-    /// The name of the lock, as its [`Mutex`](crate::Mutex::name) has it.
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
         let (core, name) = (&self.held.core, self.held.seen.claim.name.as_str());
@@ -260,35 +286,46 @@ impl<S: Side> Guard<S> {
         name.strip_prefix(prefix).unwrap_or(name)
     }
 
-    /// The identity of this hold, as it stands at the store.
+    /// Returns the ID that identifies this acquisition in the store.
     #[must_use]
     pub fn hold_id(&self) -> &HoldId {
         &self.held.seen.claim.id
     }
 
-    /// The fencing token of this hold; none unless the mutex was [`fenced`](crate::Mutex::fenced).
+    /// Returns the fencing token, or `None` if the lock was acquired without one.
     ///
-    /// It stays the same for as long as the hold lasts, also in what [`reenter`](Self::reenter)
-    /// gives, and is still told after a loss: a write that carries it is then refused by a
-    /// resource that has seen the next one's.
+    /// Enable tokens with [`fenced`](crate::Mutex::fenced). The token does not change while the
+    /// lock is held, and guards from [`reenter`](Self::reenter) share it. It is still returned
+    /// after the lock is lost; a resource that has seen the next holder's token then rejects writes
+    /// that carry this one.
+    #[doc(alias = "fencing_token")]
+    #[doc(alias = "getToken")]
     #[must_use]
     pub fn token(&self) -> Option<Token> {
         self.held.seen.token
     }
 
-    /// Lets a fixed lease last for `lease` from now. Never shortens it.
+    /// Extends a fixed lease so that it lasts for at least `lease` from now.
+    ///
+    /// This never shortens the lease.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for a lease that is renewed anyway or a length that cannot work;
-    /// [`Error::Lost`] if the hold has ended. After [`Error::Timeout`] or [`Error::Unavailable`]
-    /// the lease may or may not have been extended; it is [uncertain] until the next answer.
+    /// - [`Error::Config`] if the lease is renewed automatically, or if `lease` is not between
+    ///   10 ms and 100 years.
+    /// - [`Error::Lost`] if the lock is no longer held.
+    /// - [`Error::Timeout`] or [`Error::Unavailable`] if the store did not confirm the request. The
+    ///   lease may or may not have been extended, and is [uncertain] until the next reply.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves the lease as it was or extended; only the former is relied upon.
+    /// If the future is dropped, the store may still extend the lease, but the client keeps the
+    /// previous deadline.
     ///
     /// [uncertain]: crate::LeaseState::Uncertain
+    #[doc(alias = "renew")]
+    #[doc(alias = "refresh")]
+    #[doc(alias = "updateLeaseTime")]
     pub async fn extend(&self, lease: Duration) -> Result<()> {
         extend(&self.held.core, &self.held.seen, lease).await
     }
@@ -305,24 +342,29 @@ impl<S: Side> Guard<S> {
             .shared
             .renew(hold.claim.kind, renewal, core.call_limit());
         if !core.shared.life.while_open(look).await? {
-            hold.lose("the store no longer had it");
+            hold.lose(NOT_IN_STORE);
         }
         hold.loss()
             .map_or(Ok(()), |reason| Err(Error::Lost(reason)))
     }
 
-    /// Another guard of the same hold. The lock is given back when the last one goes.
+    /// Returns another guard for the same acquisition.
     ///
-    /// This is re-entry by showing that you hold: nothing is sent, and the count at the store
-    /// stays as it is. A second [`lock`](crate::Mutex::lock) would wait for the first.
+    /// The lock stays held until the last guard is released or dropped. This sends no request and
+    /// does not change the hold count in the store. In contrast, a second
+    /// [`lock`](crate::Mutex::lock) without an owner would wait for this guard.
+    #[doc(alias = "reentrant")]
     pub fn reenter(&self) -> Self {
         Self::of(Arc::clone(&self.held))
     }
 
-    /// Lets the hold go on without this client: it is no longer renewed, lives by its TTL alone,
-    /// and nobody releases it on drop. Returns its identity.
+    /// Consumes the guard without releasing the lock, and returns the hold ID.
     ///
-    /// Other guards of the same hold no longer release it either, those of its owner included.
+    /// Renewal stops, so the lock expires with its TTL unless a client
+    /// [adopts](crate::Mutex::adopt) it. Other guards that share this lease, including those of the
+    /// same owner, no longer release the lock either.
+    #[doc(alias = "detach")]
+    #[doc(alias = "leak")]
     #[must_use]
     pub fn forget(self) -> HoldId {
         let hold = &self.held.seen;
@@ -330,12 +372,14 @@ impl<S: Side> Guard<S> {
         hold.claim.id.clone()
     }
 
-    /// On the local store, a descriptor whose OS lock keeps this hold alive, for a child process
-    /// to inherit: the hold then lasts until the child has closed it, too. None on other stores.
+    /// Returns the file whose OS lock keeps this lock held, or `None` if the store is not local.
+    ///
+    /// If a child process inherits the file descriptor, the OS lock lasts until the child has also
+    /// closed it. See [`hand_over`](Self::hand_over).
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] if the descriptor cannot be copied.
+    /// Returns [`Error::Unavailable`] if the file descriptor cannot be duplicated.
     pub fn hold_file(&self) -> Result<Option<File>> {
         self.held
             .seen
@@ -346,14 +390,18 @@ impl<S: Side> Guard<S> {
             .transpose()
     }
 
-    /// As [`release`](Self::release), unless another process still has the [hold file] open: then
-    /// the lock stays until that process closes it. Whether it stays.
+    /// Transfers the lock to a process that inherited its file, or releases it if there is none.
+    ///
+    /// Returns `true` if another process has the [hold file] open, in which case the lock stays
+    /// held until that process closes it. Otherwise, behaves like [`release`](Self::release) and
+    /// returns `false`.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// Returns the same errors as [`release`](Self::release).
     ///
     /// [hold file]: Self::hold_file
+    #[doc(alias = "transfer")]
     pub async fn hand_over(self) -> Result<bool> {
         let hold = &self.held.seen;
         let inherited = |binding: &crate::store::Binding| binding.yield_to_others();
@@ -371,7 +419,11 @@ impl<S: Side> Guard<S> {
 pub(super) async fn extend(core: &Arc<Core>, hold: &Arc<Hold>, lease: Duration) -> Result<()> {
     let ttl = Ttl::fixed(lease)?;
     if matches!(hold.term(), LeaseTerm::Renewed { .. }) {
-        return Err(Error::config("a renewed lease is not extended by hand"));
+        return Err(Error::config(format!(
+            "cannot extend lock {:?}: its lease is renewed automatically; acquire it with \
+             `fixed_lease` to extend it manually",
+            hold.claim.name
+        )));
     }
     if let Some(reason) = hold.loss() {
         return Err(Error::Lost(reason));
@@ -391,7 +443,7 @@ pub(super) async fn extend(core: &Arc<Core>, hold: &Arc<Hold>, lease: Duration) 
             hold.confirmed(asked, Some(ttl));
             core.shared.watch(hold, core.shared.clock.now());
         }
-        Ok(false) => hold.lose("the store no longer had it"),
+        Ok(false) => hold.lose(NOT_IN_STORE),
         Err(error) => {
             hold.distrust();
             if !matches!(error, Error::Closed(_)) {
@@ -407,22 +459,21 @@ pub(super) async fn extend(core: &Arc<Core>, hold: &Arc<Hold>, lease: Duration) 
 }
 
 impl WriteGuard {
-    /// Becomes a read hold with the same lease, and lets other readers in.
+    /// Downgrades the write lock to a read lock, without letting another writer in between.
     ///
-    /// Nobody writes in between.
-    ///
-    /// With other guards or entries of the same write hold around, that one stays until they go,
-    /// and so others stay out. A [`max_hold`](crate::RwLock::max_hold) counts anew.
+    /// The read lock has the same lease, except that [`max_hold`](crate::RwLock::max_hold)
+    /// restarts. Other readers can then acquire the lock. If the write lock was re-entered, it
+    /// keeps excluding them until its remaining guards are released.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if either hold ended meanwhile; otherwise as
-    /// [`try_read`](crate::RwLock::try_read). After an error nothing is held: what was is given
-    /// back in the background.
+    /// Returns the same errors as [`try_read`](crate::RwLock::try_read), and [`Error::Lost`] if
+    /// either lock is lost during the call. After an error, the client releases both locks in the
+    /// background.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future gives both holds back.
+    /// Dropping the future releases both the write lock and the read lock.
     pub async fn downgrade(self) -> Result<ReadGuard> {
         let (core, hold) = (Arc::clone(&self.held.core), &self.held.seen);
         if let Some(reason) = hold.loss() {
@@ -447,7 +498,7 @@ impl WriteGuard {
             downgrades: Some(Box::new(hold.claim.id.clone())),
         };
         let Some(grant) = core.acquire(&request, Patience::Once).await? else {
-            return Err(Error::Lost("the store no longer had it"));
+            return Err(Error::Lost(NOT_IN_STORE));
         };
         let reader = ReadGuard::new(core, grant);
         if Arc::strong_count(&self.held) > 1 {

@@ -1,4 +1,4 @@
-//! What the handles of all kinds of locks have in common: a client, a name, and settings.
+//! The client reference, name and settings that all lock handles have in common.
 
 use std::fmt;
 use std::sync::Arc;
@@ -84,9 +84,11 @@ impl Handle {
                 .as_ref()
                 .is_some_and(|grant| grant.hold.token.is_none())
         {
-            return Err(Error::config(
-                "the owner's first entry has no fencing token",
-            ));
+            return Err(Error::config(format!(
+                "the owner already holds lock {:?} without a fencing token; set `fenced` on its \
+                 first acquisition too",
+                self.name
+            )));
         }
         Ok(grant)
     }
@@ -100,19 +102,28 @@ impl Handle {
         if owner.belongs_to(self.core.id) {
             Ok(())
         } else {
-            Err(Error::config("the owner belongs to another client"))
+            Err(Error::config(format!(
+                "the owner used for lock {:?} belongs to another client; create the owner and the \
+                 lock handle from the same client",
+                self.name
+            )))
         }
     }
 
     /// Refuses settings that a hold made by somebody else cannot have.
     pub(super) fn check_adopter(&self) -> Result<()> {
         if self.owner.is_some() {
-            return Err(Error::config("an adopted hold is no owner's"));
+            return Err(Error::config(format!(
+                "cannot adopt lock {:?} with `owner` set; use a handle without an owner",
+                self.name
+            )));
         }
         if self.fenced {
-            return Err(Error::config(
-                "an adopted hold gets no fencing token: whoever took it has the one that it has",
-            ));
+            return Err(Error::config(format!(
+                "cannot adopt lock {:?} with `fenced` set, because adopting issues no new fencing \
+                 token; get the token from the previous holder",
+                self.name
+            )));
         }
         Ok(())
     }
@@ -123,7 +134,8 @@ impl Handle {
         let term = match self.lease {
             Length::Fixed(_) if max_hold.is_some() => {
                 return Err(Error::config(
-                    "a fixed lease is not renewed, so it has no max_hold",
+                    "`max_hold` cannot be combined with `fixed_lease`: it limits renewal, and a \
+                     fixed lease is not renewed",
                 ));
             }
             Length::Fixed(lease) => LeaseTerm::Fixed(Ttl::fixed(lease)?),
@@ -132,8 +144,11 @@ impl Handle {
                 max_hold,
             },
         };
-        if max_hold == Some(Duration::ZERO) || self.outage.is_zero() {
-            return Err(Error::config("max_hold and outage must be more than zero"));
+        if max_hold == Some(Duration::ZERO) {
+            return Err(Error::config("`max_hold` must be greater than zero"));
+        }
+        if self.outage.is_zero() {
+            return Err(Error::config("`outage` must be greater than zero"));
         }
         if let Some(backoff) = &self.polls {
             backoff.check()?;
@@ -142,7 +157,8 @@ impl Handle {
             self.check_owner(owner)?;
             if max_hold.is_some() {
                 return Err(Error::config(
-                    "an owner's lease is shared by its entries, so it has no max_hold",
+                    "`max_hold` cannot be combined with `owner`, because reentrant acquisitions \
+                     share one lease",
                 ));
             }
         }

@@ -1,4 +1,4 @@
-//! Who holds a lock.
+//! Details of a lock's holders and waiters.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -9,32 +9,33 @@ use crate::error::Result;
 use crate::model::{ClientId, HoldId};
 use crate::op::record::Record;
 
-/// One hold of a lock, or one who waits for it, and what its client says of itself.
+/// A holder or waiter of a lock, with details of its client.
 ///
-/// What is not known is `None`: of a holder in another language, of one whose record may not be
-/// read, and of one that has held for long after it died. Nobody checks what a client says, so
-/// this is for people; no program should decide by it.
+/// The details (`host`, `pid`, `program`, `label` and `since`) come from a record that each
+/// Leasehold client writes to the store. They are `None` if the holder uses another library, if the
+/// record cannot be read, or if it expired after the client crashed. Records are not verified, so
+/// use them only for diagnostics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
-    /// The identity of the hold, as it stands at the store.
+    /// The ID that identifies this acquisition in the store.
     pub hold: HoldId,
-    /// How many times it was entered; 0 for one who waits.
+    /// The reentrant hold count or number of permits held, or 0 for a waiter.
     pub count: u64,
-    /// Whether nobody else may hold beside it: not so for who reads, or has a permit.
+    /// Whether this holder excludes all others. This is `false` for readers and permit holders.
     pub exclusive: bool,
-    /// What is left of a lease of its own, which a permit may have; others share that of the
-    /// [lock](crate::Status::remaining).
+    /// The remaining TTL of a permit or read lock that has its own lease. Other holders share the
+    /// [lock's TTL](crate::Status::remaining).
     pub remaining: Option<Duration>,
-    /// The name of the machine.
+    /// The client's hostname.
     pub host: Option<String>,
-    /// The process on that machine.
+    /// The client's process ID.
     pub pid: Option<u32>,
-    /// The file name of the program.
+    /// The file name of the client's executable.
     pub program: Option<String>,
-    /// What [`ClientBuilder::label`](crate::ClientBuilder::label) said.
+    /// The label set with [`ClientBuilder::label`](crate::ClientBuilder::label).
     pub label: Option<String>,
-    /// Since when the client is there, on the store's clock. The hold may be younger.
+    /// When the client connected, by the store's clock. It may have acquired the lock later.
     pub since: Option<SystemTime>,
 }
 

@@ -1,4 +1,4 @@
-//! The lease of a hold, for those who work under it.
+//! A read-only view of a lock's lease.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use crate::engine::{Hold, Quorum};
 use crate::error::{Error, Result};
-use crate::model::lease::LeaseState;
+use crate::model::lease::{LeaseState, RAN_OUT};
 
-/// What is known of a hold: state, time left, and the signal of its loss. Cheap to clone.
+/// A read-only view of a lock's lease, for checking its remaining time and detecting its loss.
 ///
-/// That of a [`MultiGuard`](crate::MultiGuard) speaks for all its holds: it is lost when one is.
-/// That of a [`RedLockGuard`](crate::RedLockGuard) is lost when most servers no longer have it.
+/// A `Lease` is cheap to clone and does not keep the lock held: once the guard releases the lock,
+/// the state is [`LeaseState::Released`].
 ///
-/// A lease keeps nothing alive: when the guard is gone, it says [`LeaseState::Released`]. It tells
-/// you when to stop; it does not make a slow write harmless. For that, the resource must check a
-/// fencing token.
+/// The lease of a [`MultiGuard`](crate::MultiGuard) is lost when any of its locks is lost. The
+/// lease of a [`RedLockGuard`](crate::RedLockGuard) is lost when the lock is no longer held on a
+/// majority of the servers.
+///
+/// A lease tells you when to stop, but cannot prevent a delayed write from arriving after the lock
+/// is lost. For that, the resource must check a [fencing token](crate::manual::fencing).
 #[derive(Clone)]
 pub struct Lease {
     holds: Holds,
@@ -59,13 +62,14 @@ impl Lease {
         ask!(self, holds => holds.deadline())
     }
 
-    /// How much the hold may be relied upon at this moment.
+    /// Returns the current state of the lease.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         ask!(self, holds => holds.state())
     }
 
-    /// Whether the hold is inside its lease: neither lost nor given back.
+    /// Returns `true` if the lease is still valid: the lock has been neither lost nor released.
+    #[doc(alias = "is_valid")]
     #[must_use]
     pub fn is_held(&self) -> bool {
         match self.state() {
@@ -74,18 +78,21 @@ impl Lease {
         }
     }
 
-    /// How long the hold may be relied upon if nothing renews it. Zero once it is lost.
+    /// Returns how long the lease stays valid without another renewal, or zero once it is lost.
     ///
-    /// Counted from before the last request that the store confirmed, less 1 % and 2 ms.
+    /// The lease is measured from just before the client sent the last confirmed request, minus a
+    /// safety margin of 1% of the TTL plus 2 ms.
+    #[doc(alias = "validity_time")]
+    #[doc(alias = "getLeaseTime")]
     #[must_use]
     pub fn remaining(&self) -> Duration {
         ask!(self, holds => holds.remaining())
     }
 
-    /// Why background renewal is failing, such as the server's error reply. `None` once a renewal
-    /// succeeds; still available after the lease has expired.
+    /// Returns the error that is causing background renewal to fail, if any.
     ///
-    /// For a lease of several holds, this is the error of the first one that has any.
+    /// A successful renewal clears the error; expiry of the lease does not. If the lease covers
+    /// several locks, this returns the error of the first lock that has one.
     #[must_use]
     pub fn renewal_error(&self) -> Option<Error> {
         match &self.holds {
@@ -94,33 +101,36 @@ impl Lease {
         }
     }
 
-    /// Returns when the hold is lost; at once if it is lost already.
+    /// Waits until the lock is lost, completing immediately if it already is.
     ///
-    /// Giving the hold back is no loss: after that, this never returns.
+    /// A release is not a loss: once the lock is released, this future never completes.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe. The loss is latched, so a later call returns at once.
+    /// This method is cancel safe. Loss is permanent, so a later call still observes it.
     pub async fn lost(&self) {
         ask!(self, holds => holds.lost().await);
     }
 
-    /// Returns when at most `margin` of the lease is left, or nothing is held any more.
+    /// Waits until at most `margin` of the lease remains, or the lock is lost or released.
     ///
-    /// The time to stop for work that needs `margin` to stop. A renewal moves it.
+    /// Use this to start a graceful shutdown that takes up to `margin`. Each renewal postpones the
+    /// deadline.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
+    #[doc(alias = "expires_within")]
     pub async fn ends_within(&self, margin: Duration) {
         ask!(self, holds => holds.ends_within(margin).await);
     }
 
-    /// Runs `work` until it is done or nothing is held any more; then `work` is dropped.
+    /// Runs `work`, canceling it if the lock is lost or released first.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] when the hold ended first, or was found to have ended with `work`.
+    /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
+    /// completes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         let done = tokio::select! {
             biased;
@@ -130,7 +140,7 @@ impl Lease {
         let over = || ask!(self, holds => holds.over());
         match (done, self.loss().or_else(over)) {
             (Some(done), None) => Ok(done),
-            (_, reason) => Err(Error::Lost(reason.unwrap_or("its lease ran out"))),
+            (_, reason) => Err(Error::Lost(reason.unwrap_or(RAN_OUT))),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The faces: what a user takes in hand.
+//! The public lock types: handles, guards, leases and status reports.
 
 mod counter;
 pub mod fair;

@@ -1,4 +1,4 @@
-//! The reentrant lock.
+//! The distributed mutex.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -15,33 +15,39 @@ use crate::model::{HoldId, Identity, LockKind, Owner, Wait, Who, Wire};
 use crate::op::queue::Keys;
 use crate::op::{fair, mutex, plain};
 
-/// A lock with one holder at a time, across processes and machines.
+/// A distributed lock with one holder at a time, across processes and hosts.
+///
+/// Create a handle with [`Client::mutex`](crate::Client::mutex). Each acquisition is called a
+/// *hold*, and is identified by a [`HoldId`].
 ///
 /// # When not to use it
 ///
-/// Inside one process, `tokio::sync::Mutex` is faster and cannot be lost. Where a write that comes
-/// late does harm, a lease is not enough: the resource must refuse it, by a fencing token or a
-/// condition of its own. Where one server is not available enough, see the manual's guarantees.
+/// Within a single process, `tokio::sync::Mutex` is faster and cannot be lost. If a delayed write
+/// from a previous holder could cause damage, a lease alone is not enough: the resource must reject
+/// that write with a [fencing token](Self::fenced) or a conditional update. If you need higher
+/// availability than one server provides, see the [guarantees](crate::manual::guarantees).
 ///
 /// # Lease
 ///
-/// The lock lives on the server for its TTL (30 s unless set) and is renewed every third of it
-/// until it is released. [`fixed_lease`] takes it for a time that is not renewed.
+/// The lock has a [TTL](Self::ttl), 30 seconds by default. The client renews it every third of the
+/// TTL until the lock is released. Use [`fixed_lease`] for a lease that is not renewed.
 ///
 /// # Reentrancy
 ///
-/// Every acquisition is its own owner: a second `lock()` in the same task waits for the first.
-/// [`MutexGuard::reenter`] enters again, and so does a handle with the same [`owner`](Self::owner).
+/// The mutex is not reentrant by default: a second `lock()` waits for the first guard to be
+/// released, even in the same task. To re-enter, use [`MutexGuard::reenter`] or handles with the
+/// same [`owner`](Self::owner).
 ///
 /// # Fairness
 ///
-/// Waiters of one client that wait in the same way go in order. Between clients whoever asks first
-/// after a release gets it. A [`FairMutex`](crate::FairMutex) keeps the order between them, too.
+/// Within a client, waiters with the same [wait strategy](Self::wait) are served in FIFO order.
+/// Across clients, the first request to arrive after a release wins. Use a
+/// [`FairMutex`](crate::FairMutex) for FIFO order across clients.
 ///
 /// # Settings
 ///
-/// Setters consume and return the handle, and never fail: the first call that takes the lock
-/// reports a setting that cannot work as [`Error::Config`], before anything is sent.
+/// Setters consume and return the handle, and never fail. An invalid setting is reported as
+/// [`Error::Config`] when you acquire the lock, before any request is sent.
 ///
 /// # Examples
 ///
@@ -51,7 +57,7 @@ use crate::op::{fair, mutex, plain};
 /// use std::time::Duration;
 ///
 /// let client = leasehold::Client::memory();
-/// let mutex = client.mutex("orders:42");
+/// let mutex = client.mutex("lock:orders:42");
 /// let guard = mutex.lock().await?;
 /// assert!(mutex.try_lock().await?.is_none());
 /// assert!(mutex.try_lock_for(Duration::from_millis(20)).await?.is_none());
@@ -63,6 +69,9 @@ use crate::op::{fair, mutex, plain};
 /// ```
 ///
 /// [`fixed_lease`]: Self::fixed_lease
+#[doc(alias = "RLock")]
+#[doc(alias = "RedissonLock")]
+#[doc(alias = "DistributedLock")]
 #[derive(Clone)]
 pub struct Mutex<O: Order = Unfair> {
     pub(super) handle: Handle,
@@ -83,9 +92,9 @@ impl Mutex {
         Self::of(handle, kind)
     }
 
-    /// In which format the lock is kept, and so with whose libraries it is shared.
+    /// Sets the key format, which determines the other libraries that can share this lock.
     ///
-    /// All who use one name must use one format.
+    /// Defaults to Redisson's hash format. All clients of a lock must use the same format.
     ///
     /// # Examples
     ///
@@ -95,12 +104,14 @@ impl Mutex {
     /// use leasehold::{Client, Wire};
     ///
     /// let client = Client::memory();
-    /// // SET orders:42 TOKEN NX PX 30000
-    /// let guard = client.mutex("orders:42").wire(Wire::Plain).lock().await?;
+    /// // SET lock:orders:42 TOKEN NX PX 30000
+    /// let guard = client.mutex("lock:orders:42").wire(Wire::Plain).lock().await?;
     /// guard.release().await?;
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "key_format")]
+    #[doc(alias = "SETNX")]
     #[must_use]
     pub fn wire(mut self, wire: Wire) -> Self {
         self.kind = Kind::of_mutex(wire);
@@ -118,59 +129,84 @@ impl<O: Order> Mutex<O> {
         }
     }
 
-    /// The name that was given to [`Client::mutex`](crate::Client::mutex).
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// Takes the lock for `lease` and does not renew it, as Redisson's `leaseTime`.
+    /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
     ///
-    /// Undoes an earlier [`ttl`](Self::ttl). At least 10 ms, at most a hundred years.
+    /// `lease` must be between 10 ms and 100 years. Overrides an earlier [`ttl`](Self::ttl).
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(mut self, lease: Duration) -> Self {
         self.handle.lease = Length::Fixed(lease);
         self
     }
 
-    /// Takes the lock with this TTL and renews it every third of it. 30 s unless set.
+    /// Sets the TTL of an automatically renewed lease.
     ///
-    /// This is how long others wait when a holder dies. Undoes an earlier
-    /// [`fixed_lease`](Self::fixed_lease). At least 150 ms.
+    /// The client renews the lease every third of the TTL. If the holder crashes, other clients
+    /// wait up to one TTL for the lock.
+    ///
+    /// Defaults to 30 seconds, and must be between 150 ms and 100 years. Overrides an earlier
+    /// [`fixed_lease`](Self::fixed_lease).
+    #[doc(alias = "lockWatchdogTimeout")]
+    #[doc(alias = "watchdog")]
+    #[doc(alias = "auto_renew")]
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.handle.lease = Length::Renewed(ttl);
         self
     }
 
-    /// Stops renewing when the lock was held for `longest`; it is then lost within one TTL.
+    /// Stops renewal once the lock has been held for `longest`.
+    ///
+    /// The lock is then lost within one TTL. By default there is no limit. `longest` must be
+    /// greater than zero, and cannot be combined with [`fixed_lease`](Self::fixed_lease) or
+    /// [`owner`](Self::owner).
     #[must_use]
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.handle.max_hold = Some(longest);
         self
     }
 
-    /// How long [`lock`](Self::lock) bears a store that does not answer. 30 s unless set.
+    /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
+    /// unavailable.
+    ///
+    /// Defaults to 30 seconds, and must be greater than zero. It does not limit the wait for a busy
+    /// lock; use [`try_lock_for`](Self::try_lock_for) for that.
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(mut self, longest: Duration) -> Self {
         self.handle.outage = longest;
         self
     }
 
-    /// How a busy lock is waited for: told by the store, or asking again and again.
+    /// Sets whether waiters subscribe to release notifications (the default) or poll.
+    #[doc(alias = "getSpinLock")]
+    #[doc(alias = "RSpinLock")]
+    #[doc(alias = "spin_lock")]
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
         self.handle.polls = wait.polls();
         self
     }
 
-    /// Takes the lock for `owner`, who enters again at once where it holds already.
+    /// Makes the lock reentrant for `owner`.
     ///
-    /// Each entry is counted at the store and has a guard of its own; the lock is free when the
-    /// last one is given back. All entries share one lease: it is lost for all of them, it is
-    /// renewed from the first entry without a [`fixed_lease`](Self::fixed_lease) to the end, and
-    /// no entry shortens it. An owner of another client, and a [`max_hold`](Self::max_hold), are
-    /// refused as [`Error::Config`].
+    /// If `owner` already holds the lock, acquiring it again succeeds without waiting. Each
+    /// acquisition increments the hold count in the store and returns its own guard. The lock
+    /// becomes free when the last guard is released.
+    ///
+    /// All of these guards share one lease, so they lose the lock together. Re-entering never
+    /// shortens the lease. Renewal starts with the first acquisition that has no
+    /// [`fixed_lease`](Self::fixed_lease), and continues until the last release.
+    ///
+    /// Acquiring fails with [`Error::Config`] if `owner` belongs to another client, or if the
+    /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
     ///
     /// # Examples
     ///
@@ -179,9 +215,9 @@ impl<O: Order> Mutex<O> {
     /// # async fn main() -> leasehold::Result<()> {
     /// let client = leasehold::Client::memory();
     /// let owner = client.owner();
-    /// let mutex = client.mutex("orders:42").owner(&owner);
+    /// let mutex = client.mutex("lock:orders:42").owner(&owner);
     /// let outer = mutex.lock().await?;
-    /// let inner = mutex.lock().await?; // waits for nobody
+    /// let inner = mutex.lock().await?; // same owner, so this does not wait
     /// assert_eq!(mutex.hold_count(&owner).await?, 2);
     /// inner.release().await?;
     /// assert!(mutex.is_held_by(&owner).await?);
@@ -190,88 +226,106 @@ impl<O: Order> Mutex<O> {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "reentrant")]
+    #[doc(alias = "threadId")]
     #[must_use]
     pub fn owner(mut self, owner: &Owner) -> Self {
         self.handle.owner = Some(owner.clone());
         self
     }
 
-    /// Gives every hold a [`Token`](crate::Token) higher than those of all fenced holds before it;
-    /// see [`MutexGuard::token`].
+    /// Requests a fencing token with each acquisition.
     ///
-    /// Holders who do not ask for one, in whatever program, get none, and nothing that they write
-    /// can be told apart by it. So let all holders of the name ask.
+    /// [`MutexGuard::token`] returns the [`Token`](crate::Token), which is greater than all earlier
+    /// tokens of this lock. Enable fencing in every program that uses the lock: other holders get
+    /// no token, so their writes cannot be fenced.
     ///
-    /// Tokens rise for as long as the server's clock is not set back by more than it has lost: see
-    /// [`manual::fencing`](crate::manual::fencing).
+    /// Tokens keep increasing even after the server loses data, unless its clock is also set back
+    /// to before the lost tokens were issued. See [`manual::fencing`](crate::manual::fencing).
+    #[doc(alias = "RFencedLock")]
+    #[doc(alias = "getFencedLock")]
+    #[doc(alias = "lockAndGetToken")]
+    #[doc(alias = "tryLockAndGetToken")]
     #[must_use]
     pub fn fenced(mut self) -> Self {
         self.handle.fenced = true;
         self
     }
 
-    /// Waits until it has the lock.
+    /// Acquires the lock, waiting until it is available.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for a name or setting that cannot work. [`Error::Unavailable`] or
-    /// [`Error::Timeout`] when the store stayed away for the [`outage`](Self::outage).
-    /// [`Error::Refused`] when a right is missing. [`Error::Closed`].
+    /// - [`Error::Config`] if the name or a setting is invalid.
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store is unavailable for longer than
+    ///   the [outage timeout](Self::outage).
+    /// - [`Error::Refused`] if the server rejects the request, for example because an ACL
+    ///   permission is missing.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing: a request that was already sent is undone in the
-    /// background. It loses the place in the local queue.
+    /// Dropping the future does not leak the lock: the client rolls back an in-flight request in
+    /// the background. The caller loses its position in the queue.
+    #[doc(alias = "acquire")]
+    #[doc(alias = "lockAsync")]
     pub async fn lock(&self) -> Result<MutexGuard> {
         self.acquire(self.handle.patience())
             .await?
-            .ok_or(Error::Closed("the wait ended without a lock"))
+            .ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
-    /// Takes the lock if it is free at this moment; none if somebody holds it.
+    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock), after the client's call timeout instead of the outage.
+    /// Returns the same errors as [`lock`](Self::lock), but retries for the
+    /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout.
     ///
     /// # Cancel safety
     ///
-    /// As [`lock`](Self::lock).
+    /// Same as [`lock`](Self::lock).
+    #[doc(alias = "tryLock")]
+    #[doc(alias = "try_acquire")]
     pub async fn try_lock(&self) -> Result<Option<MutexGuard>> {
         self.acquire(Patience::Once).await
     }
 
-    /// Waits for the lock at most `wait`; none if it was busy all that time.
+    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock). A store that does not answer is an error at the end of `wait`,
-    /// not a "busy".
+    /// Returns the same errors as [`lock`](Self::lock). If the store has not replied when `wait`
+    /// elapses, the result is an error, not `None`.
     ///
     /// # Cancel safety
     ///
-    /// As [`lock`](Self::lock).
+    /// Same as [`lock`](Self::lock).
+    #[doc(alias = "tryLock")]
+    #[doc(alias = "lock_timeout")]
+    #[doc(alias = "waitTime")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
         self.acquire(Patience::within(wait)).await
     }
 
-    /// Takes the lock, runs `work`, gives the lock back.
+    /// Acquires the lock, runs `work`, and releases the lock.
     ///
-    /// `work` is dropped when the hold is lost. It gets the lease, to ask for the time left.
+    /// `work` receives the [`Lease`], which reports the remaining time. If the lock is lost, `work`
+    /// is canceled by dropping its future.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock); [`Error::Lost`] if the hold was lost before `work` ended, or was
-    /// found to be gone when it was given back. A release that the store has not answered yet is
-    /// no error: the work was done under the lock, and the client finishes the release.
+    /// Returns the same errors as [`lock`](Self::lock), and [`Error::Lost`] if the lock is lost
+    /// before `work` completes or is found missing on release. An unconfirmed release is not an
+    /// error: `work` ran under the lock, and the client finishes the release in the background.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and gives the lock back.
+    /// Dropping the future cancels `work` and releases the lock.
     ///
     /// # Examples
     ///
-    /// Work that can fail has a result of its own, inside that of the lock:
+    /// If `work` returns a `Result`, it is nested inside the result of `with`:
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -281,29 +335,34 @@ impl<O: Order> Mutex<O> {
     ///     let text = std::fs::read_to_string("Cargo.toml")?;
     ///     Ok(text.lines().count())
     /// };
-    /// let lines = client.mutex("import").with(import).await??;
+    /// let lines = client.mutex("lock:import").with(import).await??;
     /// assert!(lines > 0);
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "with_lock")]
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.lock().await?.over(work).await
     }
 
-    /// Breaks the lock, whoever holds it, and wakes a waiter. Whether somebody held it.
+    /// Releases the lock regardless of its holder, and returns `true` if it was held.
     ///
-    /// The holder learns of it at its next renewal, so for a while two may work.
+    /// This wakes a waiter. The previous holder does not detect the loss until its next renewal, so
+    /// two critical sections may overlap until then.
     ///
     /// # Errors
     ///
-    /// [`Error::Protocol`] for a key that is no mutex of this [`wire`](Mutex::wire): it is left
-    /// alone. In the plain format any text of at most 1 KiB is taken for a lock. After
-    /// [`Error::Timeout`] the lock may have been broken, or may be yet, if the request is still on
-    /// its way; it is not tried again, since that might break the next one's.
+    /// Returns [`Error::Protocol`], and leaves the key unchanged, if the key is not a mutex in this
+    /// handle's [key format](Mutex::wire). The plain format treats any string of up to 1 KiB as a
+    /// lock.
+    ///
+    /// After [`Error::Timeout`], the request may have executed or may still execute. The client
+    /// does not retry it, because a retry could release the next holder's lock.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the lock was broken.
+    /// If the future is dropped, the lock may or may not be released.
+    #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
         let name = self.handle.key()?;
         match self.kind {
@@ -316,30 +375,36 @@ impl<O: Order> Mutex<O> {
         }
     }
 
-    /// Whether somebody holds the lock at this moment.
+    /// Returns `true` if any client currently holds the lock.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
+    #[doc(alias = "isLocked")]
     pub async fn is_locked(&self) -> Result<bool> {
         Ok(self.inspect().await?.is_some())
     }
 
-    /// Whether a hold, or an [`Owner`] of this client, has the lock. Asked of the store.
+    /// Queries the store and returns `true` if `who`, a [`HoldId`] or [`Owner`], holds the lock.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status); [`Error::Config`] for an owner of another client.
+    /// Returns the same errors as [`status`](Self::status), and [`Error::Config`] if the owner
+    /// belongs to another client.
+    #[doc(alias = "isHeldByCurrentThread")]
+    #[doc(alias = "isHeldByThread")]
     pub async fn is_held_by(&self, who: &impl Identity) -> Result<bool> {
         Ok(self.hold_count(who).await? > 0)
     }
 
-    /// How many times a hold, or an [`Owner`] of this client, has entered; 0 if it does not hold
-    /// the lock. Asked of the store.
+    /// Queries the store for the reentrant hold count of `who`, a [`HoldId`] or [`Owner`].
+    ///
+    /// Returns 0 if `who` does not hold the lock.
     ///
     /// # Errors
     ///
-    /// As [`is_held_by`](Self::is_held_by).
+    /// Returns the same errors as [`is_held_by`](Self::is_held_by).
+    #[doc(alias = "getHoldCount")]
     pub async fn hold_count(&self, who: &impl Identity) -> Result<u64> {
         let name = self.handle.key()?;
         let hold = match who.who() {
@@ -355,32 +420,36 @@ impl<O: Order> Mutex<O> {
         Ok(held.map_or(0, |holder| holder.count))
     }
 
-    /// Takes over a hold that another process, or an earlier run, has made.
+    /// Takes over a lock that another process, or an earlier run, acquired with the ID `hold`.
     ///
-    /// From now on this client renews it, as long as this handle says, tells of its loss, and
-    /// gives it back, whatever its count. With a [`fixed_lease`](Self::fixed_lease) it only looks:
-    /// the hold lasts for what is left of its TTL, and may be [extended]. The one who had it
-    /// should [forget] it; if it does not, and gives it back, it is lost here. Its token, if it has
-    /// one, is known to that one only: pass it along with the hold.
+    /// This client then renews the lease with this handle's settings and reports its loss.
+    /// Releasing the guard frees the lock regardless of its hold count. With a
+    /// [`fixed_lease`](Self::fixed_lease), the client only verifies the hold: the lock keeps its
+    /// remaining TTL and can be [extended].
     ///
-    /// A hold of this library has an identity that no other one ever has. That of a Java thread is
-    /// also the identity of the same thread's next hold of the lock, and a release or a renewal
-    /// whose answer got lost is repeated: it may free or lengthen that next one.
+    /// The previous holder should [forget] its guard; if it releases the lock instead, this client
+    /// loses it. Only the previous holder knows the fencing token, so pass any token along with the
+    /// hold ID.
     ///
-    /// On the local store a hold that is bound to another process stays bound to that process: it
-    /// ends at once when that process does. One that is not bound lives by its TTL and by the
-    /// renewals of this client.
+    /// Leasehold never reuses a hold ID, but Redisson uses the same ID each time a Java thread
+    /// acquires the lock. If you adopt a Redisson lock, a release or renewal that is retried after
+    /// a lost reply can release or extend that thread's next acquisition.
+    ///
+    /// On the local store, a lock that is bound to another process stays bound to it, and is
+    /// released as soon as that process exits. An unbound lock depends only on its TTL and this
+    /// client's renewals.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if `hold` does not have the lock. [`Error::Config`] for a setting that
-    /// cannot work, for a handle with an [`owner`](Self::owner) or that is
-    /// [`fenced`](Self::fenced), and for a hold that this client has already. Otherwise as every
-    /// call.
+    /// - [`Error::Lost`] if `hold` does not hold the lock.
+    /// - [`Error::Config`] if a setting is invalid, the handle has an [`owner`](Self::owner) or is
+    ///   [`fenced`](Self::fenced), or this client already manages `hold`.
+    /// - Another [`Error`] if the request fails.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves the hold to the one who had it; it may have been renewed once.
+    /// If the future is dropped, the previous holder keeps the lock. The lease may have been
+    /// renewed once.
     ///
     /// # Examples
     ///
@@ -388,10 +457,10 @@ impl<O: Order> Mutex<O> {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
     /// # let memory = leasehold::Memory::new();
-    /// # let one = leasehold::Client::builder().memory(&memory);
-    /// # let two = leasehold::Client::builder().memory(&memory);
-    /// let hold = one.mutex("import").lock().await?.forget(); // passed to another process
-    /// let guard = two.mutex("import").adopt(hold).await?;
+    /// # let first = leasehold::Client::builder().memory(&memory);
+    /// # let second = leasehold::Client::builder().memory(&memory);
+    /// let hold = first.mutex("lock:import").lock().await?.forget(); // send this ID to another process
+    /// let guard = second.mutex("lock:import").adopt(hold).await?;
     /// guard.release().await?;
     /// # Ok(())
     /// # }
@@ -399,31 +468,36 @@ impl<O: Order> Mutex<O> {
     ///
     /// [extended]: MutexGuard::extend
     /// [forget]: MutexGuard::forget
+    #[doc(alias = "take_over")]
     pub async fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
         self.handle.check_adopter()?;
         let grant = self.handle.core.adopt(&self.request()?, hold).await?;
         Ok(MutexGuard::new(Arc::clone(&self.handle.core), grant))
     }
 
-    /// What is left of the lease; none if the lock is free or has no TTL.
+    /// Returns the remaining TTL of the lock, or `None` if it is free or has no expiry.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
+    #[doc(alias = "remainTimeToLive")]
+    #[doc(alias = "PTTL")]
     pub async fn remaining(&self) -> Result<Option<Duration>> {
         Ok(self.inspect().await?.and_then(|status| status.remaining))
     }
 
-    /// Who holds the lock and for how long; none if it is free. Of a
-    /// [`FairMutex`](crate::FairMutex) also who waits, and so it is there between two holders, too.
+    /// Returns the lock's holder and remaining TTL, or `None` if it is free.
     ///
-    /// This asks twice: for the lock, and for what the holder's client says of itself. The second
-    /// answer is best effort: without it, that part of the status is unknown.
+    /// For a [`FairMutex`](crate::FairMutex), the status includes the waiters, and is also returned
+    /// when the lock has waiters but no holder.
+    ///
+    /// A second, best-effort request reads the holder's client record (host, PID and so on). If it
+    /// fails, those [`Holder`] fields are `None`.
     ///
     /// # Errors
     ///
-    /// [`Error::Protocol`] for a key that is no mutex of this [`wire`](Mutex::wire); otherwise as
-    /// every call.
+    /// Returns [`Error::Protocol`] if the key is not a mutex in this handle's
+    /// [key format](Mutex::wire), or another [`Error`] if the request fails.
     pub async fn status(&self) -> Result<Option<Status>> {
         if self.kind == Kind::Fair {
             let kinds = [LockKind::Mutex, LockKind::Fair];
@@ -436,11 +510,11 @@ impl<O: Order> Mutex<O> {
         Ok(status)
     }
 
-    /// Every hold of the lock with what is known of its client; empty if it is free.
+    /// Returns the lock's holders and their client details, or an empty list if it is free.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
     ///
     /// # Examples
     ///
@@ -450,7 +524,7 @@ impl<O: Order> Mutex<O> {
     /// use leasehold::{Client, Memory};
     ///
     /// let client = Client::builder().label("nightly").memory(&Memory::new());
-    /// let mutex = client.mutex("report");
+    /// let mutex = client.mutex("lock:report");
     /// let guard = mutex.lock().await?;
     /// for holder in mutex.holders().await? {
     ///     assert_eq!(&holder.hold, guard.hold_id());
@@ -491,7 +565,8 @@ impl<O: Order> Mutex<O> {
     pub(super) fn request(&self) -> Result<Request> {
         if self.kind == Kind::Plain && self.handle.owner.is_some() {
             return Err(Error::config(
-                "the plain format counts no entries of an owner",
+                "`owner` cannot be used with the plain key format, which stores no hold count; \
+                 remove `owner` or use the default format",
             ));
         }
         let request = self.handle.request(self.kind)?;

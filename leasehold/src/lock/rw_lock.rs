@@ -1,4 +1,4 @@
-//! The read-write lock.
+//! The distributed read-write lock.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,32 +12,36 @@ use crate::error::{Error, Result};
 use crate::model::{HoldId, Identity, Owner, Wait, Who};
 use crate::op::rw_whole;
 
-/// A lock that many may hold to read, or one alone to write, across processes and machines.
+/// A distributed lock that allows many readers or one writer, across processes and hosts.
+///
+/// Create a handle with [`Client::rw_lock`](crate::Client::rw_lock).
 ///
 /// # When not to use it
 ///
-/// Where most holds write, or reading takes no longer than asking for a lock, a
-/// [`Mutex`](crate::Mutex) does the same for less. Where there is always a reader, no writer ever
-/// comes in: see below. Never use one name for this lock and for another kind; either refuses the
-/// other's key.
+/// A [`Mutex`](crate::Mutex) is cheaper if most callers write, or if a read takes no longer than
+/// acquiring the lock. Continuously overlapping readers starve writers. Never use the same name for
+/// a read-write lock and another kind of lock: each rejects the other's key.
 ///
 /// # Lease
 ///
-/// Every hold has its own lease, renewed as that of a [`Mutex`](crate::Mutex). A reader that dies
-/// keeps writers out for no longer than its TTL, whatever other readers do.
+/// Each reader and writer has its own lease, which is renewed like that of a
+/// [`Mutex`](crate::Mutex). A crashed reader blocks writers for at most its own TTL, regardless of
+/// other readers.
 ///
 /// # Reentrancy
 ///
-/// Every acquisition is its own owner: who reads and asks to write waits for itself, and so does
-/// who writes and asks to read. A guard is entered again by [`reenter`], a write guard becomes a
-/// read guard by [`downgrade`]. Handles with the same [`owner`](Self::owner) enter either side
-/// again, and read where they write; who only reads is never let in to write.
+/// The lock is not reentrant by default: a task deadlocks if it requests the write lock while
+/// holding a read lock, or the reverse. Use [`reenter`] to get another guard, or [`downgrade`] to
+/// turn a write guard into a read guard.
+///
+/// Handles with the same [`owner`](Self::owner) can re-enter in either mode, and can acquire a read
+/// lock while holding the write lock. A read lock cannot be upgraded to a write lock.
 ///
 /// # Fairness
 ///
-/// None between the sides: readers come in while others read, also when a writer waits. Writers of
-/// one client go in order. When a writer goes, all who wait are told, and the readers among them
-/// come in together unless another writer was first.
+/// New readers can join existing readers even while a writer is waiting. Writers within one client
+/// are served in FIFO order. Releasing the write lock notifies all waiters, and the waiting readers
+/// then acquire the lock together unless another writer acquires it first.
 ///
 /// # Examples
 ///
@@ -45,15 +49,15 @@ use crate::op::rw_whole;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let prices = client.rw_lock("prices");
-/// let (one, two) = (prices.read().await?, prices.read().await?);
+/// let prices = client.rw_lock("lock:prices");
+/// let (first, second) = (prices.read().await?, prices.read().await?);
 /// assert!(prices.try_write().await?.is_none());
-/// one.release().await?;
-/// two.release().await?;
+/// first.release().await?;
+/// second.release().await?;
 ///
 /// let writer = prices.write().await?;
 /// assert!(prices.try_read().await?.is_none());
-/// let reader = writer.downgrade().await?; // nobody wrote in between
+/// let reader = writer.downgrade().await?; // no other writer can acquire in between
 /// reader.release().await?;
 /// # Ok(())
 /// # }
@@ -61,6 +65,9 @@ use crate::op::rw_whole;
 ///
 /// [`reenter`]: crate::guard::Guard::reenter
 /// [`downgrade`]: WriteGuard::downgrade
+#[doc(alias = "RReadWriteLock")]
+#[doc(alias = "ReadWriteLock")]
+#[doc(alias = "shared_lock")]
 #[derive(Clone)]
 pub struct RwLock {
     pub(super) handle: Handle,
@@ -72,52 +79,64 @@ impl RwLock {
         Self { handle }
     }
 
-    /// The name that was given to [`Client::rw_lock`](crate::Client::rw_lock).
+    /// Returns the name of the lock, without the client's prefix.
+    #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// Takes either side for `lease` and does not renew it; see
-    /// [`Mutex::fixed_lease`](crate::Mutex::fixed_lease).
+    /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
+    ///
+    /// See [`Mutex::fixed_lease`](crate::Mutex::fixed_lease).
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(mut self, lease: Duration) -> Self {
         self.handle.lease = Length::Fixed(lease);
         self
     }
 
-    /// Takes either side with this TTL and renews it every third of it. 30 s unless set; see
-    /// [`Mutex::ttl`](crate::Mutex::ttl).
+    /// Sets the TTL of an automatically renewed lease for read and write locks.
+    ///
+    /// Defaults to 30 seconds. See [`Mutex::ttl`](crate::Mutex::ttl).
+    #[doc(alias = "lockWatchdogTimeout")]
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.handle.lease = Length::Renewed(ttl);
         self
     }
 
-    /// Stops renewing after `longest`; see [`Mutex::max_hold`](crate::Mutex::max_hold).
+    /// Stops renewal once the lock has been held for `longest`.
+    ///
+    /// See [`Mutex::max_hold`](crate::Mutex::max_hold).
     #[must_use]
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.handle.max_hold = Some(longest);
         self
     }
 
-    /// How long [`read`](Self::read) and [`write`](Self::write) bear a store that does not answer.
-    /// 30 s unless set.
+    /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
+    /// while the store is unavailable.
+    ///
+    /// Defaults to 30 seconds. See [`Mutex::outage`](crate::Mutex::outage).
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(mut self, longest: Duration) -> Self {
         self.handle.outage = longest;
         self
     }
 
-    /// How a busy lock is waited for: told by the store, or asking again and again.
+    /// Sets whether waiters subscribe to release notifications (the default) or poll.
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
         self.handle.polls = wait.polls();
         self
     }
 
-    /// Takes either side for `owner`, who enters a side again at once where it has it already, and
-    /// reads at once where it writes. Otherwise as [`Mutex::owner`](crate::Mutex::owner).
+    /// Makes the lock reentrant for `owner`.
+    ///
+    /// Without waiting, the owner can re-enter a read or write lock that it holds, and can acquire
+    /// a read lock while it holds the write lock. See [`Mutex::owner`](crate::Mutex::owner).
     ///
     /// # Examples
     ///
@@ -126,237 +145,260 @@ impl RwLock {
     /// # async fn main() -> leasehold::Result<()> {
     /// let client = leasehold::Client::memory();
     /// let owner = client.owner();
-    /// let prices = client.rw_lock("prices").owner(&owner);
+    /// let prices = client.rw_lock("lock:prices").owner(&owner);
     /// let writer = prices.write().await?;
-    /// let reader = prices.read().await?; // waits for nobody
+    /// let reader = prices.read().await?; // same owner, so this does not wait
     /// writer.release().await?;
     /// assert_eq!(prices.read_hold_count(&owner).await?, 1);
-    /// assert!(prices.write().await.is_err()); // it would wait for itself
+    /// assert!(prices.write().await.is_err()); // upgrading would deadlock
     /// reader.release().await?;
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "reentrant")]
     #[must_use]
     pub fn owner(mut self, owner: &Owner) -> Self {
         self.handle.owner = Some(owner.clone());
         self
     }
 
-    /// Gives every write hold a fencing token; see [`Mutex::fenced`](crate::Mutex::fenced). Readers
-    /// get none.
+    /// Requests a fencing token with each write lock.
+    ///
+    /// Read locks get no token. See [`Mutex::fenced`](crate::Mutex::fenced).
     #[must_use]
     pub fn fenced(mut self) -> Self {
         self.handle.fenced = true;
         self
     }
 
-    /// Waits until it may read.
+    /// Acquires a shared read lock, waiting until there is no writer.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::lock`](crate::Mutex::lock).
+    /// Returns the same errors as [`Mutex::lock`](crate::Mutex::lock).
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing: a request that was already sent is undone in the
-    /// background.
+    /// Dropping the future does not leak the lock: the client rolls back an in-flight request in
+    /// the background.
+    #[doc(alias = "readLock")]
+    #[doc(alias = "lock_shared")]
     pub async fn read(&self) -> Result<ReadGuard> {
         let guard = self.acquire_read(self.handle.patience()).await?;
-        guard.ok_or(Error::Closed("the wait ended without a lock"))
+        guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
-    /// Waits until it may write: until nobody else has either side.
+    /// Acquires the exclusive write lock, waiting until there is no other reader or writer.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::lock`](crate::Mutex::lock). [`Error::Config`] for an [`owner`](Self::owner) that
-    /// reads and does not write: it would wait for itself.
+    /// Returns the same errors as [`Mutex::lock`](crate::Mutex::lock), and [`Error::Config`] if the
+    /// [`owner`](Self::owner) holds only a read lock, because waiting would deadlock.
     ///
     /// # Cancel safety
     ///
-    /// As [`read`](Self::read). It loses the place in the local queue.
+    /// Same as [`read`](Self::read). The caller also loses its position in the client's queue.
+    #[doc(alias = "writeLock")]
+    #[doc(alias = "lock_exclusive")]
     pub async fn write(&self) -> Result<WriteGuard> {
         self.check_upgrade()?;
         let guard = self.acquire_write(self.handle.patience()).await?;
-        guard.ok_or(Error::Closed("the wait ended without a lock"))
+        guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
-    /// Takes the read side if nobody writes at this moment.
+    /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::try_lock`](crate::Mutex::try_lock).
+    /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock).
     ///
     /// # Cancel safety
     ///
-    /// As [`read`](Self::read).
+    /// Same as [`read`](Self::read).
+    #[doc(alias = "tryLock")]
     pub async fn try_read(&self) -> Result<Option<ReadGuard>> {
         self.acquire_read(Patience::Once).await
     }
 
-    /// Takes the write side if nobody has either side at this moment.
+    /// Attempts to acquire the write lock without waiting, returning `None` if there is another
+    /// reader or writer.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::try_lock`](crate::Mutex::try_lock).
+    /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock).
     ///
     /// # Cancel safety
     ///
-    /// As [`read`](Self::read).
+    /// Same as [`read`](Self::read).
+    #[doc(alias = "tryLock")]
     pub async fn try_write(&self) -> Result<Option<WriteGuard>> {
         self.acquire_write(Patience::Once).await
     }
 
-    /// Waits at most `wait` until it may read.
+    /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::try_lock_for`](crate::Mutex::try_lock_for).
+    /// Returns the same errors as [`Mutex::try_lock_for`](crate::Mutex::try_lock_for).
     ///
     /// # Cancel safety
     ///
-    /// As [`read`](Self::read).
+    /// Same as [`read`](Self::read).
     pub async fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
         self.acquire_read(Patience::within(wait)).await
     }
 
-    /// Waits at most `wait` until it may write.
+    /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::try_lock_for`](crate::Mutex::try_lock_for).
+    /// Returns the same errors as [`Mutex::try_lock_for`](crate::Mutex::try_lock_for).
     ///
     /// # Cancel safety
     ///
-    /// As [`write`](Self::write).
+    /// Same as [`write`](Self::write).
     pub async fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
         self.acquire_write(Patience::within(wait)).await
     }
 
-    /// Runs `work` under a read hold; see [`Mutex::with`](crate::Mutex::with).
+    /// Acquires a read lock, runs `work`, and releases the lock.
+    ///
+    /// See [`Mutex::with`](crate::Mutex::with).
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read); [`Error::Lost`] if the hold was lost before `work` ended.
+    /// Returns the same errors as [`read`](Self::read), and [`Error::Lost`] if the lock is lost
+    /// before `work` completes.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and gives the hold back.
+    /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_read<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.read().await?.over(work).await
     }
 
-    /// Runs `work` under a write hold; see [`Mutex::with`](crate::Mutex::with).
+    /// Acquires the write lock, runs `work`, and releases the lock.
+    ///
+    /// See [`Mutex::with`](crate::Mutex::with).
     ///
     /// # Errors
     ///
-    /// As [`write`](Self::write); [`Error::Lost`] if the hold was lost before `work` ended.
+    /// Returns the same errors as [`write`](Self::write), and [`Error::Lost`] if the lock is lost
+    /// before `work` completes.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and gives the hold back.
+    /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_write<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.write().await?.over(work).await
     }
 
-    /// Breaks every hold of both sides and wakes all who wait. Whether there was one.
+    /// Releases all read and write locks regardless of holder, and returns `true` if any was held.
+    ///
+    /// This wakes all waiters.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::force_unlock`](crate::Mutex::force_unlock).
+    /// Returns the same errors as [`Mutex::force_unlock`](crate::Mutex::force_unlock).
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the lock was broken.
+    /// If the future is dropped, the lock may or may not be released.
+    #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
         let name = self.handle.key()?;
         self.handle.core.ask(&rw_whole::ForceUnlock { name }).await
     }
 
-    /// Whether anybody reads at this moment; also who reads under its own write hold.
+    /// Returns `true` if any read lock is currently held, including one held by the writer.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
+    #[doc(alias = "isLocked")]
     pub async fn is_read_locked(&self) -> Result<bool> {
         Ok(self.inspect().await?.holds.iter().any(|seen| !seen.writes))
     }
 
-    /// Whether anybody writes at this moment.
+    /// Returns `true` if the write lock is currently held.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
+    #[doc(alias = "isLocked")]
     pub async fn is_write_locked(&self) -> Result<bool> {
         Ok(self.inspect().await?.holds.iter().any(|seen| seen.writes))
     }
 
-    /// How many times a hold, or an [`Owner`] of this client, has entered the read side.
+    /// Returns the reentrant read lock count of `who`, a [`HoldId`] or [`Owner`].
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status); [`Error::Config`] for an owner of another client.
+    /// Returns the same errors as [`status`](Self::status), and [`Error::Config`] if the owner
+    /// belongs to another client.
+    #[doc(alias = "getHoldCount")]
     pub async fn read_hold_count(&self, who: &impl Identity) -> Result<u64> {
         self.count(Kind::Read, who).await
     }
 
-    /// How many times a hold, or an [`Owner`] of this client, has entered the write side.
+    /// Returns the reentrant write lock count of `who`, a [`HoldId`] or [`Owner`].
     ///
     /// # Errors
     ///
-    /// As [`read_hold_count`](Self::read_hold_count).
+    /// Returns the same errors as [`read_hold_count`](Self::read_hold_count).
+    #[doc(alias = "getHoldCount")]
     pub async fn write_hold_count(&self, who: &impl Identity) -> Result<u64> {
         self.count(Kind::Write, who).await
     }
 
-    /// Takes over a read hold that another process, or an earlier run, has made; see
-    /// [`Mutex::adopt`](crate::Mutex::adopt).
+    /// Takes over a read lock that another process, or an earlier run, acquired with the ID `hold`.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::adopt`](crate::Mutex::adopt).
+    /// Returns the same errors as [`Mutex::adopt`](crate::Mutex::adopt).
     ///
     /// # Cancel safety
     ///
-    /// As [`Mutex::adopt`](crate::Mutex::adopt).
+    /// Same as [`Mutex::adopt`](crate::Mutex::adopt).
     pub async fn adopt_read(&self, hold: HoldId) -> Result<ReadGuard> {
         let grant = self.adopt(Kind::Read, hold).await?;
         Ok(ReadGuard::new(self.core(), grant))
     }
 
-    /// Takes over a write hold that another process, or an earlier run, has made; see
-    /// [`Mutex::adopt`](crate::Mutex::adopt).
+    /// Takes over a write lock that another process, or an earlier run, acquired with the ID
+    /// `hold`.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::adopt`](crate::Mutex::adopt).
+    /// Returns the same errors as [`Mutex::adopt`](crate::Mutex::adopt).
     ///
     /// # Cancel safety
     ///
-    /// As [`Mutex::adopt`](crate::Mutex::adopt).
+    /// Same as [`Mutex::adopt`](crate::Mutex::adopt).
     pub async fn adopt_write(&self, hold: HoldId) -> Result<WriteGuard> {
         let grant = self.adopt(Kind::Write, hold).await?;
         Ok(WriteGuard::new(self.core(), grant))
     }
 
-    /// How long the lock lasts if nobody renews or releases anything; none if it is free or has no
-    /// end.
+    /// Returns the remaining TTL of the whole lock, or `None` if it is free or has no expiry.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
+    #[doc(alias = "remainTimeToLive")]
     pub async fn remaining(&self) -> Result<Option<Duration>> {
         Ok(self.inspect().await?.remaining)
     }
 
-    /// Who reads, who writes, and for how long; none if the lock is free.
+    /// Returns the lock's readers, writer and remaining TTL, or `None` if it is free.
     ///
-    /// What is known of each holder's client is asked for one by one, as by
+    /// Reading the client details takes one more request per client; see
     /// [`Mutex::status`](crate::Mutex::status).
     ///
     /// # Errors
     ///
-    /// [`Error::Protocol`] for a key that is no read-write lock; otherwise as every call.
+    /// Returns [`Error::Protocol`] if the key is not a read-write lock, or another [`Error`] if the
+    /// request fails.
     pub async fn status(&self) -> Result<Option<Status>> {
         let seen = self.inspect().await?;
         let mut status = Status::read_rw(&self.handle.name, seen);
@@ -368,11 +410,11 @@ impl RwLock {
         Ok(status)
     }
 
-    /// Every hold of either side, the writer's first; empty if the lock is free.
+    /// Returns the lock's holders with the writer first, or an empty list if it is free.
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status).
+    /// Returns the same errors as [`status`](Self::status).
     pub async fn holders(&self) -> Result<Vec<Holder>> {
         let status = self.status().await?;
         Ok(status.map_or_else(Vec::new, |status| status.holders))
@@ -424,9 +466,11 @@ impl RwLock {
             owner.map(post).is_some_and(|post| post.is_open())
         };
         if has(Kind::Read) && !has(Kind::Write) {
-            return Err(Error::config(
-                "the owner reads, so it would wait for itself to write",
-            ));
+            return Err(Error::config(format!(
+                "the owner holds a read lock on {:?}, so waiting for the write lock would \
+                 deadlock; release the read lock first",
+                self.handle.name
+            )));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What an operator sees of a lock.
+//! Status snapshots of locks, semaphores, latches and counters.
 
 use std::time::Duration;
 
@@ -7,32 +7,36 @@ use crate::error::Result;
 use crate::model::{HoldId, LockKind};
 use crate::op::{any, mutex, plain, rw_whole};
 
-/// A lock that somebody holds or waits for, or a number that a semaphore, latch or counter has.
+/// A snapshot of a lock's holders and waiters, or of the value of a semaphore, latch or counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The lock's name.
+    /// The name of the lock, without the client's prefix.
     pub name: String,
-    /// What it is, as far as the store tells that.
+    /// The kind of lock, as inferred from the stored data.
     pub kind: LockKind,
-    /// Who holds it, with what their clients say of themselves. Of very many, about a hundred.
+    /// The holders and their client details. The list may be truncated to about 100 entries.
     pub holders: Vec<Holder>,
-    /// How many hold it, also where not all are listed.
+    /// The total number of holders or acquired permits, including any omitted from `holders`.
     pub holding: u64,
-    /// What is left of the lease that the holders share; none if it has no end.
+    /// The remaining TTL that the holders share, or `None` if there is no expiry.
     pub remaining: Option<Duration>,
-    /// Who waits for a fair lock, the next one first. Of very many, the first hundred. Of other
-    /// kinds the store does not know it.
+    /// The first 100 waiters of a fair mutex, in queue order. This is empty for other kinds, whose
+    /// waiters the store does not track.
     pub waiters: Vec<Holder>,
-    /// How many wait for a fair lock, also where not all are listed.
+    /// The total number of waiters of a fair mutex, including any omitted from `waiters`.
     pub waiting: u64,
-    /// What a semaphore has left, a latch has to count down, or a counter counts. As a text, so
-    /// that no digit is lost.
+    /// A semaphore's available permits, a latch's remaining count, or a counter's value. It is a
+    /// string to preserve precision.
+    #[doc(alias = "value")]
     pub number: Option<String>,
 }
 
 impl Status {
-    /// Whether nobody is known to hold it: it is a number, or a fair lock between two holders.
+    /// Returns `true` if the store records no holder.
+    ///
+    /// This is the case for a [`Number`](LockKind::Number), and for a fair mutex that has only
+    /// waiters.
     #[must_use]
     pub fn is_free(&self) -> bool {
         self.holding == 0

@@ -1,4 +1,4 @@
-//! What operators ask a client: of locks by their names, whatever their kind.
+//! Administrative client methods for locks of any kind: status, list, diagnostics and force-unlock.
 
 use super::Status;
 use super::handle::Handle;
@@ -12,19 +12,20 @@ use crate::op::{any, fair, mutex, plain, queue, rw_whole};
 use crate::store::glob;
 
 impl Client {
-    /// What stands under a name, whatever kind of lock it is; none if nothing does.
+    /// Returns the status of the lock named `name`, of any kind, or `None` if it does not exist.
     ///
-    /// For operators: it says who holds and who waits, as far as the store and their clients tell.
-    /// A program asks the handle of the lock that it means.
+    /// This is intended for administrative tools that show holders and waiters. If you know the
+    /// kind of lock, query its handle instead.
     ///
-    /// The store does not tell a semaphore from a latch or a counter: all are a
-    /// [`Number`](crate::LockKind::Number). A lock of the [plain format](crate::Wire::Plain) is
-    /// known if it is this library's; for those of others, ask the mutex of that format.
+    /// Semaphores, latches and counters are indistinguishable in the store, so all are reported as
+    /// [`Number`](crate::LockKind::Number). A lock in the [plain format](crate::Wire::Plain) is
+    /// recognized only if Leasehold acquired it. For another library's plain lock, call
+    /// [`Mutex::status`](crate::Mutex::status) on a handle with that format.
     ///
     /// # Errors
     ///
-    /// [`Error::Protocol`] for a key that is no lock, or not known to be one; otherwise as every
-    /// call.
+    /// Returns [`Error::Protocol`] if the key is not recognized as a lock, or another [`Error`] if
+    /// the request fails.
     ///
     /// # Examples
     ///
@@ -32,31 +33,37 @@ impl Client {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
     /// let client = leasehold::Client::memory();
-    /// let guard = client.mutex("orders:42").lock().await?;
-    /// let status = client.status("orders:42").await?.expect("it is held");
+    /// let guard = client.mutex("lock:orders:42").lock().await?;
+    /// let status = client.status("lock:orders:42").await?.expect("the lock is held");
     /// assert_eq!(status.kind, leasehold::LockKind::Mutex);
     /// assert_eq!(&status.holders[0].hold, guard.hold_id());
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "isExists")]
+    #[doc(alias = "inspect")]
     pub async fn status(&self, name: &str) -> Result<Option<Status>> {
         let mut found = look(self.core(), name).await?;
         identify(self.core(), found.iter_mut().flat_map(Status::people)).await?;
         Ok(found)
     }
 
-    /// What is held under the names that match `pattern`, in which `*` stands for any text and
-    /// `?` for one character. In the order of the names.
+    /// Lists the held locks whose names match `pattern`, sorted by name.
     ///
-    /// With a [prefix](crate::ClientBuilder::prefix), only names that have it, and shown without
-    /// it. Numbers and locks of the [plain format](crate::Wire::Plain) are left out: nothing tells
-    /// them from other texts.
+    /// In the pattern, `*` matches any string and `?` matches one character. If the client has a
+    /// [prefix](crate::ClientBuilder::prefix), only locks under that prefix are listed, and their
+    /// names are matched and returned without it.
     ///
-    /// On a server this walks over all keys; it is meant for operators, not for programs.
+    /// Semaphores without leases, latches, counters and locks in the
+    /// [plain format](crate::Wire::Plain) are omitted, because they are indistinguishable from
+    /// other string keys.
+    ///
+    /// On Redis this scans the whole keyspace, so use it for administration only.
     ///
     /// # Errors
     ///
-    /// As every call: [`Error::Unavailable`], [`Error::Timeout`], [`Error::Refused`].
+    /// Returns [`Error::Unavailable`], [`Error::Timeout`] or [`Error::Refused`] if a request fails.
+    #[doc(alias = "scan")]
     pub async fn list(&self, pattern: &str) -> Result<Vec<Status>> {
         let core = self.core();
         let shared = &core.shared;
@@ -87,25 +94,25 @@ impl Client {
         Ok(found)
     }
 
-    /// Looks whether the store is safe for locks: what its servers delete, forget and refuse, who
-    /// takes over when one fails, and how far their clocks are apart. One item for each server, and
-    /// one for all sentinels or a whole cluster.
+    /// Checks whether the store is configured safely for locking.
     ///
-    /// [The manual](crate::manual::the_command#is-this-server-safe) lists what is looked at. What
-    /// the user may not ask is a [finding](crate::Finding), too. Nothing is changed: a key of a
-    /// name that nobody uses is made and deleted at once. For a store that cannot be connected to
-    /// there is [`ClientBuilder::examine`](crate::ClientBuilder::examine).
+    /// The [checks](crate::manual::operations) cover eviction, persistence, ACL permissions,
+    /// failover and clock skew. The result has one report per server, plus one for the sentinels or
+    /// the cluster as a whole. A check that the Redis user is not permitted to run is also reported
+    /// as a [finding](crate::Finding). If a client cannot connect to the store, use
+    /// [`ClientBuilder::examine`](crate::ClientBuilder::examine).
     ///
-    /// It takes some fifty commands to each server: meant for operators, and for the start of a
-    /// program, not for every lock.
+    /// No existing data is changed: the checks create a uniquely named key and delete it
+    /// immediately. They send about 50 commands to each server, so run them at startup or from
+    /// administrative tools, not for every lock.
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] and [`Error::Refused`] if none of the servers can be looked at.
+    /// Returns [`Error::Unavailable`] or [`Error::Refused`] if no server could be checked.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future may leave that key for five seconds.
+    /// If the future is dropped, the temporary key may remain for up to five seconds.
     ///
     /// # Examples
     ///
@@ -116,35 +123,44 @@ impl Client {
     ///
     /// let client = leasehold::Client::memory();
     /// for server in client.examine().await? {
-    ///     for found in &server.findings {
-    ///         eprintln!("{}: {}: {}, and {}", server.name, found.severity, found.seen, found.why);
+    ///     for finding in &server.findings {
+    ///         eprintln!("{}: {}: {}", server.name, finding.severity, finding.seen);
+    ///         eprintln!("  impact: {}", finding.why);
     ///     }
     ///     assert!(server.worst() < Some(Severity::Error));
     /// }
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "doctor")]
+    #[doc(alias = "diagnose")]
+    #[doc(alias = "health_check")]
     pub async fn examine(&self) -> Result<Vec<Examined>> {
         let shared = &self.core().shared;
         let examined = shared.store.examine(self.core().prefix()?);
         shared.life.while_open(examined).await
     }
 
-    /// Breaks the lock of that name, whatever its kind and whoever holds it, and wakes who waits.
-    /// Whether somebody held it.
+    /// Releases the lock named `name` regardless of kind or holder, and returns `true` if it was
+    /// held.
     ///
-    /// Its holders learn of it at their next renewals, so for a while others may work beside them.
-    /// Of a semaphore whose permits have leases, all permits are taken back.
+    /// This wakes the lock's waiters. Previous holders do not detect the loss until their next
+    /// renewal, so critical sections may overlap until then. For a
+    /// [`PermitSemaphore`](crate::PermitSemaphore), all acquired permits are released.
     ///
     /// # Errors
     ///
-    /// [`Error::Protocol`] for a key that is no lock, or not [known](Self::status) to be one, and
-    /// for a number, since nobody is known to hold a part of it: all are left alone. As for a
-    /// [mutex](crate::Mutex::force_unlock) it is not tried again after [`Error::Timeout`].
+    /// Returns [`Error::Protocol`], and leaves the key unchanged, if the key is not
+    /// [recognized](Self::status) as a lock or is a [`Number`](LockKind::Number), which has no
+    /// recorded holders. As with [`Mutex::force_unlock`](crate::Mutex::force_unlock), the client
+    /// does not retry after [`Error::Timeout`].
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the lock was broken.
+    /// If the future is dropped, the lock may or may not be released.
+    #[doc(alias = "forceUnlock")]
+    #[doc(alias = "delete")]
+    #[doc(alias = "unlink")]
     pub async fn force_unlock(&self, name: &str) -> Result<bool> {
         let core = self.core();
         let name = core.name(name)?;
@@ -161,10 +177,10 @@ impl Client {
             LockKind::ReadWrite => core.ask(&rw_whole::ForceUnlock { name }).await,
             LockKind::Plain => core.ask(&plain::ForceUnlock { name }).await,
             LockKind::Permits => take_back(core, &name, seen).await,
-            LockKind::Number => Err(Error::protocol(
-                "the key holds a number, of a semaphore, a latch or a counter: nobody is known to \
-                 hold a part of it",
-            )),
+            LockKind::Number => Err(Error::protocol(format!(
+                "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
+                 counter) and has no recorded holders"
+            ))),
         }
     }
 }
@@ -176,8 +192,9 @@ async fn take_back(core: &Core, name: &Name, seen: any::Inspected) -> Result<boo
     while out > 0 && !holds.is_empty() {
         if let Some(other) = holds.iter().find(|held| held.id.permits().is_none()) {
             return Err(Error::protocol(format!(
-                "the permit {} has an id of another form: only who took it can give it back",
-                other.id
+                "cannot force-unlock {name:?}: permit {:?} has an unsupported ID format, so only \
+                 the client that acquired it can release it",
+                other.id.as_str()
             )));
         }
         for held in holds {
@@ -197,7 +214,8 @@ pub(super) async fn status(handle: &Handle, kinds: &[LockKind]) -> Result<Option
     let other = |status: &&Status| !kinds.contains(&status.kind);
     if let Some(Status { name, kind, .. }) = found.as_ref().filter(other) {
         return Err(Error::protocol(format!(
-            "the key {name:?} is another kind of lock: {kind}"
+            "the key {name:?} is already used by another kind of lock ({kind}); use a separate \
+             name for each kind"
         )));
     }
     identify(&handle.core, found.iter_mut().flat_map(Status::people)).await?;
