@@ -268,17 +268,17 @@ fn missing_tests(named: &[String]) -> Vec<&String> {
 
 #[test]
 fn every_test_that_the_guarantees_name_exists() {
-    let named = named_tests(&read("leasehold/src/manual/guarantees.md"));
+    let named = named_tests(&read("docs/verification.md"));
     assert_eq!(missing_tests(&named), Vec::<&String>::new());
 }
 
 #[test]
 fn the_table_of_bug_cases_is_exact() {
-    let named = tests_of_suites(&read("leasehold-test/README.md"));
+    let named = tests_of_suites(&read("docs/bug-cases.md"));
     assert_eq!(missing_tests(&named), Vec::<&String>::new());
     let page = read("leasehold-test/redisson.md");
     let like = tests_of_suites(&page);
-    assert!(like.is_empty() || missing_tests(&like).is_empty());
+    assert_eq!(missing_tests(&like), Vec::<&String>::new());
     let mut unnamed = vec![];
     for (path, text) in files("leasehold-test/tests/redis/bug_cases", "rs") {
         let facts = functions(&clean(&text))
@@ -290,7 +290,7 @@ fn the_table_of_bug_cases_is_exact() {
                 .map(|name| (path.clone(), name)),
         );
     }
-    assert_eq!(unnamed, vec![], "the table has no row for them");
+    assert_eq!(unnamed, vec![], "tests missing from docs/bug-cases.md");
 }
 
 #[test]
