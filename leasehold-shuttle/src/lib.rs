@@ -27,6 +27,8 @@ mod model;
 mod op;
 #[path = "../../leasehold/src/planted.rs"]
 pub mod planted;
+#[path = "../../leasehold/src/platform/mod.rs"]
+mod platform;
 #[path = "../../leasehold/src/store/mod.rs"]
 mod store;
 mod sync;

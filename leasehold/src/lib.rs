@@ -1,4 +1,9 @@
 #![doc = include_str!("manual/overview.md")]
+#![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    windows,
+    allow(dead_code, reason = "some items serve only the local store")
+)]
 
 #[cfg(feature = "blocking")]
 pub mod blocking;
@@ -13,6 +18,7 @@ mod op;
 pub mod planted;
 #[cfg(not(feature = "planted-faults"))]
 mod planted;
+mod platform;
 mod store;
 mod sync;
 #[cfg(feature = "test-util")]

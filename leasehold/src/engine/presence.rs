@@ -43,7 +43,7 @@ pub(crate) fn introduction(id: ClientId, label: &str) -> Introduction {
     let program = std::env::current_exe().unwrap_or_default();
     let program = program.file_name().unwrap_or_default().to_string_lossy();
     let card = Card {
-        host: short(&rustix::system::uname().nodename().to_string_lossy()),
+        host: short(&gethostname::gethostname().to_string_lossy()),
         pid: std::process::id(),
         program: short(&program),
         label: label.to_owned(),

@@ -3,10 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
-
 use crate::model::{Moment, Now};
-use crate::planted::{Fault, planted};
+use crate::platform;
 use crate::sync::time::{self, Instant};
 
 /// How long a timer may go without looking at a clock that counts suspend.
@@ -17,7 +15,7 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) enum Clock {
     /// Tokio's, since the given origin: can be paused in tests.
     Tokio(Instant),
-    /// The time since boot, counting suspend, common to all processes of this machine.
+    /// The OS clock that counts suspend. On Unix, all processes of a host share its origin.
     Boot,
 }
 
@@ -30,10 +28,7 @@ impl Clock {
     pub(crate) fn now(self) -> Moment {
         match self {
             Self::Tokio(origin) => Moment::from_origin(origin.elapsed()),
-            Self::Boot if planted(Fault::ClockSleeps) => {
-                Moment::from_origin(read(ClockId::Monotonic))
-            }
-            Self::Boot => Moment::from_origin(read(ClockId::Boottime)),
+            Self::Boot => Moment::from_origin(platform::monotonic_time()),
         }
     }
 
@@ -85,13 +80,5 @@ impl Clock {
 
 /// The time since the Unix epoch.
 pub(crate) fn time_of_day() -> Duration {
-    read(ClockId::Realtime)
-}
-
-fn read(clock: ClockId) -> Duration {
-    let time = clock_gettime(clock);
-    Duration::new(
-        u64::try_from(time.tv_sec).unwrap_or(0),
-        u32::try_from(time.tv_nsec).unwrap_or(0),
-    )
+    platform::unix_time()
 }

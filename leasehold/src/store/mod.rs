@@ -9,6 +9,7 @@ pub(crate) mod clock;
 pub(crate) mod closable;
 pub(crate) mod errand;
 mod introduction;
+#[cfg_attr(windows, path = "no_local.rs")]
 pub(crate) mod local;
 pub(crate) mod memory;
 pub(crate) mod observe;
@@ -306,7 +307,7 @@ impl Store {
     pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<Option<Binding>> {
         match self {
             Self::Memory(_) | Self::Redis(_) => Ok(None),
-            Self::Local(store) => store.bind(hold, term).map(|file| Some(Arc::new(file))),
+            Self::Local(store) => store.bind(hold, term).map(Some),
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) const UPWARDS: [(&str, &str, &str); 1] = [(
 )];
 
 /// Modules that are no layer: what they may use is said in [`may_use`].
-pub(crate) const BESIDE: [&str; 5] = ["error", "manual", "planted", "sync", "testing"];
+pub(crate) const BESIDE: [&str; 6] = ["error", "manual", "planted", "platform", "sync", "testing"];
 
 const MOST_LINES_OF_A_FILE: usize = 700;
 const MOST_COLUMNS: usize = 100;
@@ -30,8 +30,9 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
         (_, "error" | "planted") => true,
         ("testing", _) => true,
         ("engine" | "store", "sync") => true,
-        (_, "testing" | "manual" | "sync") => false,
-        ("error" | "manual" | "planted" | "sync", _) => false,
+        ("store", "platform") => true,
+        (_, "testing" | "manual" | "platform" | "sync") => false,
+        ("error" | "manual" | "planted" | "platform" | "sync", _) => false,
         _ => level(from) < level(to) || listed(),
     }
 }
@@ -198,11 +199,12 @@ pub(crate) fn too_wide(text: &str) -> Vec<String> {
 
 /// The names of the crates that a manifest depends on, as code names them.
 pub(crate) fn dependencies(manifest: &str) -> BTreeSet<String> {
-    let section = manifest
-        .split("[dependencies]\n")
-        .nth(1)
-        .unwrap_or_default();
-    let lines = section.lines().take_while(|line| !line.starts_with('['));
+    let sections = manifest
+        .split("\n[")
+        .filter_map(|section| section.split_once("]\n"));
+    let lines = sections
+        .filter(|(title, _)| title.rsplit(['.', '[']).next() == Some("dependencies"))
+        .flat_map(|(_, body)| body.lines());
     let names = lines.filter_map(|line| line.split(['.', ' ', '=']).next());
     names
         .filter(|name| !name.is_empty())

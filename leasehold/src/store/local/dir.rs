@@ -11,36 +11,15 @@ use std::sync::{Mutex, PoisonError};
 use super::hold::{failed, is_at};
 use super::reserve;
 use crate::error::{Error, Result};
+use crate::platform;
 
 /// The environment variable that names another directory.
 const VARIABLE: &str = "LEASEHOLD_DIR";
 /// Where the machine keeps lock files; cleared at boot, as the holders are.
 const PREFERRED: &str = "/run/lock";
 const FALLBACK: &str = "/tmp";
-/// The address of a Unix socket holds 108 bytes, and ours need 28 beyond the directory.
-const LONGEST: usize = 80;
-
-/// File systems on which an OS lock may not be seen by other machines, or by anybody.
-const NETWORKED: [(u32, &str); 18] = [
-    (0x6969, "NFS"),
-    (0x517B, "SMB"),
-    (0xFE53_4D42, "SMB2"),
-    (0xFF53_4D42, "CIFS"),
-    (0x0102_1997, "9p"),
-    (0x00C3_6400, "Ceph"),
-    (0x5346_414F, "AFS"),
-    (0x6B41_4653, "AFS"),
-    (0x0BD0_0BD0, "Lustre"),
-    (0x0116_1970, "GFS2"),
-    (0x7461_636F, "OCFS2"),
-    (0x6573_5546, "FUSE"),
-    (0x7375_7245, "Coda"),
-    (0x564C, "NCP"),
-    (0x4750_4653, "GPFS"),
-    (0x1983_0326, "BeeGFS"),
-    (0x786F_4256, "a VirtualBox folder"),
-    (0xBACB_ACBC, "a VMware folder"),
-];
+/// The longest path of the directory. The addresses of the sockets in it need 28 more bytes.
+const MAX_PATH_LEN: usize = platform::SOCKET_PATH_LEN - 28;
 
 /// The mode of new files. systemd-tmpfiles does not remove files that have the sticky bit, which
 /// protects them while no client is running.
@@ -151,8 +130,8 @@ fn settle(preferred: &Path, fallback: &Path) -> Result<PathBuf> {
 
 /// The directory, once it is there and has passed the checks.
 fn have(dir: &Path, make: impl FnOnce(&Path) -> io::Result<()>) -> Result<PathBuf> {
-    if dir.as_os_str().as_bytes().len() > LONGEST {
-        let why = format!("is longer than {LONGEST} bytes, too long for the sockets in it");
+    if dir.as_os_str().as_bytes().len() > MAX_PATH_LEN {
+        let why = format!("is longer than {MAX_PATH_LEN} bytes, too long for the sockets in it");
         return Err(refused(dir, &why));
     }
     make(dir).map_err(|error| refused(dir, &format!("cannot be made: {error}")))?;
@@ -187,25 +166,15 @@ fn check(dir: &Path) -> Result<()> {
         let why = format!("has mode {mode:o}; only its owner may have rights: chmod 700");
         return Err(refused(dir, &why));
     }
-    let kind = rustix::fs::statfs(dir)
-        .map_err(|error| refused(dir, &format!("cannot be looked at: {error}")))?
-        .f_type;
-    match networked(i128::from(kind)) {
+    let network = platform::network_file_system(dir)
+        .map_err(|error| refused(dir, &format!("cannot be looked at: {error}")))?;
+    match network {
         Some(name) => {
             let why = format!("is on {name}; the local store needs a file system of this machine");
             Err(refused(dir, &why))
         }
         None => Ok(()),
     }
-}
-
-/// The name of a networked file system, from its magic number, which some machines sign-extend.
-fn networked(magic: i128) -> Option<&'static str> {
-    let low = magic & i128::from(u32::MAX);
-    let found = NETWORKED
-        .iter()
-        .find(|(known, _)| i128::from(*known) == low);
-    found.map(|(_, name)| *name)
 }
 
 fn refused(dir: &Path, why: &str) -> Error {
@@ -279,13 +248,5 @@ mod tests {
         let circle = base.path().join("loop");
         symlink(&circle, &circle).unwrap();
         assert!(message(settle(&circle.join("own"), &other)).contains("made"));
-    }
-
-    #[test]
-    fn networked_file_systems_are_known_by_their_magic() {
-        assert_eq!(networked(0x6969), Some("NFS"));
-        assert_eq!(networked(-11_317_950), Some("CIFS"));
-        assert_eq!(networked(0x0102_1994), None, "tmpfs");
-        assert_eq!(networked(0xEF53), None, "ext4");
     }
 }

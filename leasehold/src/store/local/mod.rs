@@ -39,8 +39,9 @@ use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Moment, Name};
 use crate::op::Operation;
 use crate::op::state::Announcement;
+use crate::platform;
 
-pub(crate) type HoldFile = Arc<hold::HoldFile>;
+pub(crate) use hold::HoldFile;
 
 /// How often a waiter looks for holders that died.
 const LOOK: Duration = Duration::from_millis(100);
@@ -88,14 +89,14 @@ impl LocalStore {
         let dir = Directory::open(dir)?;
         let reservation =
             Reservation::new().map_err(|error| failed("cannot reserve file descriptors", error))?;
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")
-            .map_err(|error| failed("the boot id cannot be read", error))?;
+        let boot =
+            platform::boot_id().map_err(|error| failed("the boot id cannot be read", error))?;
         let wakes = dir::sockets(dir.path());
         let sockets = || Ok((Ringer::new(wakes.clone())?, Bell::hang(&wakes)?));
         let (ringer, (bell, socket)) =
             sockets().map_err(|error| failed("a socket cannot be made", error))?;
         let inner = Arc::new(Inner {
-            boot: boot.trim().to_owned(),
+            boot,
             holds: Holds::new(dir::holds(dir.path())),
             dir,
             bell,
@@ -221,7 +222,7 @@ impl LocalStore {
     }
 
     /// Registers a hold before it is requested. Its file is created when it is granted.
-    pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<HoldFile> {
+    pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<Arc<HoldFile>> {
         Ok(self.inner.holds.bind(hold, term))
     }
 }

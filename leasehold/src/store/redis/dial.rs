@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, RedisConnectionInfo};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -22,6 +22,7 @@ use super::tls::{self, Tls};
 use super::{Settings, error};
 use crate::error::{Error, Result};
 use crate::model::Moment;
+use crate::platform::{self, UnixSocket};
 use crate::store::url::{Credentials, Host, StoreUrl};
 use crate::store::{Clock, Introduction};
 
@@ -68,7 +69,7 @@ enum Place {
         port: u16,
         tls: Option<Tls>,
     },
-    Unix(PathBuf),
+    Unix(UnixSocket),
 }
 
 /// One connection. Its task ends with the connection; dropping the task ends the connection.
@@ -92,7 +93,7 @@ impl Endpoint {
     }
 
     pub(super) fn unix(path: &Path, url: &StoreUrl, settings: &Settings) -> Result<Self> {
-        Self::new(Place::Unix(path.to_owned()), url, settings)
+        Self::new(Place::Unix(UnixSocket::new(path)?), url, settings)
     }
 
     fn new(place: Place, url: &StoreUrl, settings: &Settings) -> Result<Self> {
@@ -191,8 +192,8 @@ impl Endpoint {
         let unreachable = |cause| error::unreachable(&self.to_string(), cause);
         let (host, port, tls) = match &self.place {
             Place::Tcp { host, port, tls } => (host.as_str(), *port, tls),
-            Place::Unix(path) => {
-                let stream = UnixStream::connect(path).await.map_err(unreachable)?;
+            Place::Unix(socket) => {
+                let stream = socket.connect().await.map_err(unreachable)?;
                 return self.log_in(stream, pushes).await;
             }
         };
@@ -267,9 +268,7 @@ fn set_options(stream: &TcpStream) -> io::Result<()> {
             .with_interval(KEEPALIVE_PAUSE)
             .with_retries(KEEPALIVE_PROBES),
     )?;
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
-    Ok(())
+    platform::set_tcp_user_timeout(&socket, UNACKNOWLEDGED)
 }
 
 fn login(credentials: &Credentials) -> RedisConnectionInfo {
@@ -291,7 +290,7 @@ impl fmt::Display for Endpoint {
         match &self.place {
             Place::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
             Place::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
-            Place::Unix(path) => write!(f, "{}", path.display()),
+            Place::Unix(socket) => write!(f, "{}", socket.path().display()),
         }
     }
 }

@@ -1,0 +1,82 @@
+//! Replaces the local store on Windows, which lacks `flock` and Unix datagram sockets.
+//!
+//! Opening the store fails, so neither type has values.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Events, Flight, Introduction, Outcome};
+use crate::error::{Error, Result};
+use crate::model::{HoldId, LeaseTerm, Moment, Name};
+use crate::op::Operation;
+
+#[derive(Debug)]
+pub(crate) enum LocalStore {}
+
+impl LocalStore {
+    pub(crate) fn open(_: Option<&Path>, _: Arc<dyn Events>) -> Result<Self> {
+        Err(Error::config(
+            "the local store (\"local:\") is not supported on Windows; use a redis://HOST:PORT \
+             URL, or `Client::memory` for locks within one process",
+        ))
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        match *self {}
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) async fn run<O: Operation>(
+        &self,
+        _: &O,
+        _: &Flight,
+        _: Moment,
+    ) -> Outcome<O::Reply> {
+        match *self {}
+    }
+
+    pub(crate) async fn introduce(&self, _: &Introduction) {
+        match *self {}
+    }
+
+    pub(crate) fn listen(&self, _: &Name, _: &str) {
+        match *self {}
+    }
+
+    pub(crate) fn unlisten(&self, _: &Name, _: &str) {
+        match *self {}
+    }
+
+    pub(crate) fn slot(&self, _: &Name) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) async fn names(&self, _: &str) -> Result<Vec<String>> {
+        match *self {}
+    }
+
+    pub(crate) fn bind(&self, _: &HoldId, _: LeaseTerm) -> Result<Arc<HoldFile>> {
+        match *self {}
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum HoldFile {}
+
+impl HoldFile {
+    pub(crate) fn share(&self) -> Result<File> {
+        match *self {}
+    }
+
+    pub(crate) fn yield_to_others(&self) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn remove(&self) {
+        match *self {}
+    }
+}
