@@ -110,7 +110,7 @@ impl Presence {
     }
 
     fn refused(&self, error: &Error) {
-        tracing::debug!(%error, "the record of this client was refused");
+        tracing::debug!(%error, "the server rejected the client record");
         self.lock().refused = true;
     }
 

@@ -279,17 +279,24 @@ impl Store {
 
     /// Looks whether the store is safe for locks whose names begin with `prefix`.
     pub(crate) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
-        let alone = |name: &str, what: String, who: &str| {
-            let why = format!("{who} do not exclude each other by these locks");
+        let alone = |name: &str, what: String, why: &str| {
             let finding = Finding::new(Severity::Note, Topic::Reach, format!("{name} only"), why);
-            let finding = finding.cured_by("connect to a server");
+            let finding = finding.cured_by("use a redis:// URL to share locks through a server");
             Ok(vec![Examined::new(name.to_owned(), what, vec![finding])])
         };
         match self {
-            Self::Memory(_) => alone("this process", "memory".to_owned(), "processes"),
+            Self::Memory(_) => alone(
+                "this process",
+                "memory".to_owned(),
+                "in-memory locks are not shared with other processes",
+            ),
             Self::Local(store) => {
                 let what = store.directory().display().to_string();
-                alone("this machine", what, "machines, and users of one,")
+                alone(
+                    "this machine",
+                    what,
+                    "local locks are not shared with other hosts or users",
+                )
             }
             Self::Redis(store) => store.get()?.examine(prefix).await,
         }

@@ -82,7 +82,7 @@ impl Handle {
 fn open(explicit: Option<&Path>) -> Result<PathBuf> {
     let dir = choose(explicit, std::env::var_os(VARIABLE).as_deref())?;
     for part in [holds(&dir), sockets(&dir)] {
-        make(&part).map_err(|error| refused(&part, &format!("cannot be made: {error}")))?;
+        make(&part).map_err(|error| refused(&part, &format!("cannot be created: {error}")))?;
     }
     Ok(dir)
 }
@@ -131,10 +131,13 @@ fn settle(preferred: &Path, fallback: &Path) -> Result<PathBuf> {
 /// The directory, once it is there and has passed the checks.
 fn have(dir: &Path, make: impl FnOnce(&Path) -> io::Result<()>) -> Result<PathBuf> {
     if dir.as_os_str().as_bytes().len() > MAX_PATH_LEN {
-        let why = format!("is longer than {MAX_PATH_LEN} bytes, too long for the sockets in it");
+        let why = format!(
+            "has a path longer than {MAX_PATH_LEN} bytes, which is too long for the Unix sockets \
+             in it; use a shorter path"
+        );
         return Err(refused(dir, &why));
     }
-    make(dir).map_err(|error| refused(dir, &format!("cannot be made: {error}")))?;
+    make(dir).map_err(|error| refused(dir, &format!("cannot be created: {error}")))?;
     check(dir)?;
     Ok(dir.to_owned())
 }
@@ -152,25 +155,34 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
 /// Whoever could write here could take, free and forge every lock.
 fn check(dir: &Path) -> Result<()> {
     let seen = fs::symlink_metadata(dir)
-        .map_err(|error| refused(dir, &format!("cannot be looked at: {error}")))?;
+        .map_err(|error| refused(dir, &format!("cannot be accessed: {error}")))?;
+    if seen.is_symlink() {
+        return Err(refused(
+            dir,
+            "must not be a symbolic link; use the path of its target",
+        ));
+    }
     if !seen.is_dir() {
-        return Err(refused(dir, "is no directory, or a link to one"));
+        return Err(refused(dir, "exists but is not a directory"));
     }
     let user = rustix::process::geteuid().as_raw();
+    // Advising chown or chmod would break the host if the directory is shared, like /tmp.
+    let fix = "use a private directory, or a new path, which is created with mode 700";
     if seen.uid() != user {
-        let why = format!("belongs to user {}, not to user {user}", seen.uid());
+        let owner = seen.uid();
+        let why = format!("is owned by UID {owner}, but this process runs as UID {user}; {fix}");
         return Err(refused(dir, &why));
     }
     let mode = seen.mode() & 0o7777;
     if mode & 0o077 != 0 {
-        let why = format!("has mode {mode:o}; only its owner may have rights: chmod 700");
+        let why = format!("is accessible to other users (mode {mode:o}); {fix}");
         return Err(refused(dir, &why));
     }
     let network = platform::network_file_system(dir)
-        .map_err(|error| refused(dir, &format!("cannot be looked at: {error}")))?;
+        .map_err(|error| refused(dir, &format!("cannot be accessed: {error}")))?;
     match network {
         Some(name) => {
-            let why = format!("is on {name}; the local store needs a file system of this machine");
+            let why = format!("is on {name}, where file locks are unreliable; use a local disk");
             Err(refused(dir, &why))
         }
         None => Ok(()),
@@ -178,7 +190,7 @@ fn check(dir: &Path) -> Result<()> {
 }
 
 fn refused(dir: &Path, why: &str) -> Error {
-    Error::config(format!("the lock directory {} {why}", dir.display()))
+    Error::config(format!("lock directory {dir:?} {why}"))
 }
 
 #[cfg(test)]
@@ -208,10 +220,9 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         for mode in [0o701, 0o710, 0o777, 0o1777] {
             fs::set_permissions(base.path(), fs::Permissions::from_mode(mode)).unwrap();
-            assert!(
-                message(open(Some(base.path()))).contains("mode"),
-                "{mode:o}"
-            );
+            let message = message(open(Some(base.path())));
+            assert!(message.contains(&format!("(mode {mode:o})")), "{message}");
+            assert!(!message.contains("chmod"), "{message}");
         }
     }
 
@@ -221,10 +232,10 @@ mod tests {
         let (link, file) = (base.path().join("link"), base.path().join("file"));
         symlink(base.path(), &link).unwrap();
         fs::write(&file, "").unwrap();
-        assert!(message(open(Some(&link))).contains("link"));
-        assert!(message(open(Some(&file))).contains("no directory"));
+        assert!(message(open(Some(&link))).contains("symbolic link"));
+        assert!(message(open(Some(&file))).contains("not a directory"));
         assert!(message(open(Some(&base.path().join("x".repeat(80))))).contains("longer"));
-        assert!(message(open(Some(&base.path().join("a/b")))).contains("made"));
+        assert!(message(open(Some(&base.path().join("a/b")))).contains("created"));
     }
 
     #[test]
@@ -247,6 +258,6 @@ mod tests {
         // As a full disk does, a loop says nothing about what others will find there.
         let circle = base.path().join("loop");
         symlink(&circle, &circle).unwrap();
-        assert!(message(settle(&circle.join("own"), &other)).contains("made"));
+        assert!(message(settle(&circle.join("own"), &other)).contains("created"));
     }
 }

@@ -172,7 +172,10 @@ impl Session {
             }
             let now = Clock::Boot.now();
             if now >= until {
-                let why = format!("another process keeps {} busy", path.display());
+                let why = format!(
+                    "timed out waiting for another process to unlock {path:?}; \
+                     check for a stopped process that has the file open"
+                );
                 return Err(Error::unavailable(why));
             }
             tries += 1;
@@ -187,7 +190,7 @@ impl Session {
     fn load(path: &Path, file: TransientFile) -> Result<Self> {
         let metadata = file.metadata().map_err(|error| trouble(path, error))?;
         if !metadata.is_file() {
-            return Err(Error::protocol(format!("{} is no file", path.display())));
+            return Err(Error::protocol(format!("{path:?} is not a regular file")));
         }
         let mut bytes = vec![];
         (&*file)

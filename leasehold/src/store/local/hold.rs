@@ -158,9 +158,12 @@ impl Holds {
         let keys: Vec<_> = state.names().map(str::to_owned).collect();
         for key in keys {
             for hold in state.holds(&key) {
-                let pulse = self
-                    .pulse(&hold)
-                    .map_err(|error| failed("whether a holder lives cannot be found out", error))?;
+                let pulse = self.pulse(&hold).map_err(|error| {
+                    failed(
+                        &format!("cannot check if the holder of {key:?} is alive"),
+                        error,
+                    )
+                })?;
                 match pulse {
                     Pulse::Unbound => {}
                     Pulse::Alive(bond) => {
@@ -285,7 +288,7 @@ fn free(state: &mut State, key: &str, hold: &HoldId, now: Now) {
         }
     };
     if let Err(error) = released {
-        tracing::warn!(lock = key, %error, "what a dead holder had could not be freed");
+        tracing::warn!(lock = key, %error, "failed to release the lock of an exited process");
     }
 }
 
@@ -363,12 +366,19 @@ impl HoldFile {
     pub(crate) fn share(&self) -> Result<File> {
         let mut phase = lock(&self.phase);
         let Phase::Locked { file, shared, .. } = &mut *phase else {
-            return Err(Error::unavailable("the hold file was given up"));
+            return Err(Error::unavailable(format!(
+                "cannot share hold file {:?}: the lock was already released or transferred",
+                self.path
+            )));
         };
         let copy = reserve::open_unreserved(|| file.try_clone())
-            .map_err(|error| failed("the hold file cannot be copied", error))?;
-        rustix::io::fcntl_setfd(&copy, rustix::io::FdFlags::empty())
-            .map_err(|error| failed("the hold file cannot be inherited", error.into()))?;
+            .map_err(|error| failed(&format!("cannot duplicate {:?}", self.path), error))?;
+        rustix::io::fcntl_setfd(&copy, rustix::io::FdFlags::empty()).map_err(|error| {
+            failed(
+                &format!("cannot make {:?} inheritable", self.path),
+                error.into(),
+            )
+        })?;
         *shared = true;
         Ok(copy)
     }
@@ -404,7 +414,11 @@ impl HoldFile {
             Err(TryLockError::WouldBlock) => {
                 // Without this the hold would last for its TTL when the others end.
                 if let Err(error) = self.bond.write(&again) {
-                    tracing::warn!(%error, "a hold file could not be handed over whole");
+                    tracing::warn!(
+                        %error,
+                        "failed to update a transferred hold file; the lock will remain until \
+                         its TTL expires, even if its holder exits"
+                    );
                 }
                 *phase = Phase::Closed;
                 true

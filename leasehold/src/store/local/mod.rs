@@ -85,16 +85,15 @@ impl LocalStore {
     /// Opens `dir`, or the directory that this user has on this machine.
     pub(crate) fn open(dir: Option<&Path>, events: Arc<dyn Events>) -> Result<Self> {
         let runtime = Handle::try_current()
-            .map_err(|_| Error::config("the local store needs a tokio runtime"))?;
+            .map_err(|_| Error::config("the local store must be opened within a tokio runtime"))?;
         let dir = Directory::open(dir)?;
         let reservation =
             Reservation::new().map_err(|error| failed("cannot reserve file descriptors", error))?;
-        let boot =
-            platform::boot_id().map_err(|error| failed("the boot id cannot be read", error))?;
+        let boot = platform::boot_id().map_err(|error| failed("cannot read the boot ID", error))?;
         let wakes = dir::sockets(dir.path());
         let sockets = || Ok((Ringer::new(wakes.clone())?, Bell::hang(&wakes)?));
-        let (ringer, (bell, socket)) =
-            sockets().map_err(|error| failed("a socket cannot be made", error))?;
+        let (ringer, (bell, socket)) = sockets()
+            .map_err(|error| failed(&format!("cannot create a socket in {wakes:?}"), error))?;
         let inner = Arc::new(Inner {
             boot,
             holds: Holds::new(dir::holds(dir.path())),
@@ -152,7 +151,9 @@ impl LocalStore {
         };
         match Session::enter(&path, true, until).await {
             Ok(Some(session)) => self.inner.perform(session, op, flight),
-            Ok(None) => Outcome::Refused(Error::unavailable("the lock file went away")),
+            Ok(None) => Outcome::Refused(Error::unavailable(format!(
+                "lock file {path:?} was removed"
+            ))),
             Err(error) => Outcome::Refused(error),
         }
     }
@@ -166,7 +167,7 @@ impl LocalStore {
         match self.run(&record, &Flight::default(), until).await {
             Outcome::Done(since) => introduction.written(since),
             Outcome::Refused(error) | Outcome::Unknown(error) => {
-                tracing::debug!(%error, "no record of this client was written");
+                tracing::debug!(%error, "failed to write the client record");
             }
         }
     }
@@ -201,7 +202,7 @@ impl LocalStore {
                 Ok(Some(session)) => session,
                 Ok(None) => continue,
                 Err(Error::Protocol(why)) => {
-                    tracing::warn!(why, "a file is passed over");
+                    tracing::warn!(why, "skipping an unreadable lock file");
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -209,7 +210,7 @@ impl LocalStore {
             let mut state = match session.record(&self.inner.boot) {
                 Ok(record) => record.state,
                 Err(error) => {
-                    tracing::warn!(%error, "a file is passed over");
+                    tracing::warn!(%error, "skipping an unreadable lock file");
                     continue;
                 }
             };
@@ -245,10 +246,12 @@ impl Inner {
         for key in keys {
             let file = file::name_for(Name::new(key)?.tag());
             if place.get_or_insert_with(|| file.clone()) != &file {
-                return Err(Error::protocol("the keys of a request are in two files"));
+                return Err(Error::protocol(format!(
+                    "keys {keys:?} are stored in different lock files"
+                )));
             }
         }
-        let file = place.ok_or_else(|| Error::protocol("a request without keys"))?;
+        let file = place.ok_or_else(|| Error::protocol("the request has no keys"))?;
         Ok(self.dir.path().join(file))
     }
 
@@ -366,7 +369,7 @@ impl Inner {
             Ok(Entry::Entered(session)) => self.attend(file, session, regular),
             Ok(Entry::Missing) => {}
             Ok(Entry::Busy) => return false,
-            Err(error) => tracing::warn!(file, %error, "a lock file cannot be looked at"),
+            Err(error) => tracing::warn!(file, %error, "failed to open a lock file"),
         }
         true
     }
@@ -382,7 +385,7 @@ impl Inner {
         let (mut record, dead) = match read {
             Ok(read) => read,
             Err(error) => {
-                tracing::warn!(file, %error, "a lock file cannot be read");
+                tracing::warn!(file, %error, "failed to read a lock file");
                 return;
             }
         };
@@ -406,7 +409,7 @@ impl Inner {
         let generation = match self.keep(session, record, &dead) {
             Ok(generation) => generation,
             Err(Unkept::Refused(error) | Unkept::Unknown(error)) => {
-                tracing::warn!(file, %error, "a lock file cannot be written");
+                tracing::warn!(file, %error, "failed to write a lock file");
                 return;
             }
         };
@@ -429,7 +432,7 @@ impl Inner {
     }
 
     fn files(&self) -> Result<Vec<PathBuf>> {
-        let unreadable = |error| failed("the lock directory cannot be read", error);
+        let unreadable = |error| failed(&format!("cannot list {:?}", self.dir.path()), error);
         let mut files = vec![];
         let entries = reserve::open_unreserved(|| fs::read_dir(self.dir.path()));
         for entry in entries.map_err(unreadable)? {
@@ -470,7 +473,7 @@ async fn hear(inner: Arc<Inner>, mut socket: UnixDatagram) {
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "announcements cannot be received");
+                tracing::warn!(%error, "failed to receive a release notification");
                 tokio::time::sleep(LOOK).await;
             }
         }

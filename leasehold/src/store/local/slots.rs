@@ -45,7 +45,7 @@ impl Slots {
                     generation: 0,
                     payload: HEADER..HEADER,
                 }),
-                false => Err(Error::protocol("a lock file is cut short, or not ours")),
+                false => Err(Error::protocol("truncated, or not a Leasehold lock file")),
             };
         }
         let found = [
@@ -56,7 +56,7 @@ impl Slots {
             .filter_map(|index| found[index].map(|descriptor| (index, descriptor)))
             .max_by_key(|(_, descriptor)| descriptor.generation);
         let Some((index, newest)) = newest else {
-            return Err(Error::protocol("a lock file is damaged, or not ours"));
+            return Err(Error::protocol("damaged, or not a Leasehold lock file"));
         };
         // A payload is whole before its descriptor is written, so this is no torn write, and to
         // go back to the older slot would be to forget holds.
@@ -67,7 +67,9 @@ impl Slots {
                 .get(payload.clone())
                 .is_some_and(|payload| crc32fast::hash(payload) == newest.crc);
         if !whole {
-            return Err(Error::protocol("the state in a lock file is damaged"));
+            return Err(Error::protocol(
+                "the lock file is damaged: checksum mismatch",
+            ));
         }
         Ok(Self {
             newest: Some(index),
@@ -132,7 +134,7 @@ impl Descriptor {
         }
         if bytes[3] != MAGIC[3] {
             return Err(Error::protocol(format!(
-                "a lock file has format version {}, this program reads {}",
+                "the lock file has format version {}, but this release supports only version {}",
                 bytes[3], MAGIC[3]
             )));
         }

@@ -105,7 +105,7 @@ impl Inner {
         match self.sweep_step(&mut pass) {
             Ok(removed) => removed >= STEP / 4,
             Err(error) => {
-                tracing::debug!(%error, "cannot sweep the lock directory");
+                tracing::debug!(%error, "failed to remove unused lock files");
                 false
             }
         }
@@ -166,7 +166,7 @@ impl Inner {
 
     fn visit(&self, path: &Path, crowded: bool) -> Visit {
         self.try_visit(path, crowded).unwrap_or_else(|error| {
-            tracing::debug!(%error, "cannot sweep a lock file");
+            tracing::debug!(%error, "failed to clean up a lock file");
             match error {
                 Error::Protocol(_) => Visit::Kept,
                 _ => Visit::Skipped,

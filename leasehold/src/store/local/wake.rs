@@ -29,7 +29,7 @@ impl Bell {
     /// Makes the socket. Its file gets its name when it can be reached, so that a sweep does not
     /// take it for that of a dead process.
     pub(super) fn hang(dir: &Path) -> io::Result<(Self, UnixDatagram)> {
-        let mut last = io::Error::other("no try");
+        let mut last = io::Error::other("cannot bind a socket");
         for _ in 0..TRIES {
             // Random, since two containers may have the same process id.
             let (random, ..) = uuid::Uuid::new_v4().as_fields();

@@ -99,7 +99,7 @@ impl Endpoint {
     fn new(place: Place, url: &StoreUrl, settings: &Settings) -> Result<Self> {
         if url.options.tls != Some(true) && settings.trust.is_set() {
             return Err(Error::config(
-                "certificates are set, but only a rediss: URL uses TLS",
+                "a TLS certificate is configured, but the URL does not enable TLS; use rediss://",
             ));
         }
         Ok(Self {
@@ -172,7 +172,7 @@ impl Endpoint {
         };
         Clock::Boot.limit(end, set_up).await.unwrap_or_else(|| {
             let hint = if shaking.load(Ordering::Relaxed) {
-                ": it takes connections, but does not answer in TLS"
+                ": the TLS handshake did not complete; check that this port has TLS enabled"
             } else {
                 ""
             };
@@ -245,7 +245,10 @@ impl Endpoint {
 /// Tries the addresses of a host in turn, each for its share of the time until `end`: one that
 /// never answers, as IPv6 behind many a firewall, must not hide the others.
 async fn connect(addresses: &[SocketAddr], end: Moment) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(
+        io::ErrorKind::NotFound,
+        "the host name resolves to no address",
+    );
     for (address, left) in addresses.iter().zip((1..=addresses.len()).rev()) {
         let now = Clock::Boot.now();
         let share = end.since(now) / u32::try_from(left).unwrap_or(u32::MAX);
