@@ -23,13 +23,13 @@ async fn give_back(stranger: &Stranger, name: &str) {
 pub(crate) async fn run_semaphore(section: &Section) {
     let mut example = Example::begin(section).await;
     let server = &example.server;
-    server.query::<()>(&["SET", "orders", "2", "NX"]).await;
-    let told = ["PUBLISH", "redisson_sc:{orders}", "2"];
+    server.query::<()>(&["SET", "sem:orders", "2", "NX"]).await;
+    let told = ["PUBLISH", "redisson_sc:{sem:orders}", "2"];
     assert_eq!(server.query::<u64>(&told).await, 1);
-    assert!(take(&example.stranger, "orders", "2").await);
-    example.shows("2 permits were made, and 2 are taken").await;
-    give_back(&example.stranger, "orders").await;
-    example.shows("one comes back").await;
+    assert!(take(&example.stranger, "sem:orders", "2").await);
+    example.shows("2 permits are created and acquired").await;
+    give_back(&example.stranger, "sem:orders").await;
+    example.shows("one permit is released").await;
     example.ends();
 
     let scene = Scene::new().await;
@@ -53,21 +53,29 @@ pub(crate) async fn run_semaphore(section: &Section) {
 
 async fn count_down(section: &Section, stranger: &Stranger, name: &str) -> u64 {
     let channel = format!("redisson_countdownlatch__channel__{{{name}}}");
-    let script = section.script("latch, count down");
+    let script = section.script("latch: count down");
     stranger.run(script, &[name], &[channel.as_bytes()]).await
 }
 
 pub(crate) async fn run_latch(section: &Section) {
-    const CHANNEL: &str = "redisson_countdownlatch__channel__{orders}";
+    const CHANNEL: &str = "redisson_countdownlatch__channel__{latch:orders}";
     let mut example = Example::begin(section).await;
     let server = &example.server;
-    server.query::<()>(&["SET", "orders", "2", "NX"]).await;
+    server
+        .query::<()>(&["SET", "latch:orders", "2", "NX"])
+        .await;
     assert_eq!(server.query::<u64>(&["PUBLISH", CHANNEL, "1"]).await, 1);
-    example.shows("set to 2").await;
-    assert_eq!(count_down(section, &example.stranger, "orders").await, 1);
-    example.shows("counted down").await;
-    assert_eq!(count_down(section, &example.stranger, "orders").await, 0);
-    example.shows("counted down: it is open").await;
+    example.shows("the latch is set to 2").await;
+    assert_eq!(
+        count_down(section, &example.stranger, "latch:orders").await,
+        1
+    );
+    example.shows("first countdown").await;
+    assert_eq!(
+        count_down(section, &example.stranger, "latch:orders").await,
+        0
+    );
+    example.shows("second countdown: the latch opens").await;
     example.ends();
 
     let scene = Scene::new().await;

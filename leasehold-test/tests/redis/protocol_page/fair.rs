@@ -17,7 +17,7 @@ struct Fair<'a> {
 
 impl Fair<'_> {
     async fn run(&self, title: &str, args: &[&str]) -> Option<i64> {
-        let begin = self.section.script("fair, both scripts begin with this");
+        let begin = self.section.script("fair: prelude for both scripts");
         let script = format!("{begin}{}", self.section.script(title));
         let key = |what: &str| format!("{what}:{{{}}}", self.name);
         let others = [
@@ -33,15 +33,13 @@ impl Fair<'_> {
     }
 
     async fn take(&self, hold: &str, place: &str) -> Option<i64> {
-        self.run("fair, take or wait", &[hold, "30000", place])
+        self.run("fair: acquire or enqueue", &[hold, "30000", place])
             .await
     }
 
     async fn release(&self, hold: &str) -> bool {
         let channel = format!("redisson_lock__channel:{{{}}}", self.name);
-        let reply = self
-            .run("fair, release or give up", &[hold, &channel])
-            .await;
+        let reply = self.run("fair: release or cancel", &[hold, &channel]).await;
         reply == Some(1)
     }
 }
@@ -56,26 +54,26 @@ async fn follow(section: &Section) {
     let lock = Fair {
         section,
         stranger: &Stranger::of(&example.server).await,
-        name: "orders",
+        name: "lock:orders",
     };
     assert_eq!(lock.take(A, "5000").await, None);
     for hold in [B, C] {
         is_near(30_000, lock.take(hold, "5000").await.unwrap());
     }
     example
-        .shows("A holds for 30 s; B waits, then C; now is N")
+        .shows("A holds the lock for 30 s; B and C queue; now is N")
         .await;
     assert!(lock.release(A).await);
     example.shows("A releases").await;
     assert_eq!(lock.take(C, "5000").await, Some(-2));
     assert_eq!(lock.take(B, "5000").await, None);
     example
-        .shows("C asks and gets -2; B asks and gets the lock")
+        .shows("C retries and receives -2; B retries and acquires")
         .await;
     assert!(!lock.release(C).await);
     assert!(lock.release(B).await);
     example
-        .shows("C gives up, and B releases: no key is left")
+        .shows("C cancels and B releases: no keys remain")
         .await;
     example.ends();
 }
@@ -104,7 +102,7 @@ async fn contend(section: &Section) {
     let third = wait();
     is_long(3).await;
     // It is entered again as a mutex is.
-    let page = Section::find("The mutex");
+    let page = Section::find("Mutex");
     let again = Mutex::new(&page, stranger, "m");
     assert_eq!(again.take(A, "2", "30000").await, None);
     assert!(again.renew(A, "30000").await);

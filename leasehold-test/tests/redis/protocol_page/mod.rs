@@ -31,13 +31,13 @@ macro_rules! sections {
 }
 
 sections! {
-    a_mutex_by_the_page_is_one_of_ours: "The mutex", mutex::run;
-    a_plain_lock_by_the_page_is_one_of_ours: "The plain format", plain::run;
-    a_fair_lock_by_the_page_is_one_of_ours: "The fair lock", fair::run;
-    a_read_write_lock_by_the_page_is_one_of_ours: "The read-write lock", read_write::run;
-    a_semaphore_by_the_page_is_one_of_ours: "The semaphore", counts::run_semaphore;
-    permits_by_the_page_are_ours: "Permits", permits::run;
-    a_latch_by_the_page_is_one_of_ours: "The latch", counts::run_latch;
+    a_mutex_by_the_page_is_one_of_ours: "Mutex", mutex::run;
+    a_plain_lock_by_the_page_is_one_of_ours: "Plain format", plain::run;
+    a_fair_lock_by_the_page_is_one_of_ours: "Fair lock", fair::run;
+    a_read_write_lock_by_the_page_is_one_of_ours: "Read-write lock", read_write::run;
+    a_semaphore_by_the_page_is_one_of_ours: "Semaphore", counts::run_semaphore;
+    permits_by_the_page_are_ours: "Permit semaphore", permits::run;
+    a_latch_by_the_page_is_one_of_ours: "Countdown latch", counts::run_latch;
 }
 
 #[test]

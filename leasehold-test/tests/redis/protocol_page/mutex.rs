@@ -23,7 +23,7 @@ impl<'a> Mutex<'a> {
     }
 
     pub(crate) async fn take(&self, hold: &str, count: &str, ttl: &str) -> Option<i64> {
-        let (script, args) = (self.section.script("mutex, take"), [hold, count, ttl]);
+        let (script, args) = (self.section.script("mutex: acquire"), [hold, count, ttl]);
         let args = args.map(str::as_bytes);
         self.stranger.run(script, &[self.name], &args).await
     }
@@ -31,19 +31,19 @@ impl<'a> Mutex<'a> {
     pub(crate) async fn release(&self, hold: &str, leave: &str) -> i64 {
         let channel = format!("redisson_lock__channel:{{{}}}", self.name);
         let args = [hold, leave, &channel].map(str::as_bytes);
-        let script = self.section.script("mutex, release");
+        let script = self.section.script("mutex: release");
         self.stranger.run(script, &[self.name], &args).await
     }
 
     pub(crate) async fn renew(&self, hold: &str, ttl: &str) -> bool {
         let args = [hold, ttl].map(str::as_bytes);
-        let script = self.section.script("mutex, renew");
+        let script = self.section.script("mutex: renew");
         self.stranger.run(script, &[self.name], &args).await
     }
 
     /// Takes the lock with a token: one script is put into the other, as the page says.
     async fn take_fenced(&self, hold: &str) -> u64 {
-        let (take, token) = ("mutex, take", "mutex, token");
+        let (take, token) = ("mutex: acquire", "mutex: fencing token");
         let (take, token) = (self.section.script(take), self.section.script(token));
         let (before, after) = take.split_once("    redis.call('hset'").unwrap();
         let after = after.replacen("return nil", "return token", 1);
@@ -64,18 +64,20 @@ pub(crate) async fn run(section: &Section) {
 async fn follow(section: &Section) {
     let mut example = Example::begin(section).await;
     let connection = Stranger::of(&example.server).await;
-    let lock = Mutex::new(section, &connection, "orders");
+    let lock = Mutex::new(section, &connection, "lock:orders");
     assert_eq!(lock.take(A, "1", "30000").await, None);
-    example.shows("A takes the lock for 30 s").await;
+    example.shows("A acquires the lock for 30 s").await;
     assert_eq!(lock.take(A, "2", "30000").await, None);
-    example.shows("A enters again: the count is 2").await;
+    example.shows("A re-enters: the count is 2").await;
     let left = lock.take(B, "1", "30000").await.unwrap();
-    let told = example.shows("B asks and gets N: it changes nothing").await;
+    let told = example
+        .shows("B fails to acquire and receives the TTL N")
+        .await;
     is_near(told[0], left);
     assert_eq!(lock.release(A, "1").await, 0);
-    example.shows("A leaves once").await;
+    example.shows("A releases one level").await;
     assert_eq!(lock.release(A, "0").await, 1);
-    example.shows("A leaves for good").await;
+    example.shows("A releases the lock").await;
     example.ends();
 }
 

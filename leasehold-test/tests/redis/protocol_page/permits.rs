@@ -20,11 +20,11 @@ impl Permits<'_> {
     }
 
     async fn take(&self, id: &[u8], ttl: &str) -> Option<i64> {
-        self.run("permits, take one", &[id, ttl.as_bytes()]).await
+        self.run("permit: acquire", &[id, ttl.as_bytes()]).await
     }
 
     async fn give_back(&self, id: &[u8]) -> bool {
-        self.run("permits, give one back", &[id]).await == Some(1)
+        self.run("permit: release", &[id]).await == Some(1)
     }
 }
 
@@ -39,16 +39,19 @@ async fn follow(section: &Section) {
     let pool = Permits {
         section,
         stranger: &Stranger::of(&example.server).await,
-        name: "orders",
+        name: "sem:orders",
     };
     let client = uuid::Uuid::from_u128(CLIENT);
     let id = (CLIENT + 5).to_be_bytes();
-    example.server.query::<()>(&["SET", "orders", "2"]).await;
+    example
+        .server
+        .query::<()>(&["SET", "sem:orders", "2"])
+        .await;
     assert_eq!(pool.take(&id, "30000").await, None);
-    let says = format!("of 2 permits, one is taken for 30 s by the client {client}; now is N");
+    let says = format!("client {client} acquires 1 of 2 permits for 30 s; now is N");
     example.shows(&says).await;
     assert!(pool.give_back(&id).await);
-    example.shows("it is given back").await;
+    example.shows("the permit is released").await;
     example.ends();
 }
 

@@ -16,16 +16,16 @@ async fn take(stranger: &Stranger, name: &str, hold: &str) -> bool {
 async fn release(section: &Section, stranger: &Stranger, name: &str, hold: &str) -> bool {
     let channel = format!("leasehold_plain:{{{name}}}");
     let args = [hold, &channel].map(str::as_bytes);
-    let script = section.script("plain, release");
+    let script = section.script("plain: release");
     stranger.run(script, &[name], &args).await
 }
 
 pub(crate) async fn run(section: &Section) {
     let mut example = Example::begin(section).await;
-    assert!(take(&example.stranger, "orders", A).await);
-    example.shows("A has taken the lock").await;
-    assert!(release(section, &example.stranger, "orders", A).await);
-    example.shows("A has released it").await;
+    assert!(take(&example.stranger, "lock:orders", A).await);
+    example.shows("A acquires the lock").await;
+    assert!(release(section, &example.stranger, "lock:orders", A).await);
+    example.shows("A releases the lock").await;
     example.ends();
 
     let scene = Scene::new().await;

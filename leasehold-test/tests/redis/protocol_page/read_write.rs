@@ -19,14 +19,14 @@ impl ReadWrite<'_> {
         let key = |count: &str| format!("{{{}}}:{hold}:rwlock_timeout:{count}", self.name);
         let keys = [self.name, &key("1"), &key(count)];
         let args = [hold, count, ttl, under].map(str::as_bytes);
-        let script = self.section.script("rw, read");
+        let script = self.section.script("rw: acquire read");
         self.stranger.run(script, &keys, &args).await
     }
 
     async fn write(&self, hold: &str) -> Option<i64> {
         let field = format!("{hold}:write");
         let args = [field.as_str(), "30000"].map(str::as_bytes);
-        let script = self.section.script("rw, write");
+        let script = self.section.script("rw: acquire write");
         self.stranger.run(script, &[self.name], &args).await
     }
 
@@ -35,7 +35,7 @@ impl ReadWrite<'_> {
         let channel = format!("redisson_rwlock:{{{}}}", self.name);
         let payload = if field.ends_with(":write") { "1" } else { "0" };
         let args = [field, &stem, &channel, payload].map(str::as_bytes);
-        let script = self.section.script("rw, release");
+        let script = self.section.script("rw: release");
         self.stranger.run(script, &[self.name], &args).await
     }
 }
@@ -51,23 +51,27 @@ async fn follow(section: &Section) {
     let lock = ReadWrite {
         section,
         stranger: &Stranger::of(&example.server).await,
-        name: "orders",
+        name: "lock:orders",
     };
     assert_eq!(lock.read(A, "1", "30000", "").await, None);
     assert_eq!(lock.read(B, "1", "10000", "").await, None);
-    example.shows("A reads for 30 s, and B for 10 s").await;
+    example
+        .shows("A acquires a read lock for 30 s, B for 10 s")
+        .await;
     assert!(lock.release(A).await);
-    example.shows("A leaves: the lock ends with B").await;
+    example
+        .shows("A releases: the TTL drops to B's lease")
+        .await;
     assert!(lock.release(B).await);
-    example.shows("B leaves: no key is left").await;
+    example.shows("B releases: no keys remain").await;
     assert_eq!(lock.write(A).await, None);
-    example.shows("A writes").await;
+    example.shows("A acquires the write lock").await;
     let writes = format!("{A}:write");
     assert_eq!(lock.read(A, "1", "30000", &writes).await, None);
-    example.shows("A reads as well").await;
+    example.shows("A also acquires a read lock").await;
     assert!(lock.release(&writes).await);
     example
-        .shows("A gives the write hold back, and others may read")
+        .shows("A releases the write lock, which admits other readers")
         .await;
     example.ends();
 }
@@ -116,7 +120,7 @@ async fn write_alone(section: &Section) {
     let ours = scene.ours.rw_lock("m");
     assert_eq!(lock.write(A).await, None);
     // It is entered again and renewed as a mutex is.
-    let (page, writes) = (Section::find("The mutex"), format!("{A}:write"));
+    let (page, writes) = (Section::find("Mutex"), format!("{A}:write"));
     let again = Mutex::new(&page, stranger, "m");
     assert_eq!(again.take(&writes, "2", "30000").await, None);
     assert_eq!(again.release(&writes, "1").await, 0);
