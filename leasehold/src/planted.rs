@@ -1,4 +1,5 @@
-//! Faults that can be planted to see that a test finds them. Feature `planted-faults`.
+//! Deliberate bugs (mutants) that the test suite must detect. Requires the `planted-faults`
+//! feature.
 //!
 //! The environment variable `LEASEHOLD_FAULT` selects the fault. It takes effect only with both the
 //! feature and debug assertions, because Cargo's feature unification or `--all-features` can enable
@@ -6,7 +7,7 @@
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// A fault that the tests must notice.
+        /// A deliberate bug that at least one test must detect.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[cfg_attr(
             feature = "planted-faults",
@@ -22,106 +23,106 @@ macro_rules! faults {
 
         #[cfg(feature = "planted-faults")]
         impl Fault {
-            /// Every fault.
+            /// All variants, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
         }
     };
 }
 
 faults! {
-    /// The lease is counted from the reply instead of from before the request.
+    /// The lease deadline is computed from the time of the reply instead of the request.
     DeadlineFromReply,
-    /// A hold is returned although its lease ran out on the way.
+    /// An acquire returns a guard even if the lease expired before the reply arrived.
     NoRecheck,
-    /// An acquire without an answer counts as a lock.
+    /// An acquire that gets no reply is treated as successful.
     SilenceIsHeld,
-    /// A renewal without an answer counts as renewed.
+    /// A renewal that gets no reply is treated as successful.
     SilenceRenews,
-    /// An answer that comes after the deadline revives the hold.
+    /// A reply that arrives after the deadline makes a lost lock valid again.
     LossIsNotLatched,
-    /// After a renewal without an answer there is no other.
+    /// The watchdog stops renewing after one renewal gets no reply.
     FailedRenewalIsTheLast,
-    /// A released hold is still renewed.
+    /// The watchdog keeps renewing a released lock.
     RenewalOutlivesRelease,
-    /// A renewal confirms and prolongs a lock whoever holds it.
+    /// A renewal extends the lock without checking the holder.
     RenewalWithoutOwner,
-    /// A renewal makes a lock that is gone once more.
+    /// A renewal recreates a lock that no longer exists.
     RenewalMakesTheLock,
-    /// A new connection is taken for the old one: what is held is not looked at.
+    /// Held locks are not revalidated after a reconnect.
     NoDistrust,
-    /// A lock has no TTL.
+    /// A lock is created without a TTL.
     NoTtl,
     /// A shorter lease replaces a longer one.
     LeaseIsCutShort,
-    /// An acquire that is sent twice counts twice.
+    /// A retried acquire increments the hold count twice.
     CopyCountsAgain,
-    /// A release frees the lock whoever holds it.
+    /// A release deletes the lock without checking the holder.
     ReleaseWithoutOwner,
-    /// A release of the plain format frees the lock whoever holds it.
+    /// A release in the plain key format deletes the lock without checking the holder.
     PlainWithoutOwner,
-    /// Of several entries of an owner, the first that leaves frees the lock.
+    /// The first release of a reentrant lock unlocks it, regardless of the hold count.
     FirstLeaverFrees,
-    /// A hold is adopted although nobody has it.
+    /// Adoption succeeds even if the hold does not exist.
     AdoptedUnseen,
-    /// Every hold of a client has the same field, so a late release frees a later hold.
+    /// A client reuses one hash field for all holds, so a delayed release ends a later hold.
     OneFieldForAll,
-    /// A dropped acquire leaves at the store what it asked for.
+    /// A canceled acquire is not rolled back.
     DroppedClaimStays,
-    /// Waiters are told before the lock is free.
+    /// The release notification is published before the lock is deleted.
     PublishBeforeDelete,
-    /// A waiter that begins to listen does not look once more.
+    /// A waiter does not recheck the lock after subscribing.
     NoSecondLook,
-    /// A waiter counts on an announcement alone, which a dead holder does not make.
+    /// A waiter relies only on notifications, so it misses the expiry of a crashed holder's lock.
     NoLookAtTheEnd,
-    /// A waiter that gives up takes along the turn of those behind it.
+    /// A canceled waiter at the head of the queue blocks the waiters behind it.
     TurnLeavesToo,
-    /// A listener that comes while the last one goes may be forgotten.
+    /// A subscribe that races with the last unsubscribe from the same channel can be lost.
     NoTurnstile,
-    /// A fencing token is not written down.
+    /// An issued fencing token is not stored.
     TokenIsNotKept,
-    /// Fencing tokens begin anew where the store has forgotten them.
+    /// Fencing tokens start over after the store loses its data.
     TokensBeginAnew,
-    /// A script that the server has forgotten reads as a busy lock.
+    /// A `NOSCRIPT` error is treated as a busy lock.
     NoscriptIsBusy,
-    /// A lock counts although no replica has it.
+    /// An acquire succeeds without waiting for replicas.
     ReplicasAreNotAwaited,
-    /// When one of several locks is lost, the others are kept.
+    /// When a `MultiLock` or `RedLock` is lost, its remaining members are not released.
     RestStays,
-    /// Several locks are taken together whoever has them.
+    /// An atomic multi-lock acquire succeeds even if some of the locks are held.
     OneFreeIsAll,
-    /// The server's script frees the lock whoever holds it.
+    /// The Lua release script deletes the lock without checking the holder.
     ScriptWithoutOwner,
-    /// The server's script sets no TTL.
+    /// The Lua acquire script does not set a TTL.
     ScriptWithoutTtl,
-    /// The server's script adds permits again for a request that is sent again.
+    /// The Lua semaphore script adds permits again when a request is retried.
     ScriptForgetsRequests,
-    /// The server's script counts a latch down again for a request that is sent again.
+    /// The Lua latch script decrements the count again when a request is retried.
     ScriptCountsDownAgain,
-    /// The server's script never takes back the permit of a holder that died.
+    /// The Lua permit scripts never reclaim expired permits.
     ScriptKeepsDeadPermits,
-    /// An acquire of permits that is sent twice takes them twice.
+    /// A retried acquire consumes its permits twice.
     PermitCountsTwice,
-    /// A permit that was struck off comes back once more when its holder gives it back.
+    /// Releasing a permit that was already reclaimed increments the available count again.
     StruckPermitComesBack,
-    /// A read hold that is given back takes the whole lock along, a writer's, too.
+    /// Releasing a read lock deletes the whole read-write lock, including a writer's hold.
     ReaderFreesAll,
-    /// A reader that renews its lease cuts the longer one of another.
+    /// A reader's renewal shortens another holder's longer lease.
     ReaderCutsOthers,
-    /// A writer that goes on as a reader tells no reader that it may come.
+    /// Downgrading a write lock does not notify waiting readers.
     SilentDowngrade,
-    /// Leases stand still while the machine sleeps.
+    /// The lease clock does not advance while the system is suspended.
     ClockSleeps,
-    /// A fair lock that is freed wakes the last in its queue.
+    /// Releasing a fair lock wakes the last waiter instead of the first.
     LastIsWoken,
-    /// A dead waiter keeps its place in the queue of a fair lock.
+    /// A crashed waiter is never removed from the queue of a fair lock.
     DeadWaiterStays,
-    /// A RedLock is had from half of the servers.
+    /// A `RedLock` accepts half of the servers as a quorum.
     HalfIsEnough,
-    /// A server that may have forgotten a lock gives it all the same, and that counts.
+    /// A grant from a recently restarted server counts toward the quorum.
     ForgetfulVote,
-    /// A server that failed counts as one that gave the lock.
+    /// A server error counts as a grant.
     ErrorIsVote,
-    /// The token of a RedLock is the highest of its servers, and they are not told of it.
+    /// A `RedLock` does not write the highest fencing token back to its servers.
     TokenIsNotSpread,
 }
 

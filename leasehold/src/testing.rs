@@ -1,4 +1,5 @@
-//! Tools for tests: raw operations, a look into a store, counters. Feature `test-util`.
+//! Test utilities for running raw operations and inspecting stores and clients. Requires the
+//! `test-util` feature.
 
 // Their paths are given, since the crate for interleavings includes this file from elsewhere.
 #[path = "testing/counts.rs"]
@@ -35,49 +36,50 @@ pub use memory::{
 pub use permits::PermitCall;
 pub use rw::RwCall;
 
-/// One raw operation, with everything that a client otherwise decides.
+/// A raw store operation, including the arguments that the client normally chooses.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are the operation's arguments")]
 #[expect(
     clippy::exhaustive_enums,
-    reason = "tests match and make every variant"
+    reason = "tests construct and match every variant"
 )]
 pub enum Call {
-    /// Reach a hold count.
+    /// Acquires a mutex, raising its hold count to `count`.
     Acquire {
         name: String,
         hold: HoldId,
         count: u64,
         ttl: Duration,
     },
-    /// Reach a hold count with a fencing token.
+    /// Acquires a mutex with a fencing token, raising its hold count to `count`.
     AcquireFenced {
         name: String,
         hold: HoldId,
         count: u64,
         ttl: Duration,
     },
-    /// Take several, or none.
+    /// Acquires several mutexes atomically.
     AcquireAll {
         wanted: Vec<(String, HoldId)>,
         ttl: Duration,
     },
-    /// Leave a hold count; 0 frees.
+    /// Lowers the hold count of a mutex to `leave`. A count of 0 releases the lock.
     Release {
         name: String,
         hold: HoldId,
         leave: u64,
         ttl: Duration,
     },
-    /// Renew many; without a TTL, only look.
+    /// Renews a batch of holds. Entries without a TTL are only checked.
     Renew(Vec<(String, HoldId, Option<Duration>)>),
-    /// Break the lock.
+    /// Force-unlocks a mutex.
     ForceUnlock { name: String },
-    /// Look at the lock.
+    /// Reads the state of a mutex.
     Inspect { name: String },
-    /// Look at a lock of any kind.
+    /// Reads the state of a lock of any type.
     AnyInspect { name: String },
-    /// Reach a hold count on a fair lock; with a `place`, stand in its queue for that long.
+    /// Acquires a fair lock, raising its hold count to `count`. If the lock is busy and `place` is
+    /// set, joins the queue with `place` as the waiter TTL.
     FairAcquire {
         name: String,
         hold: HoldId,
@@ -85,41 +87,42 @@ pub enum Call {
         ttl: Duration,
         place: Option<Duration>,
     },
-    /// Leave a hold count on a fair lock; 0 frees, or leaves the queue.
+    /// Lowers the hold count of a fair lock to `leave`. A count of 0 releases the lock or removes
+    /// the waiter from the queue.
     FairRelease {
         name: String,
         hold: HoldId,
         leave: u64,
         ttl: Duration,
     },
-    /// Break a fair lock.
+    /// Force-unlocks a fair lock.
     FairForceUnlock { name: String },
-    /// Say that waiters live.
+    /// Sends a heartbeat for queued waiters, with `place` as the waiter TTL.
     FairAttend {
         name: String,
         holds: Vec<HoldId>,
         place: Duration,
     },
-    /// Take a lock of the plain format.
+    /// Acquires a lock in the plain key format.
     PlainAcquire {
         name: String,
         hold: HoldId,
         ttl: Duration,
         fenced: bool,
     },
-    /// Free a lock of the plain format.
+    /// Releases a lock in the plain key format.
     PlainRelease { name: String, hold: HoldId },
-    /// Renew many of the plain format; without a TTL, only look.
+    /// Renews a batch of holds in the plain key format. Entries without a TTL are only checked.
     PlainRenew(Vec<(String, HoldId, Option<Duration>)>),
-    /// Break a lock of the plain format.
+    /// Force-unlocks a lock in the plain key format.
     PlainForceUnlock { name: String },
-    /// Look at a lock of the plain format.
+    /// Reads the state of a lock in the plain key format.
     PlainInspect { name: String },
-    /// Do something to a semaphore whose permits have leases.
+    /// Runs an operation on a [`PermitSemaphore`](crate::PermitSemaphore).
     Permits(PermitCall),
-    /// Something with a read-write lock.
+    /// Runs an operation on a read-write lock.
     Rw(RwCall),
-    /// Do something with a count or a number.
+    /// Runs an operation on a semaphore, latch or counter.
     Count {
         name: String,
         request: HoldId,
@@ -127,13 +130,14 @@ pub enum Call {
     },
 }
 
-/// A reply with its times apart, so that the rest can be compared exactly.
+/// The reply to a [`Call`], with time-dependent values separated so that the rest can be compared
+/// exactly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reply {
-    /// The reply without its times, or the kind of error.
+    /// The reply without time-dependent values, or `Protocol` for a protocol error.
     pub text: String,
-    /// The time in the reply, if there was one.
+    /// The remaining TTL in the reply, if any. Multiple TTLs are summed.
     pub time: Option<Duration>,
     /// The fencing token in the reply, if there was one.
     pub token: Option<Token>,
@@ -145,7 +149,8 @@ pub struct Reply {
 ///
 /// # Errors
 ///
-/// Whatever the operation fails with, but for a key of another type, which is a reply.
+/// Returns the operation's error. A rejection with [`Error::Protocol`], such as for a key of the
+/// wrong type, is returned as a [`Reply`] instead.
 pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
     match call.clone() {
         Call::Acquire {
@@ -301,43 +306,44 @@ async fn run<O: Operation>(
     }
 }
 
-/// What a client's engine has done and still has.
+/// A snapshot of a client's internal counters and resource usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Waiters woken by an announcement.
+    /// The number of waiter wakeups caused by a notification.
     pub woken_by_message: u64,
-    /// Waiters woken because announcements may have been missed.
+    /// The number of waiter wakeups caused by possibly missed notifications.
     pub woken_by_gap: u64,
-    /// Waiters woken by nothing but the end of a lease.
+    /// The number of waiter wakeups caused by the lease expiry timer.
     pub woken_by_timer: u64,
-    /// Waiters that went to look, where a holder may announce nothing.
+    /// The number of waiter wakeups to poll a lock whose holder may not publish notifications.
     pub woken_to_look: u64,
-    /// Batches of renewals that were sent.
+    /// The number of renewal batches sent.
     pub renewal_batches: u64,
-    /// Holds that are watched.
+    /// The number of holds registered with the watchdog.
     pub watched: usize,
-    /// Channels that are listened to.
+    /// The number of pub/sub channels that have subscribers.
     pub listening: usize,
-    /// Those of which no announcement is missed.
+    /// The number of channels whose subscription is confirmed and active.
     pub live: usize,
-    /// Locks that are waited for.
+    /// The number of wait queues, including those tracked for fair lock heartbeats.
     pub lines: usize,
-    /// Owners that hold or ask.
+    /// The number of owners that hold or are acquiring a lock.
     pub owners: usize,
-    /// Releases that nobody awaits and that are not answered.
+    /// The number of background releases that have not received a reply.
     pub owed: usize,
 }
 
 impl Stats {
-    /// How much the client still has of calls and guards; 0 once all are over.
+    /// Returns the number of internal resources in use, which is 0 once all calls have finished and
+    /// all guards are released.
     #[must_use]
     pub fn left(&self) -> usize {
         self.watched + self.listening + self.lines + self.owners + self.owed
     }
 }
 
-/// Reads the counters of a client.
+/// Returns a snapshot of the client's internal counters.
 #[must_use]
 pub fn stats(client: &Client) -> Stats {
     let core = client.core();
@@ -357,31 +363,36 @@ pub fn stats(client: &Client) -> Stats {
     }
 }
 
-/// Until when a lease could be relied upon as far as its client knew, also after its end; on the
-/// store's clock, which on servers and on this machine is the time since boot.
+/// Returns the last known validity deadline of `lease`, even if the lease has ended.
+///
+/// The deadline is on the clock that the client uses for its store. For Redis and the local store,
+/// that is the time since this host booted.
 #[must_use]
 pub fn deadline(lease: &Lease) -> Duration {
     lease.deadline().since_origin()
 }
 
-/// Makes every mutex of this client, clones included, one of that format, fenced or not, unless
-/// its own settings say otherwise. What was set first stays.
+/// Sets the default key format and fencing mode for the mutexes of this client and its clones.
+///
+/// Settings on a handle take precedence. Only the first call to this function, [`make_fair`] or
+/// [`make_side`] has an effect.
 pub fn flavour(client: &Client, wire: Wire, fenced: bool) {
     let _ = client.core().flavour.set((Kind::of_mutex(wire), fenced));
 }
 
-/// Makes every mutex of this client a fair one, as [`flavour`] does.
+/// Makes this client's mutexes fair by default. See [`flavour`].
 pub fn make_fair(client: &Client) {
     let _ = client.core().flavour.set((Kind::Fair, false));
 }
 
-/// Makes every mutex of this client one side of a read-write lock, as [`flavour`] does.
+/// Makes this client's mutexes act as write locks if `writes` is `true`, or as read locks
+/// otherwise. See [`flavour`].
 pub fn make_side(client: &Client, writes: bool) {
     let kind = if writes { Kind::Write } else { Kind::Read };
     let _ = client.core().flavour.set((kind, false));
 }
 
-/// Every script with its name, for tests that look at them.
+/// Returns the name and source of every Lua script.
 pub fn scripts() -> impl Iterator<Item = (&'static str, &'static str)> {
     SCRIPTS.iter().map(|script| (script.name, script.text))
 }

@@ -1,4 +1,4 @@
-//! A whole number that many change, for threads.
+//! The blocking API for `Counter`.
 
 use std::fmt;
 use std::ops::RangeBounds;
@@ -7,25 +7,27 @@ use std::sync::Arc;
 use super::driver::Driver;
 use crate::error::Result;
 
-/// A whole number that programs on many machines change.
+/// An atomic `i64` shared across processes and hosts.
 ///
-/// As the asynchronous [`Counter`](crate::Counter), which says when not to use it.
+/// This is the blocking version of [`leasehold::Counter`](crate::Counter), which documents the
+/// guarantees and limitations.
 ///
 /// # Panics
 ///
-/// Every call panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let visits = client.counter("visits");
+/// let visits = client.counter("counter:visits");
 /// assert_eq!(visits.fetch_add(2)?, 0);
 /// assert_eq!(visits.load()?, 2);
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RAtomicLong")]
 #[derive(Clone)]
 pub struct Counter {
     inner: crate::Counter,
@@ -38,162 +40,165 @@ impl Counter {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::counter`](super::Client::counter).
+    /// Returns the name passed to [`Client::counter`](super::Client::counter).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// The number at this moment.
+    /// Returns the current value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::load).
+    /// See the async [`Counter::load`](crate::Counter::load).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn load(&self) -> Result<i64> {
         self.driver.call(self.inner.load())
     }
 
-    /// Sets the number.
+    /// Sets the value to `number`.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::store).
+    /// See the async [`Counter::store`](crate::Counter::store).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn store(&self, number: i64) -> Result<()> {
         self.driver.call(self.inner.store(number))
     }
 
-    /// Sets the number; the one before.
+    /// Sets the value to `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::swap).
+    /// See the async [`Counter::swap`](crate::Counter::swap).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn swap(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.swap(number))
     }
 
-    /// Adds; the number before.
+    /// Adds `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::fetch_add).
+    /// See the async [`Counter::fetch_add`](crate::Counter::fetch_add).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_add(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_add(number))
     }
 
-    /// Subtracts; the number before.
+    /// Subtracts `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::fetch_sub).
+    /// See the async [`Counter::fetch_sub`](crate::Counter::fetch_sub).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_sub(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_sub(number))
     }
 
-    /// Sets the number if it is less; the one before.
+    /// Stores the maximum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::fetch_max).
+    /// See the async [`Counter::fetch_max`](crate::Counter::fetch_max).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_max(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_max(number))
     }
 
-    /// Sets the number if it is greater; the one before.
+    /// Stores the minimum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::fetch_min).
+    /// See the async [`Counter::fetch_min`](crate::Counter::fetch_min).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_min(&self, number: i64) -> Result<i64> {
         self.driver.call(self.inner.fetch_min(number))
     }
 
-    /// Sets the number to `new` if it is `current`. The number before: as `Ok` if it was set, as
-    /// `Err` if it was another.
+    /// Sets the value to `new` if it equals `current`.
+    ///
+    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::compare_exchange).
+    /// See the async [`Counter::compare_exchange`](crate::Counter::compare_exchange).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn compare_exchange(&self, current: i64, new: i64) -> Result<Result<i64, i64>> {
         self.driver.call(self.inner.compare_exchange(current, new))
     }
 
-    /// Sets the number to `new` if it lies within `range`. Whether it did.
+    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::store_if).
+    /// See the async [`Counter::store_if`](crate::Counter::store_if).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn store_if(&self, range: impl RangeBounds<i64>, new: i64) -> Result<bool> {
         self.driver.call(self.inner.store_if(range, new))
     }
 
-    /// Deletes the number; it is 0 from then on. The one before.
+    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::take).
+    /// See the async [`Counter::take`](crate::Counter::take).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn take(&self) -> Result<i64> {
         self.driver.call(self.inner.take())
     }
 
-    /// Deletes the number if there is one and it lies within `range`. Whether it did.
+    /// Deletes the counter if it exists and its value is in `range`.
+    ///
+    /// Returns `true` if it was deleted.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Counter::delete_if).
+    /// See the async [`Counter::delete_if`](crate::Counter::delete_if).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete_if(&self, range: impl RangeBounds<i64>) -> Result<bool> {
         self.driver.call(self.inner.delete_if(range))

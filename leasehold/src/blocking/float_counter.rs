@@ -1,4 +1,4 @@
-//! A number with a fraction that many change, for threads.
+//! The blocking API for `FloatCounter`.
 
 use std::fmt;
 use std::ops::RangeBounds;
@@ -7,25 +7,27 @@ use std::sync::Arc;
 use super::driver::Driver;
 use crate::error::Result;
 
-/// A number with a fraction that programs on many machines change.
+/// An atomic `f64` shared across processes and hosts.
 ///
-/// As the asynchronous [`FloatCounter`](crate::FloatCounter), which says when not to use it.
+/// This is the blocking version of [`leasehold::FloatCounter`](crate::FloatCounter), which
+/// documents the guarantees and limitations.
 ///
 /// # Panics
 ///
-/// Every call panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let load = client.float_counter("load");
-/// load.fetch_add(0.5)?;
-/// assert_eq!(load.load()?, 0.5);
+/// let score = client.float_counter("counter:score");
+/// score.fetch_add(0.5)?;
+/// assert_eq!(score.load()?, 0.5);
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RAtomicDouble")]
 #[derive(Clone)]
 pub struct FloatCounter {
     inner: crate::FloatCounter,
@@ -38,162 +40,165 @@ impl FloatCounter {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::float_counter`](super::Client::float_counter).
+    /// Returns the name passed to [`Client::float_counter`](super::Client::float_counter).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// The number at this moment.
+    /// Returns the current value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::load).
+    /// See the async [`FloatCounter::load`](crate::FloatCounter::load).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn load(&self) -> Result<f64> {
         self.driver.call(self.inner.load())
     }
 
-    /// Sets the number.
+    /// Sets the value to `number`.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::store).
+    /// See the async [`FloatCounter::store`](crate::FloatCounter::store).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn store(&self, number: f64) -> Result<()> {
         self.driver.call(self.inner.store(number))
     }
 
-    /// Sets the number; the one before.
+    /// Sets the value to `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::swap).
+    /// See the async [`FloatCounter::swap`](crate::FloatCounter::swap).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn swap(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.swap(number))
     }
 
-    /// Adds; the number before.
+    /// Adds `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::fetch_add).
+    /// See the async [`FloatCounter::fetch_add`](crate::FloatCounter::fetch_add).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_add(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_add(number))
     }
 
-    /// Subtracts; the number before.
+    /// Subtracts `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::fetch_sub).
+    /// See the async [`FloatCounter::fetch_sub`](crate::FloatCounter::fetch_sub).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_sub(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_sub(number))
     }
 
-    /// Sets the number if it is less; the one before.
+    /// Stores the maximum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::fetch_max).
+    /// See the async [`FloatCounter::fetch_max`](crate::FloatCounter::fetch_max).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_max(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_max(number))
     }
 
-    /// Sets the number if it is greater; the one before.
+    /// Stores the minimum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::fetch_min).
+    /// See the async [`FloatCounter::fetch_min`](crate::FloatCounter::fetch_min).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn fetch_min(&self, number: f64) -> Result<f64> {
         self.driver.call(self.inner.fetch_min(number))
     }
 
-    /// Sets the number to `new` if it is `current`. The number before: as `Ok` if it was set, as
-    /// `Err` if it was another.
+    /// Sets the value to `new` if it equals `current`.
+    ///
+    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::compare_exchange).
+    /// See the async [`FloatCounter::compare_exchange`](crate::FloatCounter::compare_exchange).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn compare_exchange(&self, current: f64, new: f64) -> Result<Result<f64, f64>> {
         self.driver.call(self.inner.compare_exchange(current, new))
     }
 
-    /// Sets the number to `new` if it lies within `range`. Whether it did.
+    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::store_if).
+    /// See the async [`FloatCounter::store_if`](crate::FloatCounter::store_if).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn store_if(&self, range: impl RangeBounds<f64>, new: f64) -> Result<bool> {
         self.driver.call(self.inner.store_if(range, new))
     }
 
-    /// Deletes the number; it is 0 from then on. The one before.
+    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::take).
+    /// See the async [`FloatCounter::take`](crate::FloatCounter::take).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn take(&self) -> Result<f64> {
         self.driver.call(self.inner.take())
     }
 
-    /// Deletes the number if there is one and it lies within `range`. Whether it did.
+    /// Deletes the counter if it exists and its value is in `range`.
+    ///
+    /// Returns `true` if it was deleted.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::FloatCounter::delete_if).
+    /// See the async [`FloatCounter::delete_if`](crate::FloatCounter::delete_if).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete_if(&self, range: impl RangeBounds<f64>) -> Result<bool> {
         self.driver.call(self.inner.delete_if(range))

@@ -1,4 +1,4 @@
-//! Waiting until so many things are done, for threads.
+//! The blocking API for `Latch`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,26 +8,28 @@ use super::Interrupt;
 use super::driver::Driver;
 use crate::error::Result;
 
-/// A gate that opens when it was counted down to zero.
+/// A countdown latch shared across processes and hosts.
 ///
-/// As the asynchronous [`Latch`](crate::Latch), which says when not to use it.
+/// This is the blocking version of [`leasehold::Latch`](crate::Latch), which documents the
+/// guarantees and limitations.
 ///
 /// # Panics
 ///
-/// Every call panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let ready = client.latch("import:17:ready");
+/// let ready = client.latch("latch:import:17");
 /// ready.try_set(1)?;
 /// ready.count_down()?;
 /// ready.wait()?;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RCountDownLatch")]
 #[derive(Clone)]
 pub struct Latch {
     inner: crate::Latch,
@@ -40,107 +42,113 @@ impl Latch {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::latch`](super::Client::latch).
+    /// Returns the name passed to [`Client::latch`](super::Client::latch).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// Waits until the latch is open.
+    /// Waits until the count reaches zero.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Latch::wait).
+    /// See the async [`Latch::wait`](crate::Latch::wait).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn wait(&self) -> Result<()> {
         self.driver.call(self.inner.wait())
     }
 
-    /// Waits until the latch is open, at most `wait`. Whether it is.
+    /// Waits up to `wait` for the count to reach zero.
+    ///
+    /// Returns `true` if it did, or `false` on timeout.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Latch::try_wait_for).
+    /// See the async [`Latch::try_wait_for`](crate::Latch::try_wait_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_wait_for(&self, wait: Duration) -> Result<bool> {
         self.driver.call(self.inner.try_wait_for(wait))
     }
 
-    /// How many are still to count down; 0 if the latch is open.
+    /// Returns the current count, or 0 if the latch does not exist.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Latch::count).
+    /// See the async [`Latch::count`](crate::Latch::count).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn count(&self) -> Result<u64> {
         self.driver.call(self.inner.count())
     }
 
-    /// Closes the latch until it was counted down so often, unless it is closed. Whether this call
-    /// did.
+    /// Sets the count unless a countdown is already in progress.
+    ///
+    /// Returns `true` if this call set it.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Latch::try_set).
+    /// See the async [`Latch::try_set`](crate::Latch::try_set).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set(&self, count: u64) -> Result<bool> {
         self.driver.call(self.inner.try_set(count))
     }
 
-    /// Counts down by one. At zero everybody goes on, and the latch is gone. Does nothing to one
-    /// that is open.
+    /// Decrements the count by one.
+    ///
+    /// When the count reaches zero, the latch is deleted and all waiters are woken. Has no effect
+    /// if the latch is already open.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Latch::count_down).
+    /// See the async [`Latch::count_down`](crate::Latch::count_down).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn count_down(&self) -> Result<()> {
         self.driver.call(self.inner.count_down())
     }
 
-    /// Deletes the latch, which lets everybody go on. Whether there was one.
+    /// Deletes the latch and wakes its waiters. Returns `true` if it existed.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Latch::delete).
+    /// See the async [`Latch::delete`](crate::Latch::delete).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete(&self) -> Result<bool> {
         self.driver.call(self.inner.delete())
     }
 
-    /// As [`wait`](Self::wait), until `interrupt` is asked for.
+    /// Waits until the count reaches zero or `interrupt` is triggered.
     ///
     /// # Errors
     ///
-    /// [`Error::Interrupted`](crate::Error::Interrupted); otherwise as [`wait`](Self::wait).
+    /// Returns [`Error::Interrupted`](crate::Error::Interrupted) if interrupted. See
+    /// [`wait`](Self::wait) for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn wait_interruptibly(&self, interrupt: &Interrupt) -> Result<()> {
         self.driver.call(interrupt.unless(self.inner.wait()))

@@ -1,4 +1,4 @@
-//! Several locks as one, for threads.
+//! The blocking API for `MultiLock`.
 
 use std::fmt;
 use std::fs::File;
@@ -12,34 +12,35 @@ use crate::lock::MultiHold;
 use crate::model::Wait;
 use crate::model::lease::LeaseState;
 
-/// Several locks that are taken together, all of them or none: for threads.
+/// A group of locks that are acquired together: the caller gets all of them or none.
 ///
-/// As the asynchronous [`MultiLock`](crate::MultiLock), which says what it promises and when not to
-/// use it.
+/// This is the blocking version of [`leasehold::MultiLock`](crate::MultiLock), which documents the
+/// guarantees and limitations.
 ///
 /// # Panics
 ///
-/// Every call that talks to the store panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let accounts = client.multi_lock(["account:7", "account:3"]);
+/// let accounts = client.multi_lock(["lock:account:7", "lock:account:3"]);
 /// let guard = accounts.lock()?;
-/// assert!(client.mutex("account:3").try_lock()?.is_none());
+/// assert!(client.mutex("lock:account:3").try_lock()?.is_none());
 /// guard.release()?;
 /// assert_eq!(accounts.with(|_lease| 100)?, 100);
 ///
 /// use leasehold::blocking::{Member, MultiLock};
 ///
-/// let prices = client.rw_lock("prices");
-/// let sale = MultiLock::of([client.mutex("till").into(), Member::Read(prices)]);
+/// let prices = client.rw_lock("lock:prices");
+/// let sale = MultiLock::of([client.mutex("lock:checkout").into(), Member::Read(prices)]);
 /// sale.lock()?.release()?;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RedissonMultiLock")]
 #[derive(Clone)]
 pub struct MultiLock {
     inner: crate::MultiLock,
@@ -47,18 +48,19 @@ pub struct MultiLock {
     drivers: Vec<Arc<Driver>>,
 }
 
-/// One lock of a [`MultiLock`], or one side of it: a handle with its settings. See the asynchronous
-/// [`Member`](crate::Member).
+/// One of the locks in a [`MultiLock`].
+///
+/// This is the blocking version of [`leasehold::Member`](crate::Member).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Member {
-    /// A mutex of either format.
+    /// A mutex in either key format.
     Mutex(Mutex),
-    /// A mutex that goes to who has waited longest.
+    /// A fair mutex, which serves waiters in FIFO order.
     Fair(FairMutex),
-    /// The side of a read-write lock that many may have.
+    /// A read-write lock, acquired for shared read access.
     Read(RwLock),
-    /// The side of a read-write lock that one has alone.
+    /// A read-write lock, acquired for exclusive write access.
     Write(RwLock),
 }
 
@@ -92,7 +94,7 @@ impl MultiLock {
         Self { inner, drivers }
     }
 
-    /// These locks as one, each with its own settings; see [`of`](crate::MultiLock::of).
+    /// Creates a `MultiLock` from existing handles, each of which keeps its settings.
     #[must_use]
     pub fn of(members: impl IntoIterator<Item: Into<Member>>) -> Self {
         let parts = members.into_iter().map(|member| member.into().apart());
@@ -101,113 +103,127 @@ impl MultiLock {
         Self { inner, drivers }
     }
 
-    /// Takes every lock for `lease` and does not renew it; see
-    /// [`fixed_lease`](crate::Mutex::fixed_lease).
+    /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
+    ///
+    /// See the async [`MultiLock::fixed_lease`](crate::MultiLock::fixed_lease).
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         let inner = self.inner.fixed_lease(lease);
         Self { inner, ..self }
     }
 
-    /// Takes every lock with this TTL and renews it; see [`ttl`](crate::Mutex::ttl).
+    /// Sets the TTL of every lock and enables automatic renewal.
+    ///
+    /// See the async [`MultiLock::ttl`](crate::MultiLock::ttl).
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         let inner = self.inner.ttl(ttl);
         Self { inner, ..self }
     }
 
-    /// Stops renewing after `longest`; see [`max_hold`](crate::Mutex::max_hold).
+    /// Sets the maximum time for which the locks are renewed.
+    ///
+    /// See the async [`MultiLock::max_hold`](crate::MultiLock::max_hold).
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         let inner = self.inner.max_hold(longest);
         Self { inner, ..self }
     }
 
-    /// How long [`lock`](Self::lock) bears a store that does not answer; see
-    /// [`outage`](crate::Mutex::outage).
+    /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
+    ///
+    /// Defaults to 30 s.
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         let inner = self.inner.outage(longest);
         Self { inner, ..self }
     }
 
-    /// How a busy lock is waited for; see [`wait`](crate::Mutex::wait).
+    /// Sets whether waiters rely on notifications or poll the store.
+    ///
+    /// See the async [`MultiLock::wait`](crate::MultiLock::wait).
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {
         let inner = self.inner.wait(wait);
         Self { inner, ..self }
     }
 
-    /// Waits until it has all locks. No [`Interrupt`] ends this wait.
+    /// Acquires all locks, waiting until they are available.
+    ///
+    /// For a wait that can be interrupted, use [`lock_interruptibly`](Self::lock_interruptibly).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`lock`](crate::MultiLock::lock).
+    /// See the async [`MultiLock::lock`](crate::MultiLock::lock).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lock(&self) -> Result<MultiGuard> {
         let guard = self.call(self.inner.lock())?;
         Ok(self.guard(guard))
     }
 
-    /// As [`lock`](Self::lock), until `interrupt` is asked for: then it holds nothing.
+    /// Acquires all locks, waiting until they are available or `interrupt` is triggered.
     ///
     /// # Errors
     ///
-    /// [`Error::Interrupted`]; otherwise as [`lock`](Self::lock).
+    /// Returns [`Error::Interrupted`] if interrupted, in which case no locks are held. See
+    /// [`lock`](Self::lock) for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
+    #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MultiGuard> {
         let guard = self.call(interrupt.unless(self.inner.lock()))?;
         Ok(self.guard(guard))
     }
 
-    /// Takes all locks if they are free at this moment; none if somebody holds one of them.
+    /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_lock`](crate::MultiLock::try_lock).
+    /// See the async [`MultiLock::try_lock`](crate::MultiLock::try_lock).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock(&self) -> Result<Option<MultiGuard>> {
         let guard = self.call(self.inner.try_lock())?;
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
-    /// Waits for the locks at most `wait`; none if they could not be had together in that time.
+    /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_lock_for`](crate::MultiLock::try_lock_for).
+    /// See the async [`MultiLock::try_lock_for`](crate::MultiLock::try_lock_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
-    /// As [`try_lock_for`](Self::try_lock_for), until `interrupt` is asked for: then it holds
-    /// nothing.
+    /// Acquires all locks, waiting up to `wait` or until `interrupt` is triggered.
+    ///
+    /// Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// [`Error::Interrupted`]; otherwise as [`try_lock_for`](Self::try_lock_for).
+    /// Returns [`Error::Interrupted`] if interrupted, in which case no locks are held. See
+    /// [`try_lock_for`](Self::try_lock_for) for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for_interruptibly(
         &self,
@@ -218,16 +234,20 @@ impl MultiLock {
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
-    /// Takes all locks, runs `work` on this thread, gives them back; also when `work` panics. See
-    /// [`Mutex::with`].
+    /// Acquires all locks, runs `work` on the current thread, and releases the locks.
+    ///
+    /// Unlike the async [`with`](crate::MultiLock::with), this method cannot cancel `work` if a
+    /// lock is lost, so `work` must check its [`Lease`].
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock); [`Error::Lost`] if one of the locks was lost before `work` ended.
+    /// Returns [`Error::Lost`] if a lock was lost before `work` finished. See [`lock`](Self::lock)
+    /// for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code, and when `work` does.
+    /// Panics if called from an async context. If `work` panics, the locks are released and the
+    /// panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock()?;
@@ -242,7 +262,7 @@ impl MultiLock {
     fn call<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let first = self.drivers.first();
         first.map_or_else(
-            || Err(Error::config("no lock is given")),
+            || Err(Error::config("a MultiLock requires at least one lock")),
             |driver| driver.call(work),
         )
     }
@@ -259,9 +279,12 @@ impl fmt::Debug for MultiLock {
     }
 }
 
-/// Holds of all locks of a [`MultiLock`], given back when dropped; see
-/// [`MultiGuard`](crate::MultiGuard).
-#[must_use = "the locks are given back when the guard is dropped"]
+/// A guard that holds every lock of a [`MultiLock`] and releases them when
+/// dropped.
+///
+/// This is the blocking version of [`leasehold::MultiGuard`](crate::MultiGuard), which documents
+/// the guarantees and limitations.
+#[must_use = "the locks are released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct MultiGuard {
     // Goes before the drivers: the last release is queued before a thread is told to end.
@@ -270,81 +293,85 @@ pub struct MultiGuard {
 }
 
 impl MultiGuard {
-    /// Gives all locks back, and says whether all were held all the while; see
-    /// [`release`](crate::MultiGuard::release).
+    /// Releases all locks. Returns `Ok` only if all of them were held until the release.
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// See the async [`MultiGuard::release`](crate::MultiGuard::release).
     ///
     /// # Panics
     ///
-    /// In asynchronous code. The locks are given back all the same.
+    /// Panics if called from an async context. The locks are still released.
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.drivers[0].call(self.inner.release())
     }
 
-    /// Waits until one of the locks is lost; returns at once if one is lost already.
+    /// Waits until any of the locks is lost. Returns immediately if one is already lost.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
-    /// Whether all holds are inside their leases, so that nobody else can have one of the locks.
+    /// Returns `true` if the leases of all locks are still valid.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.inner.is_held()
     }
 
-    /// How much the holds may be relied upon at this moment: as much as the worst of them.
+    /// Returns the worst lease state among the locks.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         self.inner.lease().state()
     }
 
-    /// The lease of all together; see [`lease`](crate::MultiGuard::lease).
+    /// Returns the combined lease, which reports the shortest remaining time and the worst state
+    /// among the locks.
     #[must_use]
     pub fn lease(&self) -> Lease {
         Lease::new(self.inner.lease(), &self.drivers[0])
     }
 
-    /// Lets the holds go on without their clients; see [`forget`](crate::MultiGuard::forget).
+    /// Consumes the guard without releasing the locks, and returns their names and hold IDs.
+    ///
+    /// See the async [`MultiGuard::forget`](crate::MultiGuard::forget).
     #[must_use]
     pub fn forget(self) -> Vec<MultiHold> {
         self.inner.forget()
     }
 
-    /// For members on the local store, descriptors that keep their holds alive; see
-    /// [`hold_files`](crate::MultiGuard::hold_files).
+    /// Returns the file descriptors that keep locks on the local store held, so that a child
+    /// process can inherit them.
     ///
     /// # Errors
     ///
-    /// As the asynchronous one.
+    /// See the async [`MultiGuard::hold_files`](crate::MultiGuard::hold_files).
     pub fn hold_files(&self) -> Result<Vec<File>> {
         self.inner.hold_files()
     }
 
-    /// As [`release`](Self::release), but a lock stays while another process has its hold file
-    /// open. Whether one stays; see [`hand_over`](crate::MultiGuard::hand_over).
+    /// Releases all locks except those whose [hold file](Self::hold_files) is open in another
+    /// process.
+    ///
+    /// Returns `true` if any lock remains held.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// See the async [`MultiGuard::hand_over`](crate::MultiGuard::hand_over).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn hand_over(self) -> Result<bool> {
         self.drivers[0].call(self.inner.hand_over())
     }
 
-    /// Every hold with its lock, in the order of the names.
+    /// Returns the name, hold ID and fencing token of each lock, sorted by name.
     #[must_use]
     pub fn holds(&self) -> &[MultiHold] {
         self.inner.holds()

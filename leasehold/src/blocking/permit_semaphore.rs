@@ -1,4 +1,4 @@
-//! The semaphore whose permits have leases, for threads.
+//! The blocking API for `PermitSemaphore`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use crate::error::{Error, Result};
 use crate::lock::Holder;
 use crate::model::{HoldId, Wait};
 
-/// Lets so many work at once, across processes and machines: for threads.
+/// A semaphore with expiring permits, for limiting concurrency across processes and hosts.
 ///
-/// As the asynchronous [`PermitSemaphore`](crate::PermitSemaphore), which says what it promises and
-/// when not to use it.
+/// This is the blocking version of [`leasehold::PermitSemaphore`](crate::PermitSemaphore), which
+/// documents the guarantees and limitations.
 ///
 /// # Panics
 ///
-/// Every call that talks to the store panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let uploads = client.permit_semaphore("uploads");
+/// let uploads = client.permit_semaphore("lock:uploads");
 /// uploads.try_set_permits(2)?;
 /// let permit = uploads.acquire()?;
 /// assert_eq!(uploads.available_permits()?, 1);
@@ -33,6 +33,7 @@ use crate::model::{HoldId, Wait};
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RPermitExpirableSemaphore")]
 #[derive(Clone)]
 pub struct PermitSemaphore {
     inner: crate::PermitSemaphore,
@@ -45,151 +46,166 @@ impl PermitSemaphore {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::permit_semaphore`](super::Client::permit_semaphore).
+    /// Returns the name passed to [`Client::permit_semaphore`](super::Client::permit_semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// Takes permits for `lease` and does not renew them; see
-    /// [`fixed_lease`](crate::PermitSemaphore::fixed_lease).
+    /// Sets a fixed lease: permits expire after `lease` and are not renewed.
+    ///
+    /// See the async [`PermitSemaphore::fixed_lease`](crate::PermitSemaphore::fixed_lease).
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         let inner = self.inner.fixed_lease(lease);
         Self { inner, ..self }
     }
 
-    /// Takes permits with this TTL and renews them; see
-    /// [`ttl`](crate::PermitSemaphore::ttl).
+    /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30 s.
+    ///
+    /// See the async [`PermitSemaphore::ttl`](crate::PermitSemaphore::ttl).
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         let inner = self.inner.ttl(ttl);
         Self { inner, ..self }
     }
 
-    /// Stops renewing after `longest`; see
-    /// [`max_hold`](crate::PermitSemaphore::max_hold).
+    /// Sets the maximum time for which a permit is renewed.
+    ///
+    /// See the async [`PermitSemaphore::max_hold`](crate::PermitSemaphore::max_hold).
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         let inner = self.inner.max_hold(longest);
         Self { inner, ..self }
     }
 
-    /// How long [`acquire`](Self::acquire) bears a store that does not answer; see
-    /// [`outage`](crate::PermitSemaphore::outage).
+    /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
+    ///
+    /// Defaults to 30 s.
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         let inner = self.inner.outage(longest);
         Self { inner, ..self }
     }
 
-    /// How a permit is waited for; see
-    /// [`wait`](crate::PermitSemaphore::wait).
+    /// Sets whether waiters rely on notifications or poll the store.
+    ///
+    /// See the async [`PermitSemaphore::wait`](crate::PermitSemaphore::wait).
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {
         let inner = self.inner.wait(wait);
         Self { inner, ..self }
     }
 
-    /// Waits until it has a permit. No [`Interrupt`] ends this wait.
+    /// Acquires a permit, waiting until one is available.
+    ///
+    /// For a wait that can be interrupted, use
+    /// [`acquire_interruptibly`](Self::acquire_interruptibly).
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`acquire`](crate::PermitSemaphore::acquire).
+    /// See the async [`PermitSemaphore::acquire`](crate::PermitSemaphore::acquire).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire(&self) -> Result<Permit> {
         let permit = self.driver.call(self.inner.acquire())?;
         Ok(Permit::new(permit, &self.driver))
     }
 
-    /// As [`acquire`](Self::acquire), until `interrupt` is asked for: then it holds nothing.
+    /// Acquires a permit, waiting until one is available or `interrupt` is triggered.
     ///
     /// # Errors
     ///
-    /// [`Error::Interrupted`]; otherwise as [`acquire`](Self::acquire).
+    /// Returns [`Error::Interrupted`] if interrupted, in which case no permit is held. See
+    /// [`acquire`](Self::acquire) for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_interruptibly(&self, interrupt: &Interrupt) -> Result<Permit> {
         let permit = self.driver.call(interrupt.unless(self.inner.acquire()))?;
         Ok(Permit::new(permit, &self.driver))
     }
 
-    /// Takes a permit if there is one at this moment; none if all are held.
+    /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_acquire`](crate::PermitSemaphore::try_acquire).
+    /// See the async [`PermitSemaphore::try_acquire`](crate::PermitSemaphore::try_acquire).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire(&self) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire())?;
         Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
     }
 
-    /// Waits for a permit at most `wait`; none if all were held all that time.
+    /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_acquire_for`](crate::PermitSemaphore::try_acquire_for).
+    /// See the async [`PermitSemaphore::try_acquire_for`](crate::PermitSemaphore::try_acquire_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire_for(wait))?;
         Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
     }
 
-    /// Waits until it has `permits` at once: all of them, or none yet.
+    /// Acquires the given number of permits atomically, waiting until enough are available.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`acquire_many`](crate::PermitSemaphore::acquire_many).
+    /// See the async [`PermitSemaphore::acquire_many`](crate::PermitSemaphore::acquire_many).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_many(&self, permits: u16) -> Result<Permit> {
         let permit = self.driver.call(self.inner.acquire_many(permits))?;
         Ok(Permit::new(permit, &self.driver))
     }
 
-    /// Takes `permits` at once if they are there at this moment.
+    /// Tries to acquire the given number of permits without waiting.
+    ///
+    /// Returns `None` and acquires none if too few are available.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_acquire_many`](crate::PermitSemaphore::try_acquire_many).
+    /// See the async
+    /// [`PermitSemaphore::try_acquire_many`](crate::PermitSemaphore::try_acquire_many).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
         let permit = self.driver.call(self.inner.try_acquire_many(permits))?;
         Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
     }
 
-    /// Waits for `permits` at once, at most `wait`.
+    /// Acquires the given number of permits atomically, waiting up to `wait`.
+    ///
+    /// Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_acquire_many_for`](crate::PermitSemaphore::try_acquire_many_for).
+    /// See the async
+    /// [`PermitSemaphore::try_acquire_many_for`](crate::PermitSemaphore::try_acquire_many_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many_for(&self, permits: u16, wait: Duration) -> Result<Option<Permit>> {
         let permit = self
@@ -198,19 +214,20 @@ impl PermitSemaphore {
         Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
     }
 
-    /// Takes a permit, runs `work` on this thread, gives the permit back; also when `work` panics.
+    /// Acquires a permit, runs `work` on the current thread, and releases the permit.
     ///
-    /// Unlike the asynchronous [`with`](crate::PermitSemaphore::with) it cannot stop `work` when
-    /// the permit is lost: `work` must ask its [`Lease`].
+    /// Unlike the async [`with`](crate::PermitSemaphore::with), this method cannot cancel `work` if
+    /// the permit is lost, so `work` must check its [`Lease`].
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire); [`Error::Lost`] if the permit was lost before `work` ended. A
-    /// release that the store has not answered yet is no error.
+    /// Returns [`Error::Lost`] if the permit was lost before `work` finished. A release that times
+    /// out is not an error. See [`acquire`](Self::acquire) for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code, and when `work` does.
+    /// Panics if called from an async context. If `work` panics, the permit is released and the
+    /// panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let permit = self.acquire()?;
@@ -221,128 +238,134 @@ impl PermitSemaphore {
         }
     }
 
-    /// Takes over a permit that another process, or an earlier run, has taken.
+    /// Takes ownership of a permit that another client acquired.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`adopt`](crate::PermitSemaphore::adopt).
+    /// See the async [`PermitSemaphore::adopt`](crate::PermitSemaphore::adopt).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn adopt(&self, hold: HoldId) -> Result<Permit> {
         let permit = self.driver.call(self.inner.adopt(hold))?;
         Ok(Permit::new(permit, &self.driver))
     }
 
-    /// Says how many permits there are, if nobody has said so yet. Whether it was this call.
+    /// Sets the total number of permits if it has not been set yet.
+    ///
+    /// Returns `true` if this call set it.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`try_set_permits`](crate::PermitSemaphore::try_set_permits).
+    /// See the async [`PermitSemaphore::try_set_permits`](crate::PermitSemaphore::try_set_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set_permits(&self, permits: u64) -> Result<bool> {
         self.driver.call(self.inner.try_set_permits(permits))
     }
 
-    /// Says how many permits there are in all, whatever was said before.
+    /// Sets the total number of permits, replacing the previous total.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`set_permits`](crate::PermitSemaphore::set_permits).
+    /// See the async [`PermitSemaphore::set_permits`](crate::PermitSemaphore::set_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn set_permits(&self, permits: u64) -> Result<()> {
         self.driver.call(self.inner.set_permits(permits))
     }
 
-    /// Adds permits, or takes some away.
+    /// Adds permits, or removes them if `permits` is negative.
+    ///
+    /// You can remove more permits than are currently available.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`add_permits`](crate::PermitSemaphore::add_permits).
+    /// See the async [`PermitSemaphore::add_permits`](crate::PermitSemaphore::add_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn add_permits(&self, permits: i64) -> Result<()> {
         self.driver.call(self.inner.add_permits(permits))
     }
 
-    /// How many permits could be taken at this moment.
+    /// Returns the number of available permits.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`available_permits`](crate::PermitSemaphore::available_permits).
+    /// See the async
+    /// [`PermitSemaphore::available_permits`](crate::PermitSemaphore::available_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn available_permits(&self) -> Result<i64> {
         self.driver.call(self.inner.available_permits())
     }
 
-    /// How many permits are held at this moment.
+    /// Returns the number of permits currently held.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`acquired_permits`](crate::PermitSemaphore::acquired_permits).
+    /// See the async
+    /// [`PermitSemaphore::acquired_permits`](crate::PermitSemaphore::acquired_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquired_permits(&self) -> Result<u64> {
         self.driver.call(self.inner.acquired_permits())
     }
 
-    /// How many permits there are in all, held or not.
+    /// Returns the total number of permits, held or available, or 0 if it has not been set.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`permits`](crate::PermitSemaphore::permits).
+    /// See the async [`PermitSemaphore::permits`](crate::PermitSemaphore::permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn permits(&self) -> Result<i64> {
         self.driver.call(self.inner.permits())
     }
 
-    /// Every hold of permits with what is known of its client.
+    /// Returns the current holders, with any available information about their clients.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`holders`](crate::PermitSemaphore::holders).
+    /// See the async [`PermitSemaphore::holders`](crate::PermitSemaphore::holders).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn holders(&self) -> Result<Vec<Holder>> {
         self.driver.call(self.inner.holders())
     }
 
-    /// Deletes the semaphore with all its permits. Whether there was one.
+    /// Deletes the semaphore and all its permits. Returns `true` if it existed.
     ///
     /// # Errors
     ///
-    /// As the asynchronous [`delete`](crate::PermitSemaphore::delete).
+    /// See the async [`PermitSemaphore::delete`](crate::PermitSemaphore::delete).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete(&self) -> Result<bool> {
         self.driver.call(self.inner.delete())

@@ -1,4 +1,4 @@
-//! One lock on several independent servers, for threads.
+//! The blocking API for `RedLock`.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -10,9 +10,16 @@ use super::{Client, Interrupt, Lease};
 use crate::error::{Error, Result};
 use crate::model::{Token, Wire};
 
-/// The blocking [`RedLock`](crate::RedLock).
+/// A lock that is held on a majority of independent servers and tolerates failure of the rest.
 ///
-/// Every client has a thread of its own; the first one drives the calls.
+/// This is the blocking version of [`leasehold::RedLock`](crate::RedLock), which documents the
+/// guarantees and limitations.
+///
+/// Each client has its own background thread. Calls use the first client's runtime.
+///
+/// # Panics
+///
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
@@ -21,11 +28,12 @@ use crate::model::{Token, Wire};
 /// use leasehold::blocking::{Client, RedLock};
 ///
 /// let clients = [Client::memory(), Client::memory(), Client::memory()]; // three servers
-/// let guard = RedLock::new(&clients, "orders:42").lock()?;
+/// let guard = RedLock::new(&clients, "lock:orders:42").lock()?;
 /// guard.release()?;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RedissonRedLock")]
 #[derive(Clone)]
 pub struct RedLock {
     inner: crate::RedLock,
@@ -33,7 +41,7 @@ pub struct RedLock {
 }
 
 impl RedLock {
-    /// See [`RedLock::new`](crate::RedLock::new).
+    /// Creates a handle to the lock `name`, given one client for each server.
     #[must_use]
     pub fn new<C: Borrow<Client>>(clients: impl IntoIterator<Item = C>, name: &str) -> Self {
         let driver = |client: C| Arc::clone(&client.borrow().driver);
@@ -42,139 +50,164 @@ impl RedLock {
         Self { inner, drivers }
     }
 
-    /// See [`RedLock::wire`](crate::RedLock::wire).
+    /// Sets the key format used on every server.
+    ///
+    /// See the async [`RedLock::wire`](crate::RedLock::wire).
     #[must_use]
     pub fn wire(self, wire: Wire) -> Self {
         let inner = self.inner.wire(wire);
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::fixed_lease`](crate::RedLock::fixed_lease).
+    /// Sets a fixed lease: the lock expires after `lease` and is not renewed.
+    ///
+    /// See the async [`RedLock::fixed_lease`](crate::RedLock::fixed_lease).
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         let inner = self.inner.fixed_lease(lease);
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::ttl`](crate::RedLock::ttl).
+    /// Sets the TTL of the lock and enables automatic renewal.
+    ///
+    /// See the async [`RedLock::ttl`](crate::RedLock::ttl).
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         let inner = self.inner.ttl(ttl);
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::max_hold`](crate::RedLock::max_hold).
+    /// Sets the maximum time for which the lock is renewed.
+    ///
+    /// See the async [`RedLock::max_hold`](crate::RedLock::max_hold).
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         let inner = self.inner.max_hold(longest);
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::outage`](crate::RedLock::outage).
+    /// Sets how long [`lock`](Self::lock) keeps retrying while too few servers are reachable for a
+    /// quorum.
+    ///
+    /// Defaults to 30 s.
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         let inner = self.inner.outage(longest);
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::fenced`](crate::RedLock::fenced).
+    /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all earlier
+    /// ones.
+    ///
+    /// See the async [`RedLock::fenced`](crate::RedLock::fenced).
     #[must_use]
     pub fn fenced(self) -> Self {
         let inner = self.inner.fenced();
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::longest_lease`](crate::RedLock::longest_lease).
+    /// Sets the maximum TTL or fixed lease that any client may use for this lock. Defaults to 30 s.
+    ///
+    /// See the async [`RedLock::longest_lease`](crate::RedLock::longest_lease).
     #[must_use]
     pub fn longest_lease(self, longest: Duration) -> Self {
         let inner = self.inner.longest_lease(longest);
         Self { inner, ..self }
     }
 
-    /// See [`RedLock::answer_timeout`](crate::RedLock::answer_timeout).
+    /// Sets the per-node timeout, which limits how long an acquisition attempt waits for each
+    /// server's reply.
+    ///
+    /// See the async [`RedLock::answer_timeout`](crate::RedLock::answer_timeout).
     #[must_use]
     pub fn answer_timeout(self, longest: Duration) -> Self {
         let inner = self.inner.answer_timeout(longest);
         Self { inner, ..self }
     }
 
-    /// The name that was given to [`new`](Self::new).
+    /// Returns the name passed to [`new`](Self::new).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// Waits until most servers have given it the lock.
+    /// Acquires the lock, waiting until a majority of the servers grant it.
     ///
     /// # Errors
     ///
-    /// As [`RedLock::lock`](crate::RedLock::lock).
+    /// See the async [`RedLock::lock`](crate::RedLock::lock).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lock(&self) -> Result<RedLockGuard> {
         let guard = self.call(self.inner.lock())?;
         Ok(self.guard(guard))
     }
 
-    /// The same, until `interrupt` says no: then [`Error::Interrupted`].
+    /// Acquires the lock, waiting until a majority of the servers grant it or `interrupt` is
+    /// triggered.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
+    /// Returns [`Error::Interrupted`] if interrupted, in which case the lock is not held. See
+    /// [`lock`](Self::lock) for other errors.
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
+    #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<RedLockGuard> {
         let guard = self.call(interrupt.unless(self.inner.lock()))?;
         Ok(self.guard(guard))
     }
 
-    /// Takes the lock if it is free at this moment; none if somebody holds it.
+    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
     ///
     /// # Errors
     ///
-    /// As [`RedLock::try_lock`](crate::RedLock::try_lock).
+    /// See the async [`RedLock::try_lock`](crate::RedLock::try_lock).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock(&self) -> Result<Option<RedLockGuard>> {
         let guard = self.call(self.inner.try_lock())?;
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
-    /// Waits for the lock at most `wait`; none if it was busy all that time.
+    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
     ///
     /// # Errors
     ///
-    /// As [`RedLock::try_lock_for`](crate::RedLock::try_lock_for).
+    /// See the async [`RedLock::try_lock_for`](crate::RedLock::try_lock_for).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
-    /// Takes the lock, runs `work`, gives the lock back.
+    /// Acquires the lock, runs `work` on the current thread, and releases the lock.
     ///
-    /// A thread cannot be stopped from outside: `work` has to look at the lease by itself.
+    /// Unlike the async [`with`](crate::RedLock::with), this method cannot cancel `work` if the
+    /// lock is lost, so `work` must check its [`Lease`].
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock); [`Error::Lost`] if the lock was lost before `work` ended.
+    /// Returns [`Error::Lost`] if the lock was lost before `work` finished. See
+    /// [`lock`](Self::lock) for other errors.
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock()?;
@@ -185,29 +218,32 @@ impl RedLock {
         }
     }
 
-    /// See [`RedLock::is_locked`](crate::RedLock::is_locked).
+    /// Returns `true` if so many servers report the lock as held that the rest cannot form a
+    /// majority.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// See the async [`RedLock::is_locked`](crate::RedLock::is_locked).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn is_locked(&self) -> Result<bool> {
         self.call(self.inner.is_locked())
     }
 
-    /// See [`RedLock::force_unlock`](crate::RedLock::force_unlock).
+    /// Force-unlocks the lock on every server, regardless of who holds it.
+    ///
+    /// Returns `true` if any server reported that it was held.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// See the async [`RedLock::force_unlock`](crate::RedLock::force_unlock).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn force_unlock(&self) -> Result<bool> {
         self.call(self.inner.force_unlock())
@@ -217,7 +253,7 @@ impl RedLock {
     fn call<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let first = self.drivers.first();
         first.map_or_else(
-            || Err(Error::config("a RedLock has from one to nine servers")),
+            || Err(Error::config("a RedLock requires 1 to 9 servers, got 0")),
             |driver| driver.call(work),
         )
     }
@@ -234,8 +270,11 @@ impl fmt::Debug for RedLock {
     }
 }
 
-/// The blocking [`RedLockGuard`](crate::RedLockGuard), given back when dropped.
-#[must_use = "the lock is given back when the guard is dropped"]
+/// A guard that holds a [`RedLock`] and releases it when dropped.
+///
+/// This is the blocking version of [`leasehold::RedLockGuard`](crate::RedLockGuard), which
+/// documents the guarantees and limitations.
+#[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct RedLockGuard {
     // Goes before the drivers: the last release is queued before a thread is told to end.
@@ -244,69 +283,72 @@ pub struct RedLockGuard {
 }
 
 impl RedLockGuard {
-    /// See [`RedLockGuard::release`](crate::RedLockGuard::release).
+    /// Releases the lock. Returns `Ok` only if it was held until the release.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// See the async [`RedLockGuard::release`](crate::RedLockGuard::release).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.drivers[0].call(self.inner.release())
     }
 
-    /// See [`RedLockGuard::extend`](crate::RedLockGuard::extend).
+    /// Extends a fixed lease to `lease` from now, on every server on which the lock is held.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// See the async [`RedLockGuard::extend`](crate::RedLockGuard::extend).
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn extend(&self, lease: Duration) -> Result<()> {
         self.drivers[0].call(self.inner.extend(lease))
     }
 
-    /// Waits until the lock is lost.
+    /// Waits until the lock is lost. Returns immediately if it is already lost.
     ///
     /// # Panics
     ///
-    /// When called from async code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) {
         self.lease().lost();
     }
 
-    /// Whether most servers have the lock for this holder, so that nobody else can have it.
+    /// Returns `true` if the lease is still valid on a majority of the servers.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.inner.is_held()
     }
 
-    /// See [`RedLockGuard::lease`](crate::RedLockGuard::lease).
+    /// Returns the combined lease, which is valid as long as a majority of the per-server leases
+    /// are.
     #[must_use]
     pub fn lease(&self) -> Lease {
         Lease::new(self.inner.lease(), &self.drivers[0])
     }
 
-    /// The name of the lock.
+    /// Returns the name passed to [`RedLock::new`].
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// The fencing token, if the lock is fenced.
+    /// Returns the fencing token, or `None` if the lock is not [fenced](super::RedLock::fenced).
     #[must_use]
     pub fn token(&self) -> Option<Token> {
         self.inner.token()
     }
 
-    /// See [`RedLockGuard::forget`](crate::RedLockGuard::forget).
+    /// Consumes the guard without releasing the lock.
+    ///
+    /// See the async [`RedLockGuard::forget`](crate::RedLockGuard::forget).
     pub fn forget(self) {
         self.inner.forget();
     }

@@ -1,4 +1,4 @@
-//! Permits without leases, for threads.
+//! The blocking API for `Semaphore`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,20 +8,21 @@ use super::Interrupt;
 use super::driver::Driver;
 use crate::error::Result;
 
-/// A number of permits that anybody may take, give back, or add to.
+/// A distributed counting semaphore whose permits do not expire.
 ///
-/// As the asynchronous [`Semaphore`](crate::Semaphore), which says when not to use it.
+/// This is the blocking version of [`leasehold::Semaphore`](crate::Semaphore), which documents the
+/// guarantees and limitations.
 ///
 /// # Panics
 ///
-/// Every call panics in asynchronous code.
+/// Methods that access the store panic if called from an async context.
 ///
 /// # Examples
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let downloads = client.semaphore("downloads");
+/// let downloads = client.semaphore("lock:downloads");
 /// downloads.try_set_permits(2)?;
 /// downloads.acquire()?;
 /// assert_eq!(downloads.available_permits()?, 1);
@@ -29,6 +30,7 @@ use crate::error::Result;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RSemaphore")]
 #[derive(Clone)]
 pub struct Semaphore {
     inner: crate::Semaphore,
@@ -41,237 +43,253 @@ impl Semaphore {
         Self { inner, driver }
     }
 
-    /// The name that was given to [`Client::semaphore`](super::Client::semaphore).
+    /// Returns the name passed to [`Client::semaphore`](super::Client::semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// Waits until it has a permit.
+    /// Acquires a permit, waiting until one is available.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::acquire).
+    /// See the async [`Semaphore::acquire`](crate::Semaphore::acquire).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire(&self) -> Result<()> {
         self.driver.call(self.inner.acquire())
     }
 
-    /// Waits until it has so many permits, which it gets all at once.
+    /// Acquires the given number of permits atomically, waiting until enough are available.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::acquire_many).
+    /// See the async [`Semaphore::acquire_many`](crate::Semaphore::acquire_many).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_many(&self, permits: u32) -> Result<()> {
         self.driver.call(self.inner.acquire_many(permits))
     }
 
-    /// Takes a permit if one is free at this moment.
+    /// Tries to acquire a permit without waiting. Returns `false` if none is available.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::try_acquire).
+    /// See the async [`Semaphore::try_acquire`](crate::Semaphore::try_acquire).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire(&self) -> Result<bool> {
         self.driver.call(self.inner.try_acquire())
     }
 
-    /// Takes so many permits if they are free at this moment; else none.
+    /// Tries to acquire the given number of permits without waiting.
+    ///
+    /// Returns `false` and acquires none if too few are available.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::try_acquire_many).
+    /// See the async [`Semaphore::try_acquire_many`](crate::Semaphore::try_acquire_many).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many(&self, permits: u32) -> Result<bool> {
         self.driver.call(self.inner.try_acquire_many(permits))
     }
 
-    /// Waits for a permit at most `wait`. Whether it has one.
+    /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::try_acquire_for).
+    /// See the async [`Semaphore::try_acquire_for`](crate::Semaphore::try_acquire_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
         self.driver.call(self.inner.try_acquire_for(wait))
     }
 
-    /// Waits for so many permits at most `wait`. Whether it has them; else it has none.
+    /// Acquires the given number of permits atomically, waiting up to `wait`.
+    ///
+    /// Returns `false` and acquires none on timeout.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::try_acquire_many_for).
+    /// See the async [`Semaphore::try_acquire_many_for`](crate::Semaphore::try_acquire_many_for).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
         self.driver
             .call(self.inner.try_acquire_many_for(permits, wait))
     }
 
-    /// Gives a permit back, or makes one: nobody asks whether it was taken.
+    /// Releases one permit, without checking that the caller acquired it.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::release).
+    /// See the async [`Semaphore::release`](crate::Semaphore::release).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn release(&self) -> Result<()> {
         self.driver.call(self.inner.release())
     }
 
-    /// Gives so many permits back.
+    /// Releases the given number of permits.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::release_many).
+    /// See the async [`Semaphore::release_many`](crate::Semaphore::release_many).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn release_many(&self, permits: u32) -> Result<()> {
         self.driver.call(self.inner.release_many(permits))
     }
 
-    /// Gives so many permits back unless the semaphore was deleted meanwhile. Whether it is there.
+    /// Releases the given number of permits if the semaphore exists.
+    ///
+    /// Returns `false` if it does not.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::release_if_exists).
+    /// See the async [`Semaphore::release_if_exists`](crate::Semaphore::release_if_exists).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn release_if_exists(&self, permits: u32) -> Result<bool> {
         self.driver.call(self.inner.release_if_exists(permits))
     }
 
-    /// Adds permits, or with a negative number takes them away, whether they are free or not: the
-    /// number of free ones may then be below 0 until enough came back.
+    /// Adds permits, or removes them if `permits` is negative.
+    ///
+    /// Removing more permits than are available makes the available count negative until enough are
+    /// released.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::add_permits).
+    /// See the async [`Semaphore::add_permits`](crate::Semaphore::add_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn add_permits(&self, permits: i32) -> Result<()> {
         self.driver.call(self.inner.add_permits(permits))
     }
 
-    /// Sets how many permits there are, unless somebody has. Whether this call did.
+    /// Sets the number of permits if the semaphore does not exist yet.
+    ///
+    /// Returns `true` if this call set it.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::try_set_permits).
+    /// See the async [`Semaphore::try_set_permits`](crate::Semaphore::try_set_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set_permits(&self, permits: u32) -> Result<bool> {
         self.driver.call(self.inner.try_set_permits(permits))
     }
 
-    /// As [`try_set_permits`](Self::try_set_permits), for a semaphore that is gone after `ttl`,
-    /// whoever has permits of it then.
+    /// Sets the number of permits and a TTL if the semaphore does not exist yet.
+    ///
+    /// Returns `true` if this call set them.
+    ///
+    /// The semaphore expires after `ttl`, even if permits are still in use.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::try_set_permits_with_ttl).
+    /// See the async
+    /// [`Semaphore::try_set_permits_with_ttl`](crate::Semaphore::try_set_permits_with_ttl).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn try_set_permits_with_ttl(&self, permits: u32, ttl: Duration) -> Result<bool> {
         self.driver
             .call(self.inner.try_set_permits_with_ttl(permits, ttl))
     }
 
-    /// Takes every free permit. How many there were; below 0, so many are still owed, and that debt
-    /// is forgotten.
+    /// Acquires all available permits and returns how many there were.
+    ///
+    /// If the available count is negative, this method returns that count and resets it to zero.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::drain_permits).
+    /// See the async [`Semaphore::drain_permits`](crate::Semaphore::drain_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn drain_permits(&self) -> Result<i64> {
         self.driver.call(self.inner.drain_permits())
     }
 
-    /// How many permits are free at this moment.
+    /// Returns the number of available permits.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::available_permits).
+    /// See the async [`Semaphore::available_permits`](crate::Semaphore::available_permits).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn available_permits(&self) -> Result<i64> {
         self.driver.call(self.inner.available_permits())
     }
 
-    /// Deletes the semaphore. Whether there was one.
+    /// Deletes the semaphore. Returns `true` if it existed.
     ///
     /// # Errors
     ///
-    /// As [the asynchronous one](crate::Semaphore::delete).
+    /// See the async [`Semaphore::delete`](crate::Semaphore::delete).
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn delete(&self) -> Result<bool> {
         self.driver.call(self.inner.delete())
     }
 
-    /// As [`acquire_many`](Self::acquire_many), until `interrupt` is asked for: then it has none.
+    /// Acquires the given number of permits, waiting until enough are available or `interrupt` is
+    /// triggered.
     ///
     /// # Errors
     ///
-    /// [`Error::Interrupted`](crate::Error::Interrupted); otherwise as
-    /// [`acquire_many`](Self::acquire_many).
+    /// Returns [`Error::Interrupted`](crate::Error::Interrupted) if interrupted, in which case no
+    /// permits are acquired. See [`acquire_many`](Self::acquire_many) for other errors.
     ///
     /// # Panics
     ///
-    /// In asynchronous code.
+    /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_interruptibly(&self, permits: u32, interrupt: &Interrupt) -> Result<()> {
         let wait = interrupt.unless(self.inner.acquire_many(permits));

@@ -1,4 +1,4 @@
-//! A whole number that many change.
+//! A distributed atomic integer.
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
@@ -10,27 +10,33 @@ use crate::error::{Error, Result};
 use crate::op::count::Read;
 use crate::op::counter::{Add, Replace, read_whole};
 
-/// A whole number that programs on many machines change, one change at a time.
+/// An atomic `i64` shared across processes and hosts.
 ///
-/// It counts from -2^63 to 2^63 - 1. Where there is none, it is 0. The names are those of
-/// [`AtomicI64`](std::sync::atomic::AtomicI64).
+/// A counter that does not exist reads as 0. Method names follow
+/// [`AtomicI64`](std::sync::atomic::AtomicI64), but overflow is an error and does not wrap.
 ///
 /// # When not to use it
 ///
-/// For what must be counted exactly although answers get lost: a change is sent once, and after
-/// [`Error::Timeout`] nobody knows whether it counted. For numbers that rise with each holder of a
-/// lock there are [fencing tokens](crate::manual::fencing).
+/// Do not use a counter if the total must stay exact through network failures. Updates are not
+/// idempotent, so the client does not retry one whose reply was lost, and the caller cannot tell
+/// whether it was applied. For a number that increases with each acquisition of a lock, use
+/// [fencing tokens](crate::manual::fencing).
 ///
 /// # Errors
 ///
-/// Every call may fail with [`Error::Config`] for a name that cannot work, [`Error::Protocol`] if
-/// the key holds no whole number or the sum would be none, [`Error::Refused`] and
-/// [`Error::Closed`]. After [`Error::Timeout`], and [`Error::Unavailable`] whose
-/// [outcome is unknown](Error::outcome_is_unknown), a change may have been made, or may be yet.
+/// Every async method can return these errors:
+///
+/// - [`Error::Config`] if the name is invalid.
+/// - [`Error::Protocol`] if the key does not contain an integer or the result would overflow.
+/// - [`Error::Timeout`] or [`Error::Unavailable`] if the store does not reply or is unreachable. If
+///   [`Error::outcome_is_unknown`] returns `true`, the update may have been applied or may still be
+///   applied later.
+/// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+/// - [`Error::Closed`] if the client is closed.
 ///
 /// # Cancel safety
 ///
-/// Dropping the future of a change leaves it open whether it was made.
+/// Updates are not cancel safe. If the future is dropped, the update may or may not be applied.
 ///
 /// # Examples
 ///
@@ -38,7 +44,7 @@ use crate::op::counter::{Add, Replace, read_whole};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let visits = client.counter("visits");
+/// let visits = client.counter("counter:visits");
 /// assert_eq!(visits.fetch_add(2).await?, 0);
 /// assert_eq!(visits.compare_exchange(2, 7).await?, Ok(2));
 /// assert_eq!(visits.compare_exchange(2, 9).await?, Err(7));
@@ -48,6 +54,7 @@ use crate::op::counter::{Add, Replace, read_whole};
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias("RAtomicLong", "AtomicLong", "AtomicI64"))]
 #[derive(Clone)]
 pub struct Counter {
     handle: Handle,
@@ -59,86 +66,98 @@ impl Counter {
         Self { handle }
     }
 
-    /// The name that was given to [`Client::counter`](crate::Client::counter).
+    /// Returns the name passed to [`Client::counter`](crate::Client::counter).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// The number at this moment.
+    /// Returns the current value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "get")]
     pub async fn load(&self) -> Result<i64> {
         let name = self.handle.key()?;
         read_whole(self.handle.core.ask(&Read { name, float: false }).await?)
     }
 
-    /// Sets the number.
+    /// Sets the value to `number`.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "set")]
     pub async fn store(&self, number: i64) -> Result<()> {
         self.swap(number).await.map(drop)
     }
 
-    /// Sets the number; the one before.
+    /// Sets the value to `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "getAndSet")]
     pub async fn swap(&self, number: i64) -> Result<i64> {
         read_whole(self.replace(.., Some(number)).await?)
     }
 
-    /// Adds; the number before.
+    /// Adds `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says. A sum that is too large is one, and changes nothing.
+    /// Returns [`Error::Protocol`] and leaves the value unchanged if the result would overflow. See
+    /// the [type documentation](Self#errors) for other errors.
+    #[doc(alias("getAndAdd", "addAndGet", "getAndIncrement"))]
+    #[doc(alias("incrementAndGet", "increment"))]
     pub async fn fetch_add(&self, number: i64) -> Result<i64> {
         let name = self.handle.key()?;
         read_whole(self.handle.core.ask(&Add { name, number }).await?)
     }
 
-    /// Subtracts; the number before.
+    /// Subtracts `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [`fetch_add`](Self::fetch_add).
+    /// Returns [`Error::Config`] if `number` is [`i64::MIN`]. See [`fetch_add`](Self::fetch_add)
+    /// for other errors.
+    #[doc(alias("getAndDecrement", "decrementAndGet", "decrement"))]
     pub async fn fetch_sub(&self, number: i64) -> Result<i64> {
         let number = number.checked_neg();
-        let number = number.ok_or_else(|| Error::config("-2^63 cannot be subtracted"))?;
+        let number = number.ok_or_else(|| {
+            Error::config("cannot subtract i64::MIN from a counter: negating it overflows")
+        })?;
         self.fetch_add(number).await
     }
 
-    /// Sets the number if it is less; the one before.
+    /// Stores the maximum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
     pub async fn fetch_max(&self, number: i64) -> Result<i64> {
         read_whole(self.replace(..number, Some(number)).await?)
     }
 
-    /// Sets the number if it is greater; the one before.
+    /// Stores the minimum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
     pub async fn fetch_min(&self, number: i64) -> Result<i64> {
         let greater = (Bound::Excluded(number), Bound::Unbounded);
         read_whole(self.replace(greater, Some(number)).await?)
     }
 
-    /// Sets the number to `new` if it is `current`. The number before: as `Ok` if it was set, as
-    /// `Err` if it was another.
+    /// Sets the value to `new` if it equals `current`.
+    ///
+    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias("compareAndSet", "compare_and_swap"))]
     pub async fn compare_exchange(&self, current: i64, new: i64) -> Result<Result<i64, i64>> {
         let before = read_whole(self.replace(current..=current, Some(new)).await?)?;
         Ok(if (current..=current).contains(&before) {
@@ -148,31 +167,36 @@ impl Counter {
         })
     }
 
-    /// Sets the number to `new` if it lies within `range`. Whether it did.
+    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias("setIfLess", "setIfGreater"))]
     pub async fn store_if(&self, range: impl RangeBounds<i64>, new: i64) -> Result<bool> {
         let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
         let before = read_whole(self.replace((least, greatest), Some(new)).await?)?;
         Ok((least, greatest).contains(&before))
     }
 
-    /// Deletes the number; it is 0 from then on. The one before.
+    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "getAndDelete")]
     pub async fn take(&self) -> Result<i64> {
         read_whole(self.replace(.., None).await?)
     }
 
-    /// Deletes the number if there is one and it lies within `range`. Whether it did.
+    /// Deletes the counter if it exists and its value is in `range`.
+    ///
+    /// Returns `true` if it was deleted.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "compareAndDelete")]
     pub async fn delete_if(&self, range: impl RangeBounds<i64>) -> Result<bool> {
         let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
         let before = self.replace((least, greatest), None).await?;

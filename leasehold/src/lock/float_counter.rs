@@ -1,4 +1,4 @@
-//! A number with a fraction that many change.
+//! A distributed atomic float.
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
@@ -10,23 +10,27 @@ use crate::error::{Error, Result};
 use crate::op::count::Read;
 use crate::op::counter::{AddFloat, Replace, read_float, write_float};
 
-/// A number with a fraction that programs on many machines change, one change at a time.
+/// An atomic `f64` shared across processes and hosts.
 ///
-/// It is an `f64`, written in plain decimals, 99 of them at most: what is nearer to 0 is 0. Where
-/// there is none, it is 0, too. Otherwise as [`Counter`](crate::Counter).
+/// This is the floating-point version of [`Counter`](crate::Counter). The value is stored as a
+/// decimal string with no exponent and at most 99 decimal places, so smaller magnitudes round to 0.
+/// A counter that does not exist reads as 0.
 ///
 /// # When not to use it
 ///
-/// For money, and whatever must add up: sums are rounded. Count cents with a
-/// [`Counter`](crate::Counter). And for what must be counted exactly although answers get lost.
+/// Floating-point addition rounds, so do not use this type for money or other exact amounts. Count
+/// cents with a [`Counter`](crate::Counter) instead. With either type, the caller cannot tell
+/// whether an update was applied if its reply is lost.
 ///
 /// # Errors
 ///
-/// As [`Counter`](crate::Counter); [`Error::Config`] also for infinities and what is no number.
+/// Methods return [`Error::Config`] if the value to store or add is infinite or NaN, and
+/// [`Error::Protocol`] if the key does not contain a number. See [`Counter`](crate::Counter#errors)
+/// for other errors.
 ///
 /// # Cancel safety
 ///
-/// Dropping the future of a change leaves it open whether it was made.
+/// Updates are not cancel safe. If the future is dropped, the update may or may not be applied.
 ///
 /// # Examples
 ///
@@ -34,13 +38,14 @@ use crate::op::counter::{AddFloat, Replace, read_float, write_float};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let load = client.float_counter("load");
-/// load.fetch_add(0.5).await?;
-/// assert_eq!(load.fetch_max(2.5).await?, 0.5);
-/// assert_eq!(load.load().await?, 2.5);
+/// let score = client.float_counter("counter:score");
+/// score.fetch_add(0.5).await?;
+/// assert_eq!(score.fetch_max(2.5).await?, 0.5);
+/// assert_eq!(score.load().await?, 2.5);
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias("RAtomicDouble", "AtomicDouble"))]
 #[derive(Clone)]
 pub struct FloatCounter {
     handle: Handle,
@@ -52,85 +57,94 @@ impl FloatCounter {
         Self { handle }
     }
 
-    /// The name that was given to [`Client::float_counter`](crate::Client::float_counter).
+    /// Returns the name passed to [`Client::float_counter`](crate::Client::float_counter).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// The number at this moment.
+    /// Returns the current value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "get")]
     pub async fn load(&self) -> Result<f64> {
         let name = self.handle.key()?;
         read_float(self.handle.core.ask(&Read { name, float: true }).await?)
     }
 
-    /// Sets the number.
+    /// Sets the value to `number`.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "set")]
     pub async fn store(&self, number: f64) -> Result<()> {
         self.swap(number).await.map(drop)
     }
 
-    /// Sets the number; the one before.
+    /// Sets the value to `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "getAndSet")]
     pub async fn swap(&self, number: f64) -> Result<f64> {
         read_float(self.replace(.., Some(number)).await?)
     }
 
-    /// Adds; the number before.
+    /// Adds `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says. A sum that is too large is one, and changes nothing.
+    /// Returns [`Error::Protocol`] and leaves the value unchanged if the result would overflow. See
+    /// the [type documentation](Self#errors) for other errors.
+    #[doc(alias("getAndAdd", "addAndGet", "getAndIncrement"))]
+    #[doc(alias("incrementAndGet", "increment"))]
     pub async fn fetch_add(&self, number: f64) -> Result<f64> {
         let name = self.handle.key()?;
         let number = finite(number)?;
         read_float(self.handle.core.ask(&AddFloat { name, number }).await?)
     }
 
-    /// Subtracts; the number before.
+    /// Subtracts `number` and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As [`fetch_add`](Self::fetch_add).
+    /// See [`fetch_add`](Self::fetch_add).
+    #[doc(alias("getAndDecrement", "decrementAndGet", "decrement"))]
     pub async fn fetch_sub(&self, number: f64) -> Result<f64> {
         self.fetch_add(-number).await
     }
 
-    /// Sets the number if it is less; the one before.
+    /// Stores the maximum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
     pub async fn fetch_max(&self, number: f64) -> Result<f64> {
         read_float(self.replace(..number, Some(number)).await?)
     }
 
-    /// Sets the number if it is greater; the one before.
+    /// Stores the minimum of the current value and `number`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
     pub async fn fetch_min(&self, number: f64) -> Result<f64> {
         let greater = (Bound::Excluded(number), Bound::Unbounded);
         read_float(self.replace(greater, Some(number)).await?)
     }
 
-    /// Sets the number to `new` if it is `current`. The number before: as `Ok` if it was set, as
-    /// `Err` if it was another.
+    /// Sets the value to `new` if it equals `current`.
+    ///
+    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias("compareAndSet", "compare_and_swap"))]
     pub async fn compare_exchange(&self, current: f64, new: f64) -> Result<Result<f64, f64>> {
         let before = read_float(self.replace(current..=current, Some(new)).await?)?;
         Ok(if (current..=current).contains(&before) {
@@ -140,31 +154,36 @@ impl FloatCounter {
         })
     }
 
-    /// Sets the number to `new` if it lies within `range`. Whether it did.
+    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias("setIfLess", "setIfGreater"))]
     pub async fn store_if(&self, range: impl RangeBounds<f64>, new: f64) -> Result<bool> {
         let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
         let before = read_float(self.replace((least, greatest), Some(new)).await?)?;
         Ok((least, greatest).contains(&before))
     }
 
-    /// Deletes the number; it is 0 from then on. The one before.
+    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "getAndDelete")]
     pub async fn take(&self) -> Result<f64> {
         read_float(self.replace(.., None).await?)
     }
 
-    /// Deletes the number if there is one and it lies within `range`. Whether it did.
+    /// Deletes the counter if it exists and its value is in `range`.
+    ///
+    /// Returns `true` if it was deleted.
     ///
     /// # Errors
     ///
-    /// As the [type](Self) says.
+    /// See the [type documentation](Self#errors).
+    #[doc(alias = "compareAndDelete")]
     pub async fn delete_if(&self, range: impl RangeBounds<f64>) -> Result<bool> {
         let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
         let before = self.replace((least, greatest), None).await?;
@@ -214,5 +233,5 @@ impl fmt::Debug for FloatCounter {
 
 fn finite(number: f64) -> Result<f64> {
     let finite = Some(number).filter(|number| number.is_finite());
-    finite.ok_or_else(|| Error::config("only finite numbers are counted"))
+    finite.ok_or_else(|| Error::config(format!("float counter value must be finite, got {number}")))
 }

@@ -1,4 +1,4 @@
-//! Waiting until so many things are done.
+//! A distributed countdown latch.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,24 +11,30 @@ use crate::op::count::{Once, Put, Read, Wanted};
 use crate::op::counter::read_whole;
 use crate::op::latch::{CHANGED, CountDown};
 
-/// A gate that opens for everybody when it was counted down to zero, across processes and machines.
+/// A countdown latch shared across processes and hosts.
+///
+/// Set the count with [`try_set`](Self::try_set) and call [`count_down`](Self::count_down) as each
+/// piece of work finishes. When the count reaches zero, the latch opens and all calls to
+/// [`wait`](Self::wait) return.
 ///
 /// # When not to use it
 ///
-/// Where one who has to count down may die: nobody counts down for it, and the others wait for
-/// ever. Give them a limit, by [`try_wait_for`](Self::try_wait_for). Inside one process,
-/// `tokio::sync::Barrier` or joining the tasks is simpler.
+/// A latch does not detect crashes. If a worker exits without counting down, waiters wait forever
+/// unless they set a timeout with [`try_wait_for`](Self::try_wait_for). Within one process, it is
+/// simpler to join the tasks or use `tokio::sync::Barrier`.
 ///
-/// # Rounds
+/// # Initialization and reuse
 ///
-/// A latch that is not there is open: before it is set, at zero, and after it was deleted. So set
-/// it before anybody waits. Waiters look at the count, not at the round: if it is set anew before
-/// one of them has looked, that one waits for the new round, too. So take a new name for each.
+/// A latch is open whenever its key does not exist: before it is set, after it reaches zero, and
+/// after it is deleted. Set the count before any task starts waiting.
 ///
-/// # Silence
+/// Use a new name for each countdown. Waiters only check the current count, so if the latch is set
+/// again before a waiter sees it open, that waiter also waits for the new countdown.
 ///
-/// Every change is remembered at the store for a minute, so that it counts once although it is sent
-/// again. It is sent again for half a minute, also after the call has given up.
+/// # Retries
+///
+/// If an update gets no reply, the client retries it for up to 30 s, even after the call has timed
+/// out. The store deduplicates requests for one minute, so a retried update is applied only once.
 ///
 /// # Examples
 ///
@@ -36,7 +42,7 @@ use crate::op::latch::{CHANGED, CountDown};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let ready = client.latch("import:17:ready");
+/// let ready = client.latch("latch:import:17");
 /// ready.try_set(2).await?;
 /// ready.count_down().await?;
 /// assert_eq!(ready.count().await?, 1);
@@ -45,6 +51,7 @@ use crate::op::latch::{CHANGED, CountDown};
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias("RCountDownLatch", "CountDownLatch", "WaitGroup"))]
 #[derive(Clone)]
 pub struct Latch {
     handle: Handle,
@@ -56,104 +63,126 @@ impl Latch {
         Self { handle }
     }
 
-    /// The name that was given to [`Client::latch`](crate::Client::latch).
+    /// Returns the name passed to [`Client::latch`](crate::Client::latch).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// Waits until the latch is open.
+    /// Waits until the count reaches zero.
+    ///
+    /// Returns immediately if the latch does not exist.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for a name that cannot work. [`Error::Protocol`] if the key holds no whole
-    /// number. [`Error::Unavailable`] or [`Error::Timeout`] when the store stayed away for half a
-    /// minute. [`Error::Refused`] when a right is missing. [`Error::Closed`].
+    /// - [`Error::Config`] if the name is invalid.
+    /// - [`Error::Protocol`] if the key does not contain an integer.
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for 30 s.
+    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing.
+    /// This method is cancel safe. Waiting does not modify the latch.
+    #[doc(alias = "await")]
     pub async fn wait(&self) -> Result<()> {
         match self.pass(self.handle.patience()).await? {
             true => Ok(()),
-            false => Err(Error::Closed("the wait ended before the latch was open")),
+            false => Err(Error::Closed("the wait ended before the latch opened")),
         }
     }
 
-    /// Waits until the latch is open, at most `wait`. Whether it is.
+    /// Waits up to `wait` for the count to reach zero.
+    ///
+    /// Returns `true` if it did, or `false` on timeout.
     ///
     /// # Errors
     ///
-    /// As [`wait`](Self::wait). A store that does not answer is an error at the end of `wait`, not
-    /// a "no".
+    /// See [`wait`](Self::wait). If the store is still unreachable when `wait` elapses, this method
+    /// returns an error instead of `false`.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing.
+    /// This method is cancel safe. Waiting does not modify the latch.
     pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
         self.pass(Patience::within(wait)).await
     }
 
-    /// How many are still to count down; 0 if the latch is open.
+    /// Returns the current count, or 0 if the latch does not exist.
     ///
     /// # Errors
     ///
-    /// As every call: [`Error::Unavailable`], [`Error::Timeout`], [`Error::Refused`];
-    /// [`Error::Protocol`] if the key holds no whole number.
+    /// See [`wait`](Self::wait). This method retries an unreachable store only until the client's
+    /// call timeout.
+    #[doc(alias = "getCount")]
     pub async fn count(&self) -> Result<u64> {
         let name = self.handle.key()?;
         let count = read_whole(self.handle.core.ask(&Read { name, float: false }).await?)?;
         Ok(u64::try_from(count).unwrap_or(0))
     }
 
-    /// Closes the latch until it was counted down so often, unless it is closed. Whether this call
-    /// did.
+    /// Sets the count unless a countdown is already in progress.
+    ///
+    /// Returns `true` if this call set it.
     ///
     /// # Errors
     ///
-    /// As [`count_down`](Self::count_down); [`Error::Config`] for zero, and for more than
-    /// 9 223 372 036 854 775 807.
+    /// Returns [`Error::Config`] if `count` is 0 or greater than [`i64::MAX`]. See
+    /// [`count_down`](Self::count_down) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`count_down`](Self::count_down).
+    /// Once the future has been polled, the update completes in the background even if the future
+    /// is dropped. [`Client::close`](crate::Client::close) waits for it.
+    #[doc(alias = "trySetCount")]
     pub async fn try_set(&self, count: u64) -> Result<bool> {
-        let count = i64::try_from(count).ok().filter(|&count| count > 0);
-        let count = count.ok_or_else(|| Error::config("a latch counts from 1 to 2^63 - 1"))?;
+        let valid = i64::try_from(count).ok().filter(|&count| count > 0);
+        let count = valid.ok_or_else(|| {
+            Error::config(format!(
+                "latch count must be between 1 and 2^63 - 1, got {count}"
+            ))
+        })?;
         let before = self.put(Wanted::New(count, None)).await?;
         Ok(before.is_none())
     }
 
-    /// Counts down by one. At zero everybody goes on, and the latch is gone. Does nothing to one
-    /// that is open.
+    /// Decrements the count by one.
+    ///
+    /// When the count reaches zero, the latch is deleted and all waiters are woken. Has no effect
+    /// if the latch is already open.
     ///
     /// # Errors
     ///
-    /// [`Error::Timeout`] if the store has not answered within the client's call timeout. The
-    /// client goes on trying, so do not count down again. [`Error::Protocol`] if the key holds no
-    /// whole number. [`Error::Config`], [`Error::Refused`], [`Error::Closed`].
+    /// - [`Error::Timeout`] if the store does not reply within the client's call timeout. The
+    ///   client keeps retrying in the background, so do not repeat the call.
+    /// - [`Error::Config`] if the name is invalid.
+    /// - [`Error::Protocol`] if the key does not contain an integer.
+    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// Once it was polled, it counts, also if the future is dropped.
-    /// [`Client::close`](crate::Client::close) waits for it.
+    /// Once the future has been polled, the update completes in the background even if the future
+    /// is dropped. [`Client::close`](crate::Client::close) waits for it.
+    #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
         let (core, name) = (&self.handle.core, self.handle.key()?);
         let once = Once::new(&name, &core.fresh_hold());
         core.order(CountDown { name, once }).await.map(drop)
     }
 
-    /// Deletes the latch, which lets everybody go on. Whether there was one.
+    /// Deletes the latch and wakes its waiters. Returns `true` if it existed.
     ///
-    /// Waiters of other libraries may go on waiting: Redisson's do.
+    /// Waiters that use another library may not be woken. Redisson's waiters keep waiting.
     ///
     /// # Errors
     ///
-    /// As [`count_down`](Self::count_down).
+    /// See [`count_down`](Self::count_down).
     ///
     /// # Cancel safety
     ///
-    /// As [`count_down`](Self::count_down).
+    /// Once the future has been polled, the update completes in the background even if the future
+    /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     pub async fn delete(&self) -> Result<bool> {
         let before = self.put(Wanted::Deleted).await?;
         Ok(before.is_some())

@@ -1,4 +1,4 @@
-//! The semaphore whose permits have leases.
+//! A distributed semaphore with expiring permits.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,38 +17,40 @@ use crate::op::permit_count::{Add, Delete, Inspect, Inspected, SetAll, SetNew};
 /// Counts are less than this, so that no store rounds them.
 const MOST: u64 = 1 << 53;
 
-/// Lets so many work at once, across processes and machines.
+/// A semaphore with expiring permits, for limiting concurrency across processes and hosts.
 ///
-/// Each [`Permit`] has a lease of its own. It comes back when it is released, and by itself when
-/// its holder dies, so that the number never shrinks.
+/// Each [`Permit`] has its own lease. A permit becomes available again when it is released or its
+/// lease expires, so a crashed process does not leak permits.
+///
+/// The server must be Redis 6.2 or later, or Valkey.
 ///
 /// # When not to use it
 ///
-/// For one at a time, use a [`Mutex`](crate::Mutex), which has fencing tokens, too. Inside one
-/// process, `tokio::sync::Semaphore` is faster and loses no permit. It limits how many work at a
-/// time, not how often: it is no rate limiter.
+/// For a single holder, use a [`Mutex`](crate::Mutex), which also supports fencing tokens. Within
+/// one process, `tokio::sync::Semaphore` is faster and its permits cannot be lost. A semaphore is
+/// not a rate limiter: it limits how many operations run at once, not how often they start.
 ///
-/// A server must be Redis 6.2 or newer, or Valkey.
+/// # Initialization
 ///
-/// # The number
-///
-/// Somebody has to say how many permits there are: [`try_set_permits`](Self::try_set_permits). A
-/// semaphore that nobody has set up has none, so taking one waits until there are. The number has
-/// no end; [`delete`](Self::delete) removes it.
+/// Set the number of permits with [`try_set_permits`](Self::try_set_permits). Until then the
+/// semaphore has no permits and [`acquire`](Self::acquire) waits. The semaphore itself does not
+/// expire; remove it with [`delete`](Self::delete).
 ///
 /// # Lease
 ///
-/// A permit lasts for its TTL (30 s unless set) and is renewed every third of it until it is given
-/// back. [`fixed_lease`](Self::fixed_lease) takes it for a time that is not renewed.
+/// The client renews each permit every third of its [`ttl`](Self::ttl) (30 s by default) until the
+/// permit is released. Use [`fixed_lease`](Self::fixed_lease) to turn off renewal.
 ///
 /// # Fairness
 ///
-/// Waiters of one client that want the same number in the same way go in order. Others do not wait
-/// for them: who wants one permit may pass by who wants three.
+/// Waiters on the same client that request the same number of permits with the same settings are
+/// served in FIFO order. Other waiters are not ordered: a request for one permit can overtake a
+/// request for three.
 ///
 /// # Reentrancy
 ///
-/// None: each acquisition takes permits of its own. [`Permit::reenter`] shares what is held.
+/// The semaphore is not reentrant, so each acquisition uses additional permits. To share permits
+/// that you already hold, call [`Permit::reenter`].
 ///
 /// # Examples
 ///
@@ -56,8 +58,8 @@ const MOST: u64 = 1 << 53;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let uploads = client.permit_semaphore("uploads");
-/// uploads.try_set_permits(3).await?; // whoever comes first
+/// let uploads = client.permit_semaphore("lock:uploads");
+/// uploads.try_set_permits(3).await?; // only the first call has an effect
 /// let one = uploads.acquire().await?;
 /// let two = uploads.acquire_many(2).await?; // both or none
 /// assert!(uploads.try_acquire().await?.is_none());
@@ -69,6 +71,11 @@ const MOST: u64 = 1 << 53;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias(
+    "RPermitExpirableSemaphore",
+    "PermitExpirableSemaphore",
+    "concurrency limit"
+))]
 #[derive(Clone)]
 pub struct PermitSemaphore {
     handle: Handle,
@@ -80,137 +87,158 @@ impl PermitSemaphore {
         Self { handle }
     }
 
-    /// The name that was given to [`Client::permit_semaphore`](crate::Client::permit_semaphore).
+    /// Returns the name passed to [`Client::permit_semaphore`](crate::Client::permit_semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// Takes permits for `lease` and does not renew them, as Redisson's `leaseTime`.
+    /// Sets a fixed lease: permits expire after `lease` and are not renewed.
     ///
-    /// Undoes an earlier [`ttl`](Self::ttl). At least 10 ms, at most a hundred years.
+    /// This is Redisson's `leaseTime`. It must be between 10 ms and 100 years, and overrides an
+    /// earlier call to [`ttl`](Self::ttl).
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(mut self, lease: Duration) -> Self {
         self.handle.lease = Length::Fixed(lease);
         self
     }
 
-    /// Takes permits with this TTL and renews them every third of it. 30 s unless set.
+    /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30 s.
     ///
-    /// This is how long a permit is missing when its holder dies. Undoes an earlier
-    /// [`fixed_lease`](Self::fixed_lease). At least 150 ms.
+    /// If a holder crashes, its permits stay unavailable for up to one TTL. The TTL must be between
+    /// 150 ms and 100 years, and overrides an earlier call to [`fixed_lease`](Self::fixed_lease).
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.handle.lease = Length::Renewed(ttl);
         self
     }
 
-    /// Stops renewing when a permit was held for `longest`; it is then lost within one TTL.
+    /// Sets the maximum time for which a permit is renewed.
+    ///
+    /// After `longest`, the client stops renewing and the permit expires within one TTL. By default
+    /// there is no limit.
     #[must_use]
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.handle.max_hold = Some(longest);
         self
     }
 
-    /// How long [`acquire`](Self::acquire) bears a store that does not answer. 30 s unless set.
+    /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
+    ///
+    /// Defaults to 30 s.
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(mut self, longest: Duration) -> Self {
         self.handle.outage = longest;
         self
     }
 
-    /// How a permit is waited for: told by the store, or asking again and again.
+    /// Sets whether waiters rely on notifications or poll the store.
+    ///
+    /// See [`Wait`] for the options.
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
         self.handle.polls = wait.polls();
         self
     }
 
-    /// Waits until it has a permit.
+    /// Acquires a permit, waiting until one is available.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for a name or setting that cannot work. [`Error::Unavailable`] or
-    /// [`Error::Timeout`] when the store stayed away for the [`outage`](Self::outage).
-    /// [`Error::Refused`] when a right is missing. [`Error::Protocol`] for a key that counts no
-    /// permits. [`Error::Closed`].
+    /// - [`Error::Config`] if the name or a setting is invalid.
+    /// - [`Error::Protocol`] if the key contains something other than a permit count.
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for the
+    ///   [outage timeout](Self::outage).
+    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing: a request that was already sent is undone in the
-    /// background. It loses the place in the local queue.
+    /// Dropping the future does not leak a permit: if a request was already sent, the client rolls
+    /// it back in the background. The caller loses its position in the client's wait queue.
     pub async fn acquire(&self) -> Result<Permit> {
         self.acquire_many(1).await
     }
 
-    /// Takes a permit if there is one at this moment; none if all are held.
+    /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), after the client's call timeout instead of the outage.
+    /// See [`acquire`](Self::acquire). The client's call timeout applies instead of the outage
+    /// timeout.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
+    #[doc(alias = "tryAcquire")]
     pub async fn try_acquire(&self) -> Result<Option<Permit>> {
         self.try_acquire_many(1).await
     }
 
-    /// Waits for a permit at most `wait`; none if all were held all that time.
+    /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire). A store that does not answer is an error at the end of
-    /// `wait`, not a "none".
+    /// See [`acquire`](Self::acquire). If the store is still unreachable when `wait` elapses, this
+    /// method returns an error instead of `None`.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
+    #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
         self.try_acquire_many_for(1, wait).await
     }
 
-    /// Waits until it has `permits` at once: all of them, or none yet.
+    /// Acquires the given number of permits atomically, waiting until enough are available.
     ///
-    /// One [`Permit`] stands for all of them and gives them back together. At most 1000; more than
-    /// the semaphore has are waited for until somebody adds to it.
+    /// The returned [`Permit`] represents all of them and releases them together. If `permits`
+    /// exceeds the semaphore's total, the call waits until more permits are added.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000. See
+    /// [`acquire`](Self::acquire) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u16) -> Result<Permit> {
         self.take(permits, self.handle.patience())
             .await?
-            .ok_or(Error::Closed("the wait ended without a permit"))
+            .ok_or(Error::Closed("the wait ended before a permit was acquired"))
     }
 
-    /// Takes `permits` at once if they are there at this moment; see
-    /// [`acquire_many`](Self::acquire_many).
+    /// Tries to acquire the given number of permits without waiting.
+    ///
+    /// Returns `None` and acquires none if too few are available.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000. See
+    /// [`try_acquire`](Self::try_acquire) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
         self.take(permits, Patience::Once).await
     }
 
-    /// Waits for `permits` at once, at most `wait`; see [`acquire_many`](Self::acquire_many).
+    /// Acquires the given number of permits atomically, waiting up to `wait`.
+    ///
+    /// Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire_for`](Self::try_acquire_for).
+    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000. See
+    /// [`try_acquire_for`](Self::try_acquire_for) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many_for(
         &self,
         permits: u16,
@@ -223,41 +251,47 @@ impl PermitSemaphore {
         self.take(permits, patience).await
     }
 
-    /// Takes a permit, runs `work`, gives the permit back.
+    /// Acquires a permit, runs `work`, and releases the permit.
     ///
-    /// `work` is dropped when the permit is lost. It gets the lease, to ask for the time left.
+    /// `work` is canceled if the permit is lost. It receives the [`Lease`], which reports the
+    /// remaining time.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire); [`Error::Lost`] if the permit was lost before `work` ended,
-    /// or was found to be gone when it was given back. A release that the store has not answered
-    /// yet is no error: the client finishes it.
+    /// Returns [`Error::Lost`] if the permit was lost before `work` finished, or was no longer held
+    /// at release. A release that times out is not an error: the client completes it in the
+    /// background. See [`acquire`](Self::acquire) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and gives the permit back.
+    /// Dropping the future cancels `work` and releases the permit.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.acquire().await?.over(work).await
     }
 
-    /// Takes over a permit that another process, or an earlier run, has taken: of this library or
-    /// of Redisson, whose permit ids are hold ids here.
+    /// Takes ownership of a permit that another client acquired.
     ///
-    /// From now on this client renews it, as long as this handle says, tells of its loss, and
-    /// gives it back. With a [`fixed_lease`](Self::fixed_lease) it only looks: the permit lasts for
-    /// what is left of its lease. The one who had it should [forget] it.
+    /// `hold` is a Leasehold hold ID or a Redisson permit ID, from another process or an earlier
+    /// run of this program. The previous holder should call [`Permit::forget`] so that it does not
+    /// release the permit.
     ///
-    /// A permit that Redisson gave without a lease keeps having no end: if this process dies, it is
-    /// missing until somebody releases it by its id.
+    /// This client then renews the permit using this handle's settings, reports if it is lost, and
+    /// releases it. With a [`fixed_lease`](Self::fixed_lease), the client only checks that the
+    /// permit is held, and the permit keeps its remaining TTL.
+    ///
+    /// A permit that Redisson acquired without a lease does not expire, even after adoption. If
+    /// this process crashes, that permit stays unavailable until it is released by ID.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if the permit is not held. [`Error::Config`] for the id of a lock, for a
-    /// setting that cannot work, and for a permit that this client has already.
+    /// - [`Error::Lost`] if the permit is no longer held.
+    /// - [`Error::Config`] if `hold` is not a permit ID, a setting is invalid, or this client
+    ///   already holds the permit.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves the permit to the one who had it; it may have been renewed once.
+    /// If the future is dropped, the previous holder keeps the permit. It may have been renewed
+    /// once.
     ///
     /// # Examples
     ///
@@ -265,20 +299,22 @@ impl PermitSemaphore {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
     /// # let memory = leasehold::Memory::new();
-    /// # let one = leasehold::Client::builder().memory(&memory);
-    /// # let two = leasehold::Client::builder().memory(&memory);
-    /// # one.permit_semaphore("uploads").try_set_permits(1).await?;
-    /// let hold = one.permit_semaphore("uploads").acquire().await?.forget();
-    /// let permit = two.permit_semaphore("uploads").adopt(hold).await?;
+    /// # let sender = leasehold::Client::builder().memory(&memory);
+    /// # let receiver = leasehold::Client::builder().memory(&memory);
+    /// # sender.permit_semaphore("lock:uploads").try_set_permits(1).await?;
+    /// let hold = sender.permit_semaphore("lock:uploads").acquire().await?.forget();
+    /// let permit = receiver.permit_semaphore("lock:uploads").adopt(hold).await?;
     /// permit.release().await?;
     /// # Ok(())
     /// # }
     /// ```
-    ///
-    /// [forget]: Permit::forget
     pub async fn adopt(&self, hold: HoldId) -> Result<Permit> {
         let Some(permits) = hold.permits() else {
-            return Err(Error::config("this is the hold of a lock, and no permit"));
+            return Err(Error::config(format!(
+                "cannot adopt a permit of semaphore {:?}: hold ID {:?} is not a permit ID",
+                self.name(),
+                hold.to_string()
+            )));
         };
         let count = u16::try_from(permits.count()).unwrap_or(MOST_PERMITS);
         let request = self.handle.request(Kind::Permits(count))?;
@@ -286,89 +322,110 @@ impl PermitSemaphore {
         Ok(Permit::new(Arc::clone(&self.handle.core), grant))
     }
 
-    /// Says how many permits there are, if nobody has said so yet. Whether it was this call.
+    /// Sets the total number of permits if it has not been set yet.
+    ///
+    /// Returns `true` if this call set it.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for 2⁵³ and more; otherwise as [`acquire`](Self::acquire). After
-    /// [`Error::Timeout`] it may have been this call: it is not tried again, since a second one
-    /// could not tell. Then just call it again: that does no harm.
+    /// Returns [`Error::Config`] if `permits` is 2^53 or greater. See
+    /// [`try_acquire`](Self::try_acquire) for other errors.
+    ///
+    /// After [`Error::Timeout`], the total may have been set. The client does not retry, because a
+    /// retry could not tell whether this call or another client set it. It is safe to call this
+    /// method again.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the number was set.
+    /// If the future is dropped, the total may or may not be set.
+    #[doc(alias = "trySetPermits")]
     pub async fn try_set_permits(&self, permits: u64) -> Result<bool> {
         let permits = checked(permits)?;
         self.ask(|keys| SetNew(keys, permits)).await
     }
 
-    /// Says how many permits there are in all, whatever was said before.
+    /// Sets the total number of permits, replacing the previous total.
     ///
-    /// Permits that are held stay so. If that is more than there are now, none is given out until
-    /// enough have come back.
+    /// Current holders keep their permits. If they hold more than the new total, no permits are
+    /// granted until enough have been released.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for 2⁵³ and more; otherwise as [`acquire`](Self::acquire). After
-    /// [`Error::Timeout`] the number may have been set, or may be yet.
+    /// Returns [`Error::Config`] if `permits` is 2^53 or greater. See
+    /// [`try_acquire`](Self::try_acquire) for other errors.
+    ///
+    /// After [`Error::Timeout`], the update may have been applied or may still be applied later.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the number was set.
+    /// If the future is dropped, the total may or may not be set.
+    #[doc(alias = "setPermits")]
     pub async fn set_permits(&self, permits: u64) -> Result<()> {
         let permits = checked(permits)?;
         self.ask(|keys| SetAll(keys, permits)).await.map(drop)
     }
 
-    /// Adds permits, or takes some away, also more than there are at the moment.
+    /// Adds permits, or removes them if `permits` is negative.
+    ///
+    /// You can remove more permits than are currently available.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for 2⁵³ and more; otherwise as [`acquire`](Self::acquire). After
-    /// [`Error::Timeout`] the permits may have been added, or may be yet: the request is not
-    /// repeated, since that might add them twice. [`set_permits`](Self::set_permits) can be
-    /// repeated.
+    /// Returns [`Error::Config`] if the absolute value of `permits` is 2^53 or greater. See
+    /// [`try_acquire`](Self::try_acquire) for other errors.
+    ///
+    /// After [`Error::Timeout`], the update may have been applied or may still be applied later.
+    /// The client does not retry, because that could add the permits twice. For an idempotent
+    /// update, use [`set_permits`](Self::set_permits).
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the permits were added.
+    /// If the future is dropped, the permits may or may not be added.
+    #[doc(alias = "addPermits")]
     pub async fn add_permits(&self, permits: i64) -> Result<()> {
         checked(permits.unsigned_abs())?;
         self.ask(|keys| Add(keys, permits)).await.map(drop)
     }
 
-    /// How many permits could be taken at this moment. Less than 0 if more are held than there are.
+    /// Returns the number of available permits.
+    ///
+    /// The result is negative if the total was reduced below the number of permits held.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// See [`try_acquire`](Self::try_acquire).
+    #[doc(alias = "availablePermits")]
     pub async fn available_permits(&self) -> Result<i64> {
         Ok(self.inspect().await?.available)
     }
 
-    /// How many permits are held at this moment.
+    /// Returns the number of permits currently held.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// See [`try_acquire`](Self::try_acquire).
+    #[doc(alias = "acquiredPermits")]
     pub async fn acquired_permits(&self) -> Result<u64> {
         Ok(u64::try_from(self.inspect().await?.acquired).unwrap_or(0))
     }
 
-    /// How many permits there are in all, held or not. 0 if nobody has said.
+    /// Returns the total number of permits, held or available, or 0 if it has not been set.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// See [`try_acquire`](Self::try_acquire).
+    #[doc(alias = "getPermits")]
     pub async fn permits(&self) -> Result<i64> {
         Ok(self.inspect().await?.all)
     }
 
-    /// Every hold of permits with what is known of its client; of very many, about a hundred.
+    /// Returns the current holders, with any available information about their clients.
+    ///
+    /// The list is limited to about 100 entries.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// See [`try_acquire`](Self::try_acquire).
     pub async fn holders(&self) -> Result<Vec<Holder>> {
         // A semaphore of which nobody has a permit is a number, as others are.
         let kinds = [LockKind::Permits, LockKind::Number];
@@ -376,19 +433,19 @@ impl PermitSemaphore {
         Ok(status.map_or_else(Vec::new, |status| status.holders))
     }
 
-    /// Deletes the semaphore with all its permits. Whether there was one.
+    /// Deletes the semaphore and all its permits. Returns `true` if it existed.
     ///
-    /// Who holds a permit learns of it at the next renewal. Who waits goes on waiting until
-    /// somebody sets the number again.
+    /// Holders detect the loss at their next renewal. Waiters keep waiting until the number of
+    /// permits is set again.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire). After [`Error::Timeout`] it may have been deleted, or
-    /// may be yet.
+    /// See [`try_acquire`](Self::try_acquire). After [`Error::Timeout`], the semaphore may have
+    /// been deleted or may still be deleted later.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether it was deleted.
+    /// If the future is dropped, the semaphore may or may not be deleted.
     pub async fn delete(&self) -> Result<bool> {
         self.ask(Delete).await
     }
@@ -406,7 +463,7 @@ impl PermitSemaphore {
     async fn take(&self, permits: u16, patience: Patience) -> Result<Option<Permit>> {
         if !(1..=MOST_PERMITS).contains(&permits) {
             return Err(Error::config(format!(
-                "{permits} permits are asked for; it must be 1 to {MOST_PERMITS}"
+                "number of permits to acquire must be between 1 and {MOST_PERMITS}, got {permits}"
             )));
         }
         let request = self.handle.request(Kind::Permits(permits))?;
@@ -423,6 +480,10 @@ impl fmt::Debug for PermitSemaphore {
 }
 
 fn checked(permits: u64) -> Result<i64> {
-    let whole = i64::try_from(permits).ok().filter(|_| permits < MOST);
-    whole.ok_or_else(|| Error::config("a semaphore has less than 2^53 permits"))
+    let valid = i64::try_from(permits).ok().filter(|_| permits < MOST);
+    valid.ok_or_else(|| {
+        Error::config(format!(
+            "number of permits must be less than 2^53, got {permits}"
+        ))
+    })
 }

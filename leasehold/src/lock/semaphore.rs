@@ -1,4 +1,4 @@
-//! Permits without leases.
+//! A distributed counting semaphore whose permits do not expire.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,31 +12,38 @@ use crate::op::count::{Once, Put, Read, Wanted};
 use crate::op::counter::read_whole;
 use crate::op::semaphore::Add;
 
-/// A number of permits that anybody may take, give back, or add to, across processes and machines.
+/// A distributed counting semaphore whose permits do not expire.
+///
+/// The store tracks only the number of available permits. Permits have no owner and no guard: any
+/// client can acquire, release or add them.
 ///
 /// # When not to use it
 ///
-/// Where work may die. A permit here is a number and belongs to nobody: what a process has taken
-/// when it is killed is gone until somebody adds it again, and who gives back too often makes
-/// permits from nothing. Where at most so many may work at a time, take permits that have a lease.
-/// Inside one process, `tokio::sync::Semaphore` is faster and has guards. On the
-/// [local store](crate::Client::connect), each change is written together with those of the last
-/// minute: after a thousand of them one takes about five times as long as the first.
+/// To limit concurrency among processes that can crash, use
+/// [`PermitSemaphore`](crate::PermitSemaphore). With this type, a crashed process leaks its permits
+/// until you add them back, and an extra release creates an extra permit. Within one process,
+/// `tokio::sync::Semaphore` is faster and has guards.
 ///
-/// # Before the first use
+/// On the [local store](crate::Client::connect), frequent updates get slower, because each update
+/// rewrites the deduplication records of the last minute.
 ///
-/// A semaphore that nobody has set has no permits: who acquires waits, and a release makes it.
-/// [`try_set_permits`](Self::try_set_permits) sets the number once, whoever comes first.
+/// # Initialization
+///
+/// Set the initial number of permits with [`try_set_permits`](Self::try_set_permits). Every process
+/// can call it at startup, because only the first call has an effect. Until then the semaphore has
+/// no permits: [`acquire`](Self::acquire) waits, and [`release`](Self::release) creates the
+/// semaphore.
 ///
 /// # Fairness
 ///
-/// Waiters of one client that want the same number go in order. Otherwise whoever asks first when
-/// permits come back gets them, and who wants many may wait while others take few.
+/// Waiters on the same client that request the same number of permits are served in FIFO order.
+/// Otherwise, released permits go to the first request that reaches the store, so requests for a
+/// few permits can starve a request for many.
 ///
-/// # Silence
+/// # Retries
 ///
-/// Every change is remembered at the store for a minute, so that it counts once although it is sent
-/// again. It is sent again for half a minute, also after the call has given up.
+/// If an update gets no reply, the client retries it for up to 30 s, even after the call has timed
+/// out. The store deduplicates requests for one minute, so a retried update is applied only once.
 ///
 /// # Examples
 ///
@@ -44,7 +51,7 @@ use crate::op::semaphore::Add;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let downloads = client.semaphore("downloads");
+/// let downloads = client.semaphore("lock:downloads");
 /// downloads.try_set_permits(2).await?;
 /// downloads.acquire().await?;
 /// assert_eq!(downloads.available_permits().await?, 1);
@@ -53,6 +60,7 @@ use crate::op::semaphore::Add;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "RSemaphore")]
 #[derive(Clone)]
 pub struct Semaphore {
     handle: Handle,
@@ -64,223 +72,253 @@ impl Semaphore {
         Self { handle }
     }
 
-    /// The name that was given to [`Client::semaphore`](crate::Client::semaphore).
+    /// Returns the name passed to [`Client::semaphore`](crate::Client::semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.handle.name
     }
 
-    /// Waits until it has a permit.
+    /// Acquires a permit, waiting until one is available.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for a name that cannot work. [`Error::Protocol`] if the key holds no whole
-    /// number. [`Error::Unavailable`] or [`Error::Timeout`] when the store stayed away for half a
-    /// minute. [`Error::Refused`] when a right is missing. [`Error::Closed`].
+    /// - [`Error::Config`] if the name is invalid.
+    /// - [`Error::Protocol`] if the key does not contain an integer.
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store stays unreachable for 30 s.
+    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future takes nothing: a request that was already sent is undone in the
-    /// background. Only if the store stays away for more than a minute after it, permits may be
-    /// missing.
+    /// This method is cancel safe. If the future is dropped after a request was sent, the client
+    /// rolls the request back in the background. Permits can leak only if the store then stays
+    /// unreachable for more than a minute.
     pub async fn acquire(&self) -> Result<()> {
         self.acquire_many(1).await
     }
 
-    /// Waits until it has so many permits, which it gets all at once.
+    /// Acquires the given number of permits atomically, waiting until enough are available.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire); [`Error::Config`] also for none, and for more than
-    /// 2 147 483 647.
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`acquire`](Self::acquire) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u32) -> Result<()> {
         match self.take(permits, self.handle.patience()).await? {
             true => Ok(()),
-            false => Err(Error::Closed("the wait ended without a permit")),
+            false => Err(Error::Closed("the wait ended before a permit was acquired")),
         }
     }
 
-    /// Takes a permit if one is free at this moment.
+    /// Tries to acquire a permit without waiting. Returns `false` if none is available.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), after the client's call timeout instead of half a minute.
+    /// See [`acquire`](Self::acquire). This method retries an unreachable store only until the
+    /// client's call timeout.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
+    #[doc(alias = "tryAcquire")]
     pub async fn try_acquire(&self) -> Result<bool> {
         self.try_acquire_many(1).await
     }
 
-    /// Takes so many permits if they are free at this moment; else none.
+    /// Tries to acquire the given number of permits without waiting.
+    ///
+    /// Returns `false` and acquires none if too few are available.
     ///
     /// # Errors
     ///
-    /// As [`acquire_many`](Self::acquire_many), after the client's call timeout.
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`try_acquire`](Self::try_acquire) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
         self.take(permits, Patience::Once).await
     }
 
-    /// Waits for a permit at most `wait`. Whether it has one.
+    /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire). A store that does not answer is an error at the end of
-    /// `wait`, not a "no".
+    /// See [`acquire`](Self::acquire). If the store is still unreachable when `wait` elapses, this
+    /// method returns an error instead of `false`.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
+    #[doc(alias = "acquire_timeout")]
     pub async fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
         self.try_acquire_many_for(1, wait).await
     }
 
-    /// Waits for so many permits at most `wait`. Whether it has them; else it has none.
+    /// Acquires the given number of permits atomically, waiting up to `wait`.
+    ///
+    /// Returns `false` and acquires none on timeout.
     ///
     /// # Errors
     ///
-    /// As [`acquire_many`](Self::acquire_many) and [`try_acquire_for`](Self::try_acquire_for).
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`try_acquire_for`](Self::try_acquire_for) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
         self.take(permits, Patience::within(wait)).await
     }
 
-    /// Gives a permit back, or makes one: nobody asks whether it was taken.
+    /// Releases one permit, without checking that the caller acquired it.
     ///
     /// # Errors
     ///
-    /// [`Error::Timeout`] if the store has not answered within the client's call timeout. The
-    /// client goes on trying, so do not give the permit back again. [`Error::Protocol`] if the key
-    /// holds no whole number, or one that would be too large. [`Error::Config`],
-    /// [`Error::Refused`], [`Error::Closed`].
+    /// - [`Error::Timeout`] if the store does not reply within the client's call timeout. The
+    ///   client keeps retrying in the background, so do not repeat the call.
+    /// - [`Error::Config`] if the name is invalid.
+    /// - [`Error::Protocol`] if the key does not contain an integer or the count would overflow.
+    /// - [`Error::Refused`] if the server rejects the request, for example because of its ACL.
+    /// - [`Error::Closed`] if the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// Once it was polled, the permit is given back, also if the future is dropped.
-    /// [`Client::close`](crate::Client::close) waits for it.
+    /// Once the future has been polled, the update completes in the background even if the future
+    /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     pub async fn release(&self) -> Result<()> {
         self.release_many(1).await
     }
 
-    /// Gives so many permits back.
+    /// Releases the given number of permits.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release); [`Error::Config`] also for none, and for more than
-    /// 2 147 483 647.
+    /// Returns [`Error::Config`] if `permits` is 0 or greater than [`i32::MAX`]. See
+    /// [`release`](Self::release) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
     pub async fn release_many(&self, permits: u32) -> Result<()> {
         self.add(some(permits)?, false).await.map(drop)
     }
 
-    /// Gives so many permits back unless the semaphore was deleted meanwhile. Whether it is there.
+    /// Releases the given number of permits if the semaphore exists.
+    ///
+    /// Returns `false` if it does not.
     ///
     /// # Errors
     ///
-    /// As [`release_many`](Self::release_many).
+    /// See [`release_many`](Self::release_many).
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
+    #[doc(alias = "releaseIfExists")]
     pub async fn release_if_exists(&self, permits: u32) -> Result<bool> {
         self.add(some(permits)?, true).await
     }
 
-    /// Adds permits, or with a negative number takes them away, whether they are free or not: the
-    /// number of free ones may then be below 0 until enough came back.
+    /// Adds permits, or removes them if `permits` is negative.
+    ///
+    /// Removing more permits than are available makes the available count negative until enough are
+    /// released.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
+    #[doc(alias = "addPermits")]
     pub async fn add_permits(&self, permits: i32) -> Result<()> {
         self.add(permits.into(), false).await.map(drop)
     }
 
-    /// Sets how many permits there are, unless somebody has. Whether this call did.
+    /// Sets the number of permits if the semaphore does not exist yet.
+    ///
+    /// Returns `true` if this call set it.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release); [`Error::Config`] for more than 2 147 483 647.
+    /// Returns [`Error::Config`] if `permits` is greater than [`i32::MAX`]. See
+    /// [`release`](Self::release) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
+    #[doc(alias = "trySetPermits")]
     pub async fn try_set_permits(&self, permits: u32) -> Result<bool> {
         self.set(permits, None).await
     }
 
-    /// As [`try_set_permits`](Self::try_set_permits), for a semaphore that is gone after `ttl`,
-    /// whoever has permits of it then.
+    /// Sets the number of permits and a TTL if the semaphore does not exist yet.
+    ///
+    /// Returns `true` if this call set them.
+    ///
+    /// The semaphore expires after `ttl`, even if permits are still in use.
     ///
     /// # Errors
     ///
-    /// As [`try_set_permits`](Self::try_set_permits); [`Error::Config`] also for a `ttl` below
-    /// 10 ms or above a hundred years.
+    /// Returns [`Error::Config`] if `ttl` is not between 10 ms and 100 years. See
+    /// [`try_set_permits`](Self::try_set_permits) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
     pub async fn try_set_permits_with_ttl(&self, permits: u32, ttl: Duration) -> Result<bool> {
         self.set(permits, Some(Ttl::fixed(ttl)?)).await
     }
 
-    /// Takes every free permit. How many there were; below 0, so many are still owed, and that debt
-    /// is forgotten.
+    /// Acquires all available permits and returns how many there were.
+    ///
+    /// If the available count is negative, this method returns that count and resets it to zero.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release): dropped, it still takes them.
+    /// This method is not cancel safe. Once the future has been polled, the permits are drained
+    /// even if it is dropped.
+    #[doc(alias = "drainPermits")]
     pub async fn drain_permits(&self) -> Result<i64> {
         let before = self.put(Wanted::Changed(0), None).await?;
         Ok(before.unwrap_or(0))
     }
 
-    /// How many permits are free at this moment.
+    /// Returns the number of available permits.
     ///
     /// # Errors
     ///
-    /// As every call: [`Error::Unavailable`], [`Error::Timeout`], [`Error::Refused`];
-    /// [`Error::Protocol`] if the key holds no whole number.
+    /// See [`try_acquire`](Self::try_acquire).
+    #[doc(alias = "availablePermits")]
     pub async fn available_permits(&self) -> Result<i64> {
         let name = self.handle.key()?;
         read_whole(self.handle.core.ask(&Read { name, float: false }).await?)
     }
 
-    /// Deletes the semaphore. Whether there was one.
+    /// Deletes the semaphore. Returns `true` if it existed.
     ///
-    /// Waiters go on waiting, for one that is set anew. A permit that is given back later makes a
-    /// new semaphore, unless by [`release_if_exists`](Self::release_if_exists).
+    /// Waiters keep waiting until the semaphore is created again. A later
+    /// [`release`](Self::release) recreates it; use [`release_if_exists`](Self::release_if_exists)
+    /// to avoid that.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
     pub async fn delete(&self) -> Result<bool> {
         let before = self.put(Wanted::Deleted, None).await?;
         Ok(before.is_some())
@@ -335,15 +373,17 @@ impl fmt::Debug for Semaphore {
 
 /// A number of permits that other clients can read.
 fn within_range(permits: u32) -> Result<i64> {
-    let known = i32::try_from(permits);
-    known
-        .map(i64::from)
-        .map_err(|_| Error::config("permits are counted up to 2147483647"))
+    i32::try_from(permits).map(i64::from).map_err(|_| {
+        Error::config(format!(
+            "number of permits must be at most {}, got {permits}",
+            i32::MAX
+        ))
+    })
 }
 
 fn some(permits: u32) -> Result<i64> {
     match within_range(permits)? {
-        0 => Err(Error::config("no permit is asked for")),
+        0 => Err(Error::config("number of permits must be greater than zero")),
         permits => Ok(permits),
     }
 }

@@ -1,4 +1,4 @@
-//! Raw operations on counts and numbers.
+//! Raw operations on semaphores, latches and counters.
 
 use std::time::Duration;
 
@@ -11,36 +11,39 @@ use crate::op::counter::{Add, AddFloat, Replace};
 use crate::op::latch::{CHANGED, CountDown, Look};
 use crate::op::semaphore;
 
-/// What is done with a count or a number. The first ones are remembered under the id of a request.
+/// A raw operation on a semaphore, latch or counter.
+///
+/// Semaphore and latch updates are deduplicated by request ID.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::exhaustive_enums,
-    reason = "tests match and make every variant"
+    reason = "tests construct and match every variant"
 )]
 pub enum Count {
-    /// Take permits of a semaphore.
+    /// Acquires permits from a semaphore.
     Acquire(u32),
-    /// Undo that.
+    /// Rolls back the `Acquire` that has the same request ID.
     Undo,
-    /// Add permits; perhaps only if there is a semaphore.
+    /// Adds permits. If the flag is `true`, does so only if the semaphore exists.
     Release(i64, bool),
-    /// Make a semaphore or a latch, for a time.
+    /// Creates a semaphore or latch with the given count and optional TTL.
     Make(i64, Option<Duration>),
-    /// Change one that is there.
+    /// Sets the count of an existing semaphore or latch.
     Change(i64),
-    /// Delete one.
+    /// Deletes a semaphore or latch.
     Delete,
-    /// Count a latch down.
+    /// Decrements the count of a latch.
     CountDown,
-    /// Look whether a latch is open.
+    /// Checks whether a latch is open.
     Look,
-    /// Read a number.
+    /// Reads the current value.
     Read,
-    /// Add to a whole number.
+    /// Adds to an integer counter.
     Add(i64),
-    /// Add to a number with a fraction.
+    /// Adds to a float counter.
     AddFloat(f64),
-    /// Put a number, or none, in the place of one between two others; perhaps with a fraction.
+    /// Replaces a counter's value if it is within the inclusive bounds. `None` deletes the counter.
+    /// The flag is `true` for a float counter.
     Replace(Option<String>, [String; 2], bool),
 }
 

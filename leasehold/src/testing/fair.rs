@@ -1,4 +1,4 @@
-//! Raw operations of a fair lock.
+//! Raw operations on fair locks.
 
 use super::{Call, Reply, acquired, run, said};
 use crate::client::Client;
@@ -51,6 +51,8 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
             let keys = Keys::new(&Name::new(&name)?);
             run(client, &fair::Attend { keys, holds, place }, said).await
         }
-        _ => Err(Error::config("this is no operation of a fair lock")),
+        _ => Err(Error::config(format!(
+            "expected a fair lock operation, got {call:?}"
+        ))),
     }
 }

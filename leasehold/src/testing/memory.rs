@@ -1,4 +1,4 @@
-//! Looks into a memory store, and changes what is there as others might.
+//! Inspects and modifies the in-memory store to simulate other clients and slow servers.
 
 use std::time::Duration;
 
@@ -10,24 +10,26 @@ use crate::op::{Operation, mutex, plain};
 use crate::store::Store;
 use crate::store::memory::{Memory, MemoryStore};
 
-/// Puts a text under a key of a memory store, as if another program had.
+/// Sets `key` to a string in the in-memory store, like `SET`.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn plant(client: &Client, key: &str, text: &str) -> Result<()> {
     memory(client)?.with(|state, _| state.put(key, Value::Text(text.to_owned())));
     Ok(())
 }
 
-/// Does to a memory store what one of these commands does to a server: `HSET`, `RPUSH`, `ZADD`,
-/// `PEXPIRE`. For the states that other programs leave.
+/// Applies an `HSET`, `RPUSH`, `ZADD` or `PEXPIRE` command to the in-memory store.
+///
+/// Use it to simulate data written by other programs.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store, or for another command.
+/// Returns [`Error::Config`] if the client does not use the in-memory store, or if the command is
+/// unsupported or malformed.
 pub fn write(client: &Client, command: &[&str]) -> Result<()> {
-    let odd = || Error::config(format!("memory takes no {command:?}"));
+    let odd = || Error::config(format!("unsupported or malformed command {command:?}"));
     let [verb, key, rest @ ..] = command else {
         return Err(odd());
     };
@@ -61,20 +63,20 @@ pub fn write(client: &Client, command: &[&str]) -> Result<()> {
     })
 }
 
-/// Removes a key of a memory store, as an operator would. Whether there was one.
+/// Deletes `key` from the in-memory store, like `DEL`. Returns `true` if it existed.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn delete(client: &Client, key: &str) -> Result<bool> {
     Ok(memory(client)?.with(|state, _| state.remove(key)))
 }
 
-/// Lets a key of a memory store have no end, as an operator would. Whether there is such a key.
+/// Removes the TTL of `key` in the in-memory store. Returns `true` if the key exists.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn persist(client: &Client, key: &str) -> Result<bool> {
     memory(client)?.with(|state, _| {
         let value = state.value(key).cloned();
@@ -82,30 +84,31 @@ pub fn persist(client: &Client, key: &str) -> Result<bool> {
     })
 }
 
-/// How many clients' records a memory store has.
+/// Returns the number of client records in the in-memory store.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn records(client: &Client) -> Result<usize> {
     let is_record = |key: &&str| ClientId::is_record(key);
     memory(client).map(|memory| memory.with(|state, _| state.names().filter(is_record).count()))
 }
 
-/// Every key of a memory store, sorted.
+/// Returns all keys in the in-memory store, sorted.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn keys(client: &Client) -> Result<Vec<String>> {
     Ok(memory(client)?.with(|state, _| state.names().map(str::to_owned).collect()))
 }
 
-/// The members of a list or of a sorted set in a memory store: each with its place or its score.
+/// Returns the members of a list or sorted set in the in-memory store, each with its index or
+/// score.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn members(client: &Client, key: &str) -> Result<Vec<(String, i64)>> {
     Ok(memory(client)?.with(|state, _| match state.value(key) {
         Some(Value::List(items)) => items.iter().cloned().zip(0..).collect(),
@@ -114,11 +117,11 @@ pub fn members(client: &Client, key: &str) -> Result<Vec<(String, i64)>> {
     }))
 }
 
-/// Returns the value of a key in a memory store, flattened as in a Redis reply.
+/// Returns the value of `key` in the in-memory store, flattened as in a Redis reply.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn contents(client: &Client, key: &str) -> Result<Vec<String>> {
     let scored = |(member, score): (String, i64)| [member, score.to_string()];
     Ok(
@@ -132,44 +135,43 @@ pub fn contents(client: &Client, key: &str) -> Result<Vec<String>> {
     )
 }
 
-/// Lets every key of a memory store be older by `time`.
+/// Ages every key in the in-memory store as if `time` had elapsed.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn age(client: &Client, time: Duration) -> Result<()> {
     let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     memory(client)?.with(|state, _| state.age(millis));
     Ok(())
 }
 
-/// Lets a client on a memory store wait for its subscriptions, as a slow server would, until
-/// this is called with `false`.
+/// Delays the client's subscriptions until called again with `false`, to simulate a slow server.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn hold_back_subscriptions(client: &Client, hold: bool) -> Result<()> {
     memory_store(client)?.hold_back(hold);
     Ok(())
 }
 
-/// Lets `event` happen between the next operation of a client on a memory store and its reply,
-/// as it may on the way from a server.
+/// Runs `event` after the client's next operation executes but before its reply is delivered.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store.
+/// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn meanwhile(client: &Client, event: impl FnOnce() + Send + 'static) -> Result<()> {
     memory_store(client)?.meanwhile(Box::new(event));
     Ok(())
 }
 
-/// Breaks a lock of a memory store, and announces that. Whether somebody held it.
+/// Force-unlocks a lock in the in-memory store and notifies waiters. Returns `true` if it was held.
 ///
 /// # Errors
 ///
-/// [`Error::Config`] if the client is on another store; as the operation fails.
+/// Returns [`Error::Config`] if the client does not use the in-memory store, or the operation's
+/// error if it fails.
 pub fn free(client: &Client, name: &str) -> Result<bool> {
     let name = Name::new(name)?;
     memory(client)?.with(|state, now| match state.value(name.as_str()) {
@@ -185,6 +187,8 @@ fn memory(client: &Client) -> Result<&Memory> {
 fn memory_store(client: &Client) -> Result<&MemoryStore> {
     match &client.core().shared.store {
         Store::Memory(store) => Ok(store),
-        Store::Local(_) | Store::Redis(_) => Err(Error::config("this is no memory store")),
+        Store::Local(_) | Store::Redis(_) => Err(Error::config(
+            "this test utility requires the in-memory store",
+        )),
     }
 }

@@ -1,4 +1,4 @@
-//! Raw operations on semaphores whose permits have leases.
+//! Raw operations on semaphores with expiring permits.
 
 use std::time::Duration;
 
@@ -9,33 +9,33 @@ use crate::model::{HoldId, Name, Ttl};
 use crate::op::permit::{Acquire, Batch, Keys, Release};
 use crate::op::permit_count::{Add, Delete, Inspect, Inspected, SetAll, SetNew};
 
-/// One raw operation on a semaphore.
+/// A raw operation on a [`PermitSemaphore`](crate::PermitSemaphore).
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are the operation's arguments")]
 #[expect(
     clippy::exhaustive_enums,
-    reason = "tests match and make every variant"
+    reason = "tests construct and match every variant"
 )]
 pub enum PermitCall {
-    /// Take permits, all or none.
+    /// Acquires the permits of `hold` atomically.
     Acquire {
         name: String,
         hold: HoldId,
         ttl: Duration,
     },
-    /// Give permits back.
+    /// Releases the permits of `hold`.
     Release { name: String, hold: HoldId },
-    /// Renew many; without a TTL, only look.
+    /// Renews a batch of holds. Entries without a TTL are only checked.
     Renew(Vec<(String, HoldId, Option<Duration>)>),
-    /// Count the permits, and look at those of a hold.
+    /// Reads the permit counts and the state of `hold`.
     Inspect { name: String, hold: HoldId },
-    /// Set the number where there is none.
+    /// Sets the total number of permits if it has not been set yet.
     SetNew { name: String, permits: i64 },
-    /// Set the number.
+    /// Sets the total number of permits.
     SetAll { name: String, permits: i64 },
-    /// Add to the number.
+    /// Adds to the total number of permits.
     Add { name: String, permits: i64 },
-    /// Delete the semaphore.
+    /// Deletes the semaphore.
     Delete { name: String },
 }
 

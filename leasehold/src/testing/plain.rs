@@ -1,4 +1,4 @@
-//! Raw operations of a lock of the plain format.
+//! Raw operations on locks in the plain key format.
 
 use super::{Call, Reply, acquired, renewals, run, said};
 use crate::client::Client;
@@ -40,6 +40,8 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
             };
             run(client, &plain::Inspect { name }, read).await
         }
-        _ => Err(Error::config("this is no operation of the plain format")),
+        _ => Err(Error::config(format!(
+            "expected a plain-format lock operation, got {call:?}"
+        ))),
     }
 }

@@ -1,4 +1,4 @@
-//! The rules of a RedLock, for a model of its protocol.
+//! The quorum rules of [`RedLock`](crate::RedLock), exposed for model checking.
 
 use std::time::Duration;
 
@@ -6,24 +6,27 @@ use crate::error::Result;
 use crate::model::lease::Tracker;
 use crate::model::{LeaseTerm, Moment, Origin, Ttl, quorum};
 
-/// How many of so many servers have to give the lock.
+/// Returns the quorum size for `size` servers.
 #[must_use]
 pub fn majority(size: usize) -> usize {
     quorum::majority(size)
 }
 
-/// What the leases of as many as are needed have in common; none if there are fewer.
+/// Returns the largest value that at least `need` of the leases reach, or `None` if there are fewer
+/// than `need` leases.
 pub fn reached<T: Ord>(need: usize, leases: impl Iterator<Item = T>) -> Option<T> {
     quorum::reached(need, leases)
 }
 
-/// Whether another server may count that has the lock, while so many others have it.
+/// Returns `true` if a late grant may count toward a quorum of size `need` while `lasting` other
+/// leases are still valid.
 #[must_use]
 pub fn may_join(need: usize, lasting: usize) -> bool {
     quorum::may_join(need, lasting)
 }
 
-/// How long a server that remembers since then may still have forgotten a lock.
+/// Returns how much longer a server is excluded from the quorum, given that it may have lost its
+/// data at `since` and the maximum TTL is `longest`.
 #[must_use]
 pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
     let since = Some(Moment::from_origin(since));
@@ -31,11 +34,11 @@ pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
     origin.doubtful(Moment::from_origin(now), longest)
 }
 
-/// Until when a lease may be relied upon that was asked for then.
+/// Returns the validity deadline of a lease that was requested at time `asked`.
 ///
 /// # Errors
 ///
-/// [`Error::Config`](crate::Error::Config) for a lease that cannot be.
+/// Returns [`Error::Config`](crate::Error::Config) if `lease` is not between 10 ms and 100 years.
 pub fn deadline(asked: Duration, lease: Duration) -> Result<Duration> {
     let term = LeaseTerm::Fixed(Ttl::fixed(lease)?);
     let tracker = Tracker::granted(term, Moment::from_origin(asked));

@@ -1,4 +1,4 @@
-//! Raw operations of the read-write lock.
+//! Raw operations on read-write locks.
 
 use std::time::Duration;
 
@@ -8,15 +8,16 @@ use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
 use crate::op::{mutex, rw, rw_whole};
 
-/// One raw operation of a read-write lock.
+/// A raw operation on a read-write lock.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are the operation's arguments")]
 #[expect(
     clippy::exhaustive_enums,
-    reason = "tests match and make every variant"
+    reason = "tests construct and match every variant"
 )]
 pub enum RwCall {
-    /// Reach a count on the read side, also under a write hold.
+    /// Acquires a read lock, raising its hold count to `count`. `under` is the caller's write hold,
+    /// if it has one.
     Read {
         name: String,
         hold: HoldId,
@@ -24,25 +25,26 @@ pub enum RwCall {
         ttl: Duration,
         under: Option<HoldId>,
     },
-    /// Reach a count on the write side.
+    /// Acquires the write lock, raising its hold count to `count`.
     Write {
         name: String,
         hold: HoldId,
         count: u64,
         ttl: Duration,
     },
-    /// Leave a count on either side; 0 gives that side back.
+    /// Lowers the count of a read or write hold to `leave`. A count of 0 releases the hold.
     Release {
         name: String,
         hold: HoldId,
         leave: u64,
         writes: bool,
     },
-    /// Renew many read holds; without a TTL, only look.
+    /// Renews a batch of read holds. Entries without a TTL are only checked.
     Renew(Vec<(String, HoldId, Option<Duration>)>),
-    /// Break both sides.
+    /// Force-unlocks the lock, removing all readers and the writer.
     ForceUnlock { name: String },
-    /// Look at the lock. The time is that of the lock and of all holds together.
+    /// Reads the state of the lock. [`Reply::time`] is the sum of the TTLs of the lock and all its
+    /// holds.
     Inspect { name: String },
 }
 

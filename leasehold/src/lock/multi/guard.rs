@@ -1,4 +1,4 @@
-//! The hold of several locks.
+//! The guard returned by a `MultiLock`.
 
 use std::fmt;
 use std::fs::File;
@@ -13,11 +13,13 @@ use crate::engine::bond::Bond;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Token};
 
-/// Holds of all locks of a [`MultiLock`](super::MultiLock), given back when dropped.
+/// A guard that holds every lock of a [`MultiLock`](super::MultiLock) and releases them when
+/// dropped.
 ///
-/// When one of them is lost, all are: whoever works under it must stop, and the others are given
-/// back at once. See [`Guard`](crate::guard::Guard) for what a hold promises.
-#[must_use = "the locks are given back when the guard is dropped"]
+/// If any lock is lost, the whole guard is lost: the remaining locks are released immediately, and
+/// the caller must stop the protected work. See [`Guard`](crate::guard::Guard) for the guarantees
+/// of each lock.
+#[must_use = "the locks are released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct MultiGuard {
     bond: Bond<Vec<Held>>,
@@ -25,15 +27,15 @@ pub struct MultiGuard {
     holds: Vec<MultiHold>,
 }
 
-/// One hold of a [`MultiGuard`].
+/// Information about one lock held by a [`MultiGuard`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MultiHold {
-    /// The name of the lock, as its handle has it.
+    /// The name that the lock's handle was created with.
     pub name: String,
-    /// The identity of the hold, as it stands at the store.
+    /// The hold ID, which identifies this acquisition in the store.
     pub hold: HoldId,
-    /// Its fencing token, if the lock is fenced.
+    /// The fencing token, if fencing is enabled for this lock.
     pub token: Option<Token>,
 }
 
@@ -53,18 +55,20 @@ impl MultiGuard {
         Self { bond, lease, holds }
     }
 
-    /// Gives all locks back, and says whether all were held all the while.
+    /// Releases all locks. Returns `Ok` only if all of them were held until the release.
     ///
-    /// All are tried, whatever comes of one. As [`release`](crate::guard::Guard::release) for each.
+    /// Each lock is released as by [`Guard::release`](crate::guard::Guard::release). A failure to
+    /// release one does not stop the others from being released.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if one of the holds had ended before; otherwise the first error, in the
-    /// order of the names.
+    /// Returns [`Error::Lost`] if any lock had already been lost. Otherwise returns the first
+    /// release error, in order of lock name.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future loses the answer, not the release: the clients finish it.
+    /// If the future is dropped, the clients complete the release in the background.
+    #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
         let release = async |guard: Held| guard.release().await.map(|()| false);
         self.end(release).await.map(drop)
@@ -88,40 +92,43 @@ impl MultiGuard {
         }
     }
 
-    /// Whether all holds are inside their leases, so that nobody else can have one of the locks.
+    /// Returns `true` if the leases of all locks are still valid.
+    #[doc(alias = "isHeldByCurrentThread")]
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.lease.is_held()
     }
 
-    /// Returns when one of the locks is lost; at once if one is lost already.
+    /// Waits until any of the locks is lost. Returns immediately if one is already lost.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }
 
-    /// The lease of all together: what is left is the least of all, and the state is the worst.
+    /// Returns the combined lease, which reports the shortest remaining time and the worst state
+    /// among the locks.
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.lease.clone()
     }
 
-    /// Runs `work` until it is done or one of the locks is lost; then `work` is dropped.
+    /// Runs `work`, canceling it if any of the locks is lost.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] when a lock was lost first.
+    /// Returns [`Error::Lost`] if a lock is lost before `work` finishes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.lease.while_held(work).await
     }
 
-    /// Lets the holds go on without their clients, each by itself, and tells which they are; see
-    /// [`forget`](crate::guard::Guard::forget).
+    /// Consumes the guard without releasing the locks, and returns their names and hold IDs.
     ///
-    /// Those that are left when one was lost have been given back before.
+    /// Renewal stops and each lock expires independently, as with
+    /// [`Guard::forget`](crate::guard::Guard::forget). If one lock was lost earlier, the others
+    /// have already been released.
     #[must_use]
     pub fn forget(self) -> Vec<MultiHold> {
         for guard in self.bond.take().unwrap_or_default() {
@@ -130,12 +137,15 @@ impl MultiGuard {
         self.holds
     }
 
-    /// For members on the local store, descriptors that keep their holds alive, for a child process
-    /// to inherit; see [`hold_file`](crate::guard::Guard::hold_file).
+    /// Returns the file descriptors that keep locks on the local store held, so that a child
+    /// process can inherit them.
+    ///
+    /// Members on other stores are skipped. See
+    /// [`Guard::hold_file`](crate::guard::Guard::hold_file).
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] if a descriptor cannot be copied.
+    /// Returns [`Error::Unavailable`] if a descriptor cannot be duplicated.
     pub fn hold_files(&self) -> Result<Vec<File>> {
         let files = self.bond.look(|guards| {
             let files = guards.iter().map(Held::hold_file);
@@ -144,17 +154,22 @@ impl MultiGuard {
         files.unwrap_or_else(|| Ok(vec![]))
     }
 
-    /// As [`release`](Self::release), but a lock stays while another process has its hold file
-    /// open. Whether one stays; see [`hand_over`](crate::guard::Guard::hand_over).
+    /// Releases all locks except those whose [hold file](Self::hold_files) is open in another
+    /// process.
+    ///
+    /// Returns `true` if any lock remains held.
+    ///
+    /// See [`Guard::hand_over`](crate::guard::Guard::hand_over).
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release).
+    /// See [`release`](Self::release).
+    #[doc(alias = "transfer")]
     pub async fn hand_over(self) -> Result<bool> {
         self.end(Held::hand_over).await
     }
 
-    /// Every hold with its lock, in the order of the names.
+    /// Returns the name, hold ID and fencing token of each lock, sorted by name.
     #[must_use]
     pub fn holds(&self) -> &[MultiHold] {
         &self.holds

@@ -1,11 +1,13 @@
-//! What can be taken along with others.
+//! The lock types that a `MultiLock` can combine.
 
 use super::super::handle::Handle;
 use super::super::{FairMutex, Mutex, RwLock};
 use crate::engine::{Kind, Request};
 use crate::error::Result;
 
-/// One lock of a [`MultiLock`](super::MultiLock), or one side of it: a handle with its settings.
+/// One of the locks in a [`MultiLock`](super::MultiLock).
+///
+/// Each variant wraps a lock handle, which keeps its own settings.
 ///
 /// # Examples
 ///
@@ -15,11 +17,11 @@ use crate::error::Result;
 /// use leasehold::{Client, Member, MultiLock};
 ///
 /// let client = Client::memory();
-/// let (prices, stock) = (client.rw_lock("prices"), client.rw_lock("stock"));
+/// let (prices, stock) = (client.rw_lock("lock:prices"), client.rw_lock("lock:stock"));
 /// let sale = MultiLock::of([
 ///     Member::Read(prices.clone()),
 ///     Member::Write(stock.clone()),
-///     Member::Fair(client.fair_mutex("till")),
+///     Member::Fair(client.fair_mutex("lock:checkout")),
 /// ]);
 /// let guard = sale.lock().await?;
 /// assert!(prices.try_read().await?.is_some());
@@ -31,13 +33,13 @@ use crate::error::Result;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Member {
-    /// A mutex of either format.
+    /// A mutex in either key format.
     Mutex(Mutex),
-    /// A mutex that goes to who has waited longest.
+    /// A fair mutex, which serves waiters in FIFO order.
     Fair(FairMutex),
-    /// The side of a read-write lock that many may have.
+    /// A read-write lock, acquired for shared read access.
     Read(RwLock),
-    /// The side of a read-write lock that one has alone.
+    /// A read-write lock, acquired for exclusive write access.
     Write(RwLock),
 }
 

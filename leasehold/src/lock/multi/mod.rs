@@ -1,4 +1,4 @@
-//! Several locks as one.
+//! A group of locks that are acquired and released together.
 
 mod guard;
 mod member;
@@ -22,43 +22,49 @@ use taking::Taking;
 /// The hold of a member of whatever kind.
 type Held = Guard<Any>;
 
-/// Several locks that are taken together: all of them or none.
+/// A group of locks that are acquired together: the caller gets all of them or none.
 ///
 /// # When not to use it
 ///
-/// One lock with a name for the whole is simpler and faster, if all who work on a part can take it.
-/// For one lock on several servers, so that one may fail, this is the opposite of what you want: it
-/// needs every server.
+/// A single lock that covers all the resources is simpler and faster, if every caller can use it. A
+/// `MultiLock` also adds no fault tolerance, because it needs the server of every member. For one
+/// lock that survives a server failure, use [`RedLock`](crate::RedLock).
 ///
 /// # Members
 ///
-/// [`Client::multi_lock`](crate::Client::multi_lock) takes names of one client. [`of`](Self::of)
-/// takes handles, of several clients and kinds, each with its own settings: see [`Member`]. A lock
-/// that is given twice is taken once. Two clients of one store are two owners, so through them a
-/// lock that one has alone cannot be taken twice: that is an error when it is found out.
+/// [`Client::multi_lock`](crate::Client::multi_lock) creates a group of mutexes from their names.
+/// [`MultiLock::of`] combines existing handles, which can have different clients, lock types and
+/// settings; see [`Member`].
 ///
-/// # All or nothing
+/// A lock that is listed twice on the same client is acquired once. Two clients of the same store
+/// are separate holders, so listing an exclusive lock through both can never succeed. Acquisition
+/// returns [`Error::Config`] when it detects this.
 ///
-/// Plain mutexes of one client are taken by one command, on the local store those that share a hash
-/// tag. Otherwise it waits for one lock while it holds nothing, and then takes the others; if one
-/// is busy, it gives back what it has. So callers who name the same locks in different orders never
-/// wait for each other for ever, nor do they with others who take some of the locks one by one.
+/// # Deadlock avoidance
 ///
-/// # Loss
+/// Mutexes on one client are acquired in a single atomic request if they use the hash key format,
+/// have the same lease and wait settings, and have neither fencing nor an owner. On Redis Cluster
+/// they must also be in the same hash slot, and on the local store they must share a hash tag.
 ///
-/// A lock that is lost is a loss of them all: the [lease](MultiGuard::lease) says so, and the
-/// others are given back at once.
+/// Otherwise, the `MultiLock` waits for one lock while holding none, then tries to acquire the
+/// rest. If one is busy, it releases the locks it has acquired and starts over. It therefore cannot
+/// deadlock with callers that list the same locks in another order or acquire them individually.
+///
+/// # Losing a lock
+///
+/// If any lock is lost, the guard's [lease](MultiGuard::lease) reports the loss and the remaining
+/// locks are released immediately.
 ///
 /// # Fairness
 ///
-/// None is promised. It gets in when all are free at one time. Where that does not happen because
-/// others take one after the other, it begins to keep what it has for a moment, at most two seconds
-/// at a time, while it waits for the rest. In the queue of a [`FairMutex`](crate::FairMutex) it
-/// stands only while it waits for that one, and anew each time.
+/// A `MultiLock` is not fair. It normally succeeds when all its locks are free at the same time. If
+/// contention prevents that, later attempts keep the locks acquired so far while waiting up to 2 s
+/// for each remaining lock. It joins the queue of a [`FairMutex`](crate::FairMutex) only while
+/// waiting for that member, and rejoins at the back on each attempt.
 ///
 /// # Reentrancy
 ///
-/// As for each member: a lock with an [owner](Mutex::owner) lets its owner in.
+/// A member is reentrant if its handle has an [owner](Mutex::owner).
 ///
 /// # Examples
 ///
@@ -66,16 +72,17 @@ type Held = Guard<Any>;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let accounts = client.multi_lock(["account:7", "account:3"]);
+/// let accounts = client.multi_lock(["lock:account:7", "lock:account:3"]);
 /// let guard = accounts.lock().await?;
-/// assert!(client.mutex("account:3").is_locked().await?);
-/// assert!(client.mutex("account:7").try_lock().await?.is_none());
+/// assert!(client.mutex("lock:account:3").is_locked().await?);
+/// assert!(client.mutex("lock:account:7").try_lock().await?.is_none());
 /// guard.release().await?;
 /// let moved = accounts.with(async |_lease| 100).await?;
 /// assert_eq!(moved, 100);
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias("RedissonMultiLock", "lock_all"))]
 #[derive(Clone)]
 pub struct MultiLock {
     members: Vec<Member>,
@@ -86,7 +93,7 @@ impl MultiLock {
         Self::of(names.map(|name| Mutex::new(Arc::clone(core), name.as_ref())))
     }
 
-    /// These locks as one. Each keeps the settings that it has.
+    /// Creates a `MultiLock` from existing handles, each of which keeps its settings.
     ///
     /// # Examples
     ///
@@ -95,45 +102,58 @@ impl MultiLock {
     /// # async fn main() -> leasehold::Result<()> {
     /// use leasehold::{Client, MultiLock};
     ///
-    /// let (here, there) = (Client::memory(), Client::memory());
-    /// let both = MultiLock::of([here.mutex("stock").fenced(), there.mutex("orders")]);
+    /// let (east, west) = (Client::memory(), Client::memory());
+    /// let both = MultiLock::of([east.mutex("lock:stock").fenced(), west.mutex("lock:orders")]);
     /// let guard = both.lock().await?;
     /// assert!(guard.holds().iter().any(|hold| hold.token.is_some()));
     /// guard.release().await?;
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "getMultiLock")]
     #[must_use]
     pub fn of(members: impl IntoIterator<Item: Into<Member>>) -> Self {
         let members = members.into_iter().map(Into::into).collect();
         Self { members }
     }
 
-    /// Takes every lock for `lease` and does not renew it; see [`Mutex::fixed_lease`].
+    /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
+    ///
+    /// See [`Mutex::fixed_lease`].
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         self.each(|handle| handle.lease = Length::Fixed(lease))
     }
 
-    /// Takes every lock with this TTL and renews it; see [`Mutex::ttl`].
+    /// Sets the TTL of every lock and enables automatic renewal.
+    ///
+    /// See [`Mutex::ttl`].
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.each(|handle| handle.lease = Length::Renewed(ttl))
     }
 
-    /// Stops renewing after `longest`; see [`Mutex::max_hold`].
+    /// Sets the maximum time for which the locks are renewed.
+    ///
+    /// See [`Mutex::max_hold`].
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         self.each(|handle| handle.max_hold = Some(longest))
     }
 
-    /// How long [`lock`](Self::lock) bears that a store does not answer. 30 s unless set.
+    /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
+    ///
+    /// Defaults to 30 s.
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         self.each(|handle| handle.outage = longest)
     }
 
-    /// How a busy lock is waited for; see [`Mutex::wait`].
+    /// Sets whether waiters rely on notifications or poll the store.
+    ///
+    /// See [`Mutex::wait`].
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {
         self.each(|handle| handle.polls = wait.polls())
@@ -146,60 +166,67 @@ impl MultiLock {
         self
     }
 
-    /// Waits until it has all locks.
+    /// Acquires all locks, waiting until they are available.
     ///
     /// # Errors
     ///
-    /// As [`Mutex::lock`]; also [`Error::Config`] without a lock, and for a lock that is given
-    /// twice with different settings.
+    /// Returns [`Error::Config`] if there are no members, or if a lock is listed twice with
+    /// different settings or through two clients of the same store. See [`Mutex::lock`] for other
+    /// errors.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing: what was taken is given back in the background.
+    /// This method is cancel safe. If the future is dropped, any locks acquired so far are released
+    /// in the background.
+    #[doc(alias = "acquire")]
     pub async fn lock(&self) -> Result<MultiGuard> {
         let taken = self.take(None).await?;
-        taken.ok_or(Error::Closed("the wait ended without a lock"))
+        taken.ok_or(Error::Closed(
+            "the wait ended before the locks were acquired",
+        ))
     }
 
-    /// Takes all locks if they are free at this moment; none if somebody holds one of them.
+    /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock), after the clients' call timeouts instead of the outage.
+    /// See [`lock`](Self::lock). Each client's call timeout applies instead of the outage timeout.
     ///
     /// # Cancel safety
     ///
-    /// As [`lock`](Self::lock).
+    /// See [`lock`](Self::lock).
+    #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<MultiGuard>> {
         self.take(Some(Duration::ZERO)).await
     }
 
-    /// Waits for the locks at most `wait`; none if they could not be had together in that time.
+    /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock). A store that does not answer is an error at the end of `wait`, not
-    /// a "busy".
+    /// See [`lock`](Self::lock). If a store is still unreachable when `wait` elapses, this method
+    /// returns an error instead of `None`.
     ///
     /// # Cancel safety
     ///
-    /// As [`lock`](Self::lock).
+    /// See [`lock`](Self::lock).
+    #[doc(alias = "lock_timeout")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
         self.take(Some(wait)).await
     }
 
-    /// Takes all locks, runs `work`, gives them back; see [`Mutex::with`].
+    /// Acquires all locks, runs `work`, and releases the locks.
     ///
-    /// `work` is dropped when one of the locks is lost.
+    /// `work` is canceled if any of the locks is lost. See [`Mutex::with`].
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock); [`Error::Lost`] if one of the locks was lost before `work` ended,
-    /// or was found to be gone when it was given back.
+    /// Returns [`Error::Lost`] if a lock was lost before `work` finished, or was no longer held at
+    /// release. See [`lock`](Self::lock) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and gives the locks back.
+    /// Dropping the future cancels `work` and releases the locks.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock().await?;
         let lease = guard.lease();

@@ -1,4 +1,4 @@
-//! How several locks are taken: all or nothing, and without waiting for each other.
+//! All-or-nothing acquisition of a `MultiLock`, with deadlock avoidance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,8 +88,10 @@ impl<'a> Taking<'a> {
                 .take_while(|have| have.request.name == *name);
             if let Some(have) = equal.find(|have| have.is_same_lock(&part)) {
                 if have.request != part.request {
-                    let why = "a lock is given twice, with different settings";
-                    return Err(Error::config(why));
+                    return Err(Error::config(format!(
+                        "lock {:?} is listed twice with different settings; list each lock once",
+                        part.member.handle().name
+                    )));
                 }
                 continue;
             }
@@ -100,7 +102,7 @@ impl<'a> Taking<'a> {
             }
         }
         let Some(first) = parts.first() else {
-            return Err(Error::config("no lock is given"));
+            return Err(Error::config("a MultiLock requires at least one lock"));
         };
         let clock = first.member.handle().core.shared.clock;
         let limit = match wait {
@@ -217,8 +219,10 @@ impl<'a> Taking<'a> {
             let here = Claim::adopted(hold.kind, &hold.name, hold.id.clone(), hold.term);
             let count = here.count(&core.shared.store, core.call_limit()).await;
             if matches!(count, Outcome::Done(1..)) {
-                let why = "a lock is given twice, through two clients of one store";
-                return Err(Error::config(why));
+                return Err(Error::config(format!(
+                    "lock {:?} is listed for two clients of the same store; list each lock once",
+                    part.member.handle().name
+                )));
             }
         }
         Ok(())

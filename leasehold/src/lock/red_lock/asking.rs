@@ -1,4 +1,4 @@
-//! Questions to several servers at once: by errand where that can be done, else one by one.
+//! Sends acquire requests to the servers of a `RedLock` concurrently and collects the replies.
 
 use std::future::poll_fn;
 use std::sync::Arc;

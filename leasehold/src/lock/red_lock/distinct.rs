@@ -1,7 +1,7 @@
 //! Detects members of a RedLock that use the same server.
 //!
-//! Two members on one database compete for the same key. They never both count towards a quorum,
-//! so exclusion does not depend on this check, but an acquisition could wait for itself for ever.
+//! Two members on one database compete for the same key. They never both count toward a quorum,
+//! so exclusion does not depend on this check, but an acquisition could wait for itself forever.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! The hold of a RedLock.
+//! The guard returned by a `RedLock`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use crate::engine::several::background;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Token, majority};
 
-/// What is left when the answers of most servers are no proof.
-const GONE: &str = "most servers no longer had it";
+/// The loss reason when fewer than a majority of the servers confirm the hold.
+const GONE: &str = "no longer held on a majority of the servers";
 /// How long to wait for the last answers when others can have the lock already.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// A [`RedLock`](super::RedLock) that is held by most of its servers, given back when dropped.
+/// A guard that holds a [`RedLock`](super::RedLock) and releases it when dropped.
 ///
-/// It is lost when most servers no longer have it. A server that does not have it, or has lost it,
-/// is asked again for as long as most of the others do. See
-/// [`Guard`](crate::guard::Guard) for what a hold promises.
-#[must_use = "the lock is given back when the guard is dropped"]
+/// The lock is lost when it is no longer held on a majority of the servers. Until then, a
+/// background task keeps trying to acquire it on any server that did not grant it or has lost it.
+/// See [`Guard`](crate::guard::Guard) for the guarantees of a held lock.
+#[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct RedLockGuard {
     name: Arc<str>,
@@ -45,19 +45,21 @@ impl RedLockGuard {
         }
     }
 
-    /// Gives the lock back, and says whether it was held all the while.
+    /// Releases the lock. Returns `Ok` only if it was held until the release.
     ///
-    /// Returns once most servers have answered, so that somebody else can have the lock. The
-    /// others are told in the background.
+    /// This method returns once enough servers have replied for another client to acquire the lock.
+    /// The remaining requests complete in the background.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if most servers did not have it any more. Otherwise the last error, if too
-    /// many servers did not answer in time; the clients go on trying.
+    /// Returns [`Error::Lost`] if the lock was no longer held on a majority of the servers. If too
+    /// few servers reply in time, returns the last error, and the clients keep retrying in the
+    /// background.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future loses the answer, not the release.
+    /// If the future is dropped, the clients complete the release in the background.
+    #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
         let loss = self.lease.loss();
         // When all but so many are free, others can have the lock.
@@ -95,7 +97,9 @@ impl RedLockGuard {
         }
     }
 
-    /// Lets the holds go on without their clients, each until its TTL is over.
+    /// Consumes the guard without releasing the lock.
+    ///
+    /// Renewal stops, and the lock remains on each server until its TTL expires.
     pub fn forget(self) {
         for held in self.kept.end() {
             let (core, hold) = held.take();
@@ -103,25 +107,26 @@ impl RedLockGuard {
         }
     }
 
-    /// The identities of the hold, one for each server that has it now.
+    /// Returns one hold ID for each server on which the lock is currently held.
     #[must_use]
     pub fn hold_ids(&self) -> Vec<HoldId> {
         self.kept.look(|held| held.hold().claim.id.clone())
     }
 
-    /// Lets a fixed lease last for `lease` from now, on every server that has it.
+    /// Extends a fixed lease to `lease` from now, on every server on which the lock is held.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] if most servers no longer have it, or were asked too late;
-    /// [`Error::Config`] for a lease that is renewed, and for one that is longer than anybody's
-    /// [may be](super::RedLock::longest_lease). Otherwise the last error, if too few have
-    /// answered. What some have done then stays, and the lock is held as long as
-    /// [`lease`](Self::lease) says.
+    /// - [`Error::Lost`] if the lock is no longer held on a majority of the servers, or expired
+    ///   before it could be extended.
+    /// - [`Error::Config`] if the lock is renewed automatically, or if `lease` exceeds
+    ///   [`longest_lease`](super::RedLock::longest_lease).
+    /// - The last server error, if too few servers reply. Extensions that succeeded are not rolled
+    ///   back; [`lease`](Self::lease) reports how long the lock remains valid.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open which servers have done it.
+    /// If the future is dropped, the lease may be extended on some, all or none of the servers.
     pub async fn extend(&self, lease: Duration) -> Result<()> {
         check_longest(lease, self.longest)?;
         let (mut extending, mut tried) = (FuturesUnordered::new(), vec![]);
@@ -156,43 +161,47 @@ impl RedLockGuard {
         }
     }
 
-    /// The name of the lock, as it was given to [`RedLock::new`](super::RedLock::new).
+    /// Returns the name passed to [`RedLock::new`](super::RedLock::new).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether most servers have the lock for this holder, so that nobody else can have it.
+    /// Returns `true` if the lease is still valid on a majority of the servers.
+    #[doc(alias = "isHeldByCurrentThread")]
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.lease.is_held()
     }
 
-    /// Returns when the lock is lost; at once if it is lost already.
+    /// Waits until the lock is lost. Returns immediately if it is already lost.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }
 
-    /// The lease as most servers have it: it ends when the first of these may be free.
+    /// Returns the combined lease, which is valid as long as a majority of the per-server leases
+    /// are.
+    #[doc(alias = "validity")]
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.lease.clone()
     }
 
-    /// Runs `work` until it is done or the lock is lost; then `work` is dropped.
+    /// Runs `work`, canceling it if the lock is lost.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`] when the lock was lost first.
+    /// Returns [`Error::Lost`] if the lock is lost before `work` finishes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.lease.while_held(work).await
     }
 
-    /// The fencing token, if the lock is [fenced](super::RedLock::fenced).
+    /// Returns the fencing token, or `None` if the lock is not [fenced](super::RedLock::fenced).
+    #[doc(alias = "fencing_token")]
     #[must_use]
     pub fn token(&self) -> Option<Token> {
         self.kept.token

@@ -1,4 +1,5 @@
-//! What keeps a RedLock up: servers that do not have it are asked again, and late answers join.
+//! Maintains the quorum of a held `RedLock` by counting late grants and retrying the servers that
+//! do not have the lock.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};

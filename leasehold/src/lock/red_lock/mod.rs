@@ -1,4 +1,4 @@
-//! One lock on several independent servers.
+//! The Redlock algorithm: one lock held on a majority of independent servers.
 
 mod asking;
 mod distinct;
@@ -34,48 +34,54 @@ const GRACE: Duration = Duration::from_millis(50);
 /// The longest lease of all who use the lock, unless they say another.
 const LONGEST: Duration = Duration::from_secs(30);
 
-/// A lock that most of several independent servers have to grant, so that some may fail.
+/// A lock that is held on a majority of independent servers and tolerates failure of the rest.
 ///
-/// This is [Redlock], as Redis describes it, with what its page leaves to the reader.
+/// This type implements the [Redlock] algorithm, with automatic renewal, protection against server
+/// restarts and optional fencing tokens.
 ///
 /// # When not to use it
 ///
-/// Where a lock only saves work, one server is enough, and a [`Mutex`] on it is simpler and
-/// faster. Where a second holder does harm, no lease is enough, on however many servers: the
-/// resource must refuse what comes late. One server with synchronous replicas that fails over by
-/// itself is less to run than five without. See [`manual::guarantees`](crate::manual::guarantees).
+/// If the lock only avoids duplicate work, a [`Mutex`] on one server is simpler and faster. If two
+/// concurrent holders could corrupt data, a lease is not sufficient on any number of servers: the
+/// resource must reject stale writes by checking a [fencing token](Self::fenced). One master with
+/// synchronous replicas and automatic failover is also easier to operate than five independent
+/// servers. See the [guarantees](crate::manual::guarantees).
 ///
 /// # Servers
 ///
-/// One client for each, from one to nine. They must not replicate each other. An even number
-/// bears no more failures than the odd one below it. All who use a name must use the same servers.
+/// Pass one client per server, for 1 to 9 servers that do not replicate each other. Prefer an odd
+/// number: four servers tolerate no more failures than three. Every process that uses a lock name
+/// must use the same set of servers.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
-/// accepted with a [warning](crate::manual::connecting#warnings), because they fail together. To
-/// recognise one server under two addresses, a client's first acquisition waits up to 250 ms for a
-/// server that replies later than the others.
+/// accepted with a [warning](crate::manual::connecting), because they fail together. To recognize
+/// one server under two addresses, a client's first acquisition waits up to 250 ms for a server
+/// that replies later than the others.
 ///
 /// # Restarts
 ///
-/// A server that restarts may have forgotten who has the lock. So it does not count until it has
-/// been up for the [`longest_lease`](Self::longest_lease), 30 s unless set; nor does one that was
-/// started for the first time. One that writes everything to its disk before it answers
-/// (`appendonly yes` and `appendfsync always`) counts at once.
+/// A restarted server may have lost locks that are still held. A server therefore does not count
+/// toward the quorum until it has been up for [`longest_lease`](Self::longest_lease) (30 s by
+/// default), even on its first start. A server that persists every write before replying
+/// (`appendonly yes` and `appendfsync always`) counts immediately.
 ///
-/// # Time
+/// # Clocks
 ///
-/// The lock is held as long as the leases of most servers are, by the rule of every lease here. A
-/// server whose clock jumps may free it too early. Two may have the lock when such servers and
-/// those that did not have it are most.
+/// The lock is valid as long as its leases on a majority of the servers are valid. Each lease has
+/// the same clock drift margin as that of a [`Mutex`]. If a server's clock jumps forward, the lock
+/// can expire early on that server. A second client can then acquire the lock if those servers,
+/// together with the servers that never granted it, form a majority.
 ///
 /// # Fairness
 ///
-/// None is promised. Who finds the lock busy waits at the first server that says so, and is woken.
+/// A `RedLock` is not fair. A waiter waits for a release notification from the first server that
+/// reports the lock as busy, then tries the other servers again.
 ///
 /// # Reentrancy
 ///
-/// None: a second `lock()` waits for the first. Several servers cannot count together, so there are
-/// no fair, read-write or counting locks of this kind either.
+/// A `RedLock` is not reentrant: a second `lock()` call waits until the first guard is released.
+/// Independent servers cannot maintain a shared count, so there are also no fair, read-write or
+/// semaphore variants.
 ///
 /// # Examples
 ///
@@ -85,7 +91,7 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// use leasehold::{Client, RedLock};
 ///
 /// let clients = [Client::memory(), Client::memory(), Client::memory()]; // three servers
-/// let lock = RedLock::new(&clients, "orders:42");
+/// let lock = RedLock::new(&clients, "lock:orders:42");
 /// let guard = lock.lock().await?;
 /// assert!(lock.try_lock().await?.is_none());
 /// guard.release().await?;
@@ -94,6 +100,7 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// ```
 ///
 /// [Redlock]: https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/
+#[doc(alias("RedissonRedLock", "quorum"))]
 #[derive(Clone)]
 pub struct RedLock {
     name: Arc<str>,
@@ -109,7 +116,8 @@ pub struct RedLock {
 type Nodes = Arc<OnceLock<Arc<[Arc<Node>]>>>;
 
 impl RedLock {
-    /// The lock of that name on the servers of these clients.
+    /// Creates a handle to the lock `name`, given one client for each server.
+    #[doc(alias = "getRedLock")]
     #[must_use]
     pub fn new<C: Borrow<Client>>(clients: impl IntoIterator<Item = C>, name: &str) -> Self {
         let clients: Vec<Client> = clients
@@ -126,53 +134,68 @@ impl RedLock {
         }
     }
 
-    /// In which format each server keeps the lock; see [`Mutex::wire`].
+    /// Sets the key format used on every server.
     ///
-    /// With [`Wire::Plain`] it is shared with the RedLock of many other libraries, else with that
-    /// of Redisson.
+    /// The default hash format is compatible with Redisson's Redlock implementation.
+    /// [`Wire::Plain`] is compatible with many other Redlock libraries. See [`Mutex::wire`].
+    #[doc(alias = "key_format")]
     #[must_use]
     pub fn wire(self, wire: Wire) -> Self {
         self.each(|member| member.wire(wire))
     }
 
-    /// Takes the lock for `lease` and does not renew it; see [`Mutex::fixed_lease`].
+    /// Sets a fixed lease: the lock expires after `lease` and is not renewed.
+    ///
+    /// `lease` must not exceed [`longest_lease`](Self::longest_lease). See [`Mutex::fixed_lease`].
+    #[doc(alias = "leaseTime")]
     #[must_use]
     pub fn fixed_lease(self, lease: Duration) -> Self {
         self.each(|member| member.fixed_lease(lease))
     }
 
-    /// Takes the lock with this TTL and renews it; see [`Mutex::ttl`].
+    /// Sets the TTL of the lock and enables automatic renewal.
+    ///
+    /// `ttl` must not exceed [`longest_lease`](Self::longest_lease). See [`Mutex::ttl`].
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.each(|member| member.ttl(ttl))
     }
 
-    /// Stops renewing after `longest`; see [`Mutex::max_hold`].
+    /// Sets the maximum time for which the lock is renewed.
+    ///
+    /// See [`Mutex::max_hold`].
     #[must_use]
     pub fn max_hold(self, longest: Duration) -> Self {
         self.each(|member| member.max_hold(longest))
     }
 
-    /// How long [`lock`](Self::lock) bears that too few servers answer. 30 s unless set.
+    /// Sets how long [`lock`](Self::lock) keeps retrying while too few servers are reachable for a
+    /// quorum.
+    ///
+    /// Defaults to 30 s.
+    #[doc(alias = "outage_timeout")]
     #[must_use]
     pub fn outage(self, longest: Duration) -> Self {
         self.each(|member| member.outage(longest))
     }
 
-    /// Gives every hold a [`Token`](crate::Token) higher than those of all before it.
+    /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all earlier
+    /// ones.
     ///
-    /// Most servers have to be told of it before the lock is returned, which costs one more round
-    /// trip. It holds as long as most servers remember, or their clocks do not step back; see
-    /// [`manual::fencing`](crate::manual::fencing).
+    /// The token is written to a majority of the servers before the guard is returned, which adds
+    /// one round trip. Tokens keep increasing as long as a majority of the servers retain their
+    /// data, or the server clocks do not move backward. See [fencing](crate::manual::fencing).
     #[must_use]
     pub fn fenced(self) -> Self {
         self.each(Mutex::fenced)
     }
 
-    /// The longest lease, or TTL, of all who use this lock, in whatever program. 30 s unless set.
+    /// Sets the maximum TTL or fixed lease that any client may use for this lock. Defaults to 30 s.
     ///
-    /// All have to say the same. Own leases that are longer are refused. A server that may have
-    /// forgotten the lock does not count until it has been up for so long.
+    /// A restarted server that may have lost data does not count toward the quorum until it has
+    /// been up for this long. Every program that uses the lock must set the same value. Acquiring
+    /// or extending the lock with a longer lease returns [`Error::Config`].
+    #[doc(alias = "max_ttl")]
     #[must_use]
     pub fn longest_lease(mut self, longest: Duration) -> Self {
         self.longest = longest;
@@ -180,10 +203,15 @@ impl RedLock {
         self
     }
 
-    /// How long to wait for a server before the others decide. Unless set, a twentieth of the TTL,
-    /// but at least 50 ms and at most 1 s.
+    /// Sets the per-node timeout, which limits how long an acquisition attempt waits for each
+    /// server's reply.
     ///
-    /// A server that is silent delays nobody as long as most others answer.
+    /// Defaults to 5% of the TTL, clamped to between 50 ms and 1 s. The timeout must be greater
+    /// than zero, and is capped at the TTL minus the clock drift margin.
+    ///
+    /// As long as a majority replies, an unresponsive server does not delay acquisition, apart from
+    /// the [check for duplicate servers](Self#servers).
+    #[doc(alias = "node_timeout")]
     #[must_use]
     pub fn answer_timeout(mut self, longest: Duration) -> Self {
         self.answer = Some(longest);
@@ -196,65 +224,79 @@ impl RedLock {
         self
     }
 
-    /// The name that was given to [`new`](Self::new).
+    /// Returns the name passed to [`new`](Self::new).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Waits until most servers have given it the lock.
+    /// Acquires the lock, waiting until a majority of the servers grant it.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] for settings that cannot work, and for two clients of one database.
-    /// [`Error::NoQuorum`] when too few servers answered for the [`outage`](Self::outage), or so
-    /// many refuse that it is in vain. [`Error::Closed`].
+    /// - [`Error::Config`] if the name, a setting or the number of servers is invalid, or if two
+    ///   clients use the same server and database.
+    /// - [`Error::NoQuorum`] if too few servers reply for the duration of the
+    ///   [outage timeout](Self::outage), or if non-retryable errors make a quorum impossible.
+    /// - [`Error::Unavailable`] if, for the duration of the outage timeout, the servers grant the
+    ///   lock but the lease expires first or too few of them store the fencing token.
+    /// - [`Error::Closed`] if there is no quorum and one of the clients is closed.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves nothing: what was taken is given back in the background.
+    /// This method is cancel safe. If the future is dropped, the lock is released in the background
+    /// on any server that granted it.
+    #[doc(alias = "acquire")]
     pub async fn lock(&self) -> Result<RedLockGuard> {
         let taken = self.take(None).await?;
-        taken.ok_or(Error::Closed("the wait ended without a lock"))
+        taken.ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
-    /// Takes the lock if it is free at this moment; none if somebody holds it, or if others try at
-    /// the same time and nobody gets it.
+    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
+    ///
+    /// This method also returns `None` if concurrent attempts split the servers so that no caller
+    /// gets a majority.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock), after the [`answer_timeout`](Self::answer_timeout).
+    /// See [`lock`](Self::lock). The [per-node timeout](Self::answer_timeout) applies instead of
+    /// the outage timeout.
     ///
     /// # Cancel safety
     ///
-    /// As [`lock`](Self::lock).
+    /// See [`lock`](Self::lock).
+    #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
         self.take(Some(Duration::ZERO)).await
     }
 
-    /// Waits for the lock at most `wait`; none if it was busy all that time.
+    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock). Too few servers are an error at the end of `wait`, not a "busy".
+    /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
+    /// this method returns an error instead of `None`.
     ///
     /// # Cancel safety
     ///
-    /// As [`lock`](Self::lock).
+    /// See [`lock`](Self::lock).
+    #[doc(alias = "lock_timeout")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
         self.take(Some(wait)).await
     }
 
-    /// Takes the lock, runs `work`, gives the lock back; see [`Mutex::with`].
+    /// Acquires the lock, runs `work`, and releases the lock.
+    ///
+    /// `work` is canceled if the lock is lost. See [`Mutex::with`].
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock); [`Error::Lost`] if the lock was lost before `work` ended, or was
-    /// found to be gone when it was given back.
+    /// Returns [`Error::Lost`] if the lock was lost before `work` finished, or was no longer held
+    /// at release. See [`lock`](Self::lock) for other errors.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops `work` and gives the lock back.
+    /// Dropping the future cancels `work` and releases the lock.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock().await?;
         let lease = guard.lease();
@@ -265,15 +307,17 @@ impl RedLock {
         }
     }
 
-    /// Whether so many servers have the lock for somebody that nobody else can get it now.
+    /// Returns `true` if so many servers report the lock as held that the rest cannot form a
+    /// majority.
     ///
     /// # Errors
     ///
-    /// [`Error::NoQuorum`] if too few answer.
+    /// Returns [`Error::NoQuorum`] if fewer than a majority of the servers reply.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
+    #[doc(alias = "isLocked")]
     pub async fn is_locked(&self) -> Result<bool> {
         let said = self.ask(|member| async move { member.is_locked().await });
         let held = said.await?.iter().filter(|held| **held).count();
@@ -281,17 +325,21 @@ impl RedLock {
         Ok(held > self.members.len() - majority(self.members.len()))
     }
 
-    /// Breaks the lock on every server, whoever holds it. Whether one of them had it.
+    /// Force-unlocks the lock on every server, regardless of who holds it.
     ///
-    /// Returns once most have answered. The others are told in the background.
+    /// Returns `true` if any server reported that it was held.
+    ///
+    /// This method returns once a majority of the servers have replied. The remaining requests
+    /// complete in the background. See also [`Mutex::force_unlock`].
     ///
     /// # Errors
     ///
-    /// [`Error::NoQuorum`] if too few answered to free it; see also [`Mutex::force_unlock`].
+    /// Returns [`Error::NoQuorum`] if fewer than a majority of the servers reply.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future leaves it open whether the lock was broken.
+    /// If the future is dropped, the lock may be removed from some, all or none of the servers.
+    #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
         let said = self.ask(|member| async move { member.force_unlock().await });
         Ok(said.await?.contains(&true))
@@ -303,7 +351,7 @@ impl RedLock {
         F: Future<Output = Result<bool>> + Send + 'static,
     {
         let size = self.members.len();
-        let member = self.members.first().ok_or_else(no_server)?;
+        let member = self.members.first().ok_or_else(|| server_count_error(0))?;
         let (clock, mut end) = (member.handle.core.shared.clock, Moment::NEVER);
         let question = |(at, member): (usize, &Mutex)| {
             let asked = ask(member.clone());
@@ -335,7 +383,7 @@ impl RedLock {
         let nodes = self.nodes()?;
         let first = match (self.members.first(), nodes.first()) {
             (Some(member), Some(node)) if nodes.len() <= MOST => (member, node.term()),
-            _ => return Err(no_server()),
+            _ => return Err(server_count_error(nodes.len())),
         };
         let (member, term) = first;
         let answer = self.check(term)?;
@@ -368,21 +416,24 @@ impl RedLock {
         let usual = (ttl.as_duration() / 20).clamp(least, most);
         let answer = self.answer.unwrap_or(usual).min(ttl.validity());
         match answer.is_zero() {
-            true => Err(Error::config("no server can answer in no time")),
+            true => Err(Error::config("`answer_timeout` must be greater than zero")),
             false => Ok(answer),
         }
     }
 }
 
-fn no_server() -> Error {
-    Error::config("a RedLock has from one to nine servers")
+fn server_count_error(count: usize) -> Error {
+    Error::config(format!(
+        "a RedLock requires 1 to {MOST} servers, got {count}"
+    ))
 }
 
 /// No lease may last longer than servers that have forgotten it are kept out.
 fn check_longest(lease: Duration, longest: Duration) -> Result<()> {
     match lease > longest {
         true => Err(Error::config(format!(
-            "the lease is {lease:?}, and nobody's may be longer than {longest:?}: see longest_lease"
+            "lease of {lease:?} exceeds `longest_lease` ({longest:?}); use a shorter lease, or \
+             raise the limit in every process that uses this lock"
         ))),
         false => Ok(()),
     }

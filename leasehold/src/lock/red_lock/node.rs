@@ -1,4 +1,4 @@
-//! One server of a RedLock, and what it answers.
+//! One server of a `RedLock`: sends its acquire requests and classifies its replies.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Holds of several servers that are given back at once.
+//! Releases a `RedLock` on its servers concurrently.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How a RedLock is taken: from most servers at once, or from none.
+//! Acquires a `RedLock` on a majority of servers, rolling back each attempt that fails.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -303,7 +303,9 @@ impl Taking {
         let lasting = given.iter().filter(|held| held.hold().over().is_none());
         let lasting = lasting.count();
         if lasting < need && !planted(Fault::ErrorIsVote) {
-            return Err(Error::unavailable("the answers took longer than the lease"));
+            return Err(Error::unavailable(
+                "the lease expired before a quorum of servers replied; use a longer TTL",
+            ));
         }
         Ok(Some(Won { token }))
     }
@@ -312,7 +314,9 @@ impl Taking {
     /// others are told of it, too.
     async fn spread_token(&self, given: &[&Held]) -> Result<Token> {
         let highest = given.iter().filter_map(|held| held.hold().token).max();
-        let highest = highest.ok_or_else(|| Error::protocol("a hold has no fencing token"))?;
+        let highest = highest.ok_or_else(|| {
+            Error::protocol("the servers granted a fenced lock without a fencing token")
+        })?;
         if planted(Fault::TokenIsNotSpread) {
             return Ok(highest);
         }
@@ -329,8 +333,10 @@ impl Taking {
                 Some(Some(true)) => know += 1,
                 Some(Some(false)) => {}
                 Some(None) | None => {
-                    let why = "too few servers took the fencing token";
-                    return Err(Error::unavailable(why));
+                    return Err(Error::unavailable(format!(
+                        "only {know} of {} servers stored the fencing token; a majority is required",
+                        self.nodes.len()
+                    )));
                 }
             }
         }
