@@ -42,7 +42,7 @@ fn check_red_lock(urls: &[StoreUrl]) -> Result<(), Error> {
         for (first, other) in earlier.filter(|(_, other)| other.shares_server_with(url)) {
             let pair = format!("URLs {} and {}", first + 1, second + 1);
             if url.database() == other.database() {
-                let message = format!("{pair} are the same server; name each server once");
+                let message = format!("{pair} are the same server; list each server once");
                 return Err(Error::Config(message));
             }
             complain(&format!(
@@ -56,11 +56,11 @@ fn check_red_lock(urls: &[StoreUrl]) -> Result<(), Error> {
     Ok(())
 }
 
-/// One server for people: a line, and three for each finding.
+/// Formats a report as a heading followed by the observation, impact and fix of each finding.
 fn rows(server: &Examined) -> String {
     let head = format!("{}: {}", escaped(&server.name), escaped(&server.what));
     if server.findings.is_empty() {
-        return format!("{head}: nothing found");
+        return format!("{head}: no problems found");
     }
     let row = |found: &Finding| {
         let Finding {
@@ -71,9 +71,9 @@ fn rows(server: &Examined) -> String {
             ..
         } = found;
         let cure = found.cure.as_ref();
-        let cure = cure.map_or_else(String::new, |cure| format!("\n    cure: {}", escaped(cure)));
+        let cure = cure.map_or_else(String::new, |cure| format!("\n    fix: {}", escaped(cure)));
         let (seen, why) = (escaped(seen), escaped(why));
-        format!("\n  {severity}: {topic}: {seen}\n    why: {why}{cure}")
+        format!("\n  {severity}: {topic}: {seen}\n    impact: {why}{cure}")
     };
     head + &server.findings.iter().map(row).collect::<String>()
 }

@@ -1,4 +1,4 @@
-//! `leasehold doctor`: what people and programs read, and how it ends.
+//! `leasehold doctor`: text output, JSON and exit codes.
 
 use std::fs;
 
@@ -35,7 +35,7 @@ fn a_sound_server_gives_0_and_one_line() {
     let done = place.done(&["doctor", "--url", &server.url()]);
     assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
     assert!(done.out.starts_with("127.0.0.1:"), "{done:?}");
-    assert!(done.out.ends_with(": nothing found\n"), "{done:?}");
+    assert!(done.out.ends_with(": no problems found\n"), "{done:?}");
     assert_eq!(done.out.lines().count(), 1);
     let done = place.done(&["doctor", "--json", "--url", &server.url()]);
     let seen = seen(&done);
@@ -54,9 +54,9 @@ fn an_error_gives_78_and_says_what_cures_it() {
     let lines: Vec<_> = done.out.lines().collect();
     assert!(lines[1].starts_with("  error: eviction: "), "{done:?}");
     assert!(lines[1].contains("volatile-lru"), "{done:?}");
-    assert!(lines[2].starts_with("    why: "), "{done:?}");
-    let cure = "    cure: CONFIG SET maxmemory-policy noeviction";
-    assert!(lines[3].starts_with(cure), "{done:?}");
+    assert!(lines[2].starts_with("    impact: "), "{done:?}");
+    let fix = "    fix: CONFIG SET maxmemory-policy noeviction";
+    assert!(lines[3].starts_with(fix), "{done:?}");
     assert!(done.out.contains("  warning: persistence: "), "{done:?}");
     let done = place.done(&["doctor", "--json"]);
     assert_eq!(done.code, 78);
@@ -88,7 +88,7 @@ fn a_master_gives_1_for_its_replica_which_gives_78_by_itself() {
     );
     let done = place.done(&["doctor", "--url", &replica.url()]);
     assert_eq!(done.code, 78, "{done:?}");
-    let says = format!("  error: role: it is a replica of 127.0.0.1:{port}");
+    let says = format!("  error: role: the server is a replica of 127.0.0.1:{port}");
     assert!(done.out.contains(&says), "{done:?}");
 }
 
@@ -105,7 +105,7 @@ fn a_user_with_few_rights_is_told_which_are_missing() {
         let done = place.done(json);
         assert_eq!(done.code, 78, "{done:?}");
         assert!(done.out.contains("ACL SETUSER ann +hget"), "{done:?}");
-        assert!(done.out.contains("CONFIG GET: refused"), "{done:?}");
+        assert!(done.out.contains("rejected CONFIG GET"), "{done:?}");
         assert!(!done.out.contains("hunter2"), "{done:?}");
     }
     let wrong = url.replace("hunter2", "hunter3");
@@ -136,8 +136,8 @@ fn sentinels_and_clusters_are_looked_at_as_a_whole() {
     let url = format!("redis-cluster://127.0.0.1:{}", server.port());
     let done = place.done(&["doctor", "--url", &url]);
     assert_eq!(done.code, 78, "{done:?}");
-    assert!(done.out.starts_with("the cluster: 1 servers"), "{done:?}");
-    let says = "  error: slots: 1 of 16384 slots belong to no server";
+    assert!(done.out.starts_with("the cluster: 1 node,"), "{done:?}");
+    let says = "  error: slots: no master is assigned to 1 of 16384 hash slots";
     assert!(done.out.contains(says), "{done:?}");
 }
 

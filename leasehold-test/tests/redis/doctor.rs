@@ -1,5 +1,4 @@
-//! What makes a server unsafe for locks is found, with what cures it, and nothing is found that is
-//! not there.
+//! `examine` reports unsafe configurations with a working fix, and nothing on a healthy server.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -25,7 +24,13 @@ fn severity(all: &[Examined], server: &Server, topic: Topic) -> Option<Severity>
     found(all, server, topic).map(|finding| finding.severity)
 }
 
-/// Runs the commands by which a finding is cured: `CONFIG SET name value, and …`.
+#[track_caller]
+fn assert_fix(finding: &Finding, expected: &str) {
+    let fix = finding.cure.as_deref().unwrap_or_default();
+    assert!(fix.contains(expected), "{finding:?}");
+}
+
+/// Runs the first command of a fix of the form `CONFIG SET name value, …`.
 async fn cure(server: &Server, finding: &Finding) {
     let cure = finding.cure.as_ref().unwrap();
     let command: Vec<_> = cure.split(',').next().unwrap().split(' ').collect();
@@ -89,7 +94,7 @@ async fn what_a_restart_forgets_is_told() {
     };
     let (severity, seen) = persistence().await.unwrap();
     assert_eq!(severity, Severity::Warning);
-    assert!(seen.contains("nothing"), "{seen}");
+    assert!(seen.contains("persistence is disabled"), "{seen}");
     server
         .query::<()>(&["CONFIG", "SET", "save", "3600 1"])
         .await;
@@ -148,6 +153,8 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
         severity(&all, &master, Topic::Failover),
         Some(Severity::Note)
     );
+    let finding = found(&all, &master, Topic::Failover).unwrap();
+    assert_fix(finding, "--replicas 1 (ClientBuilder::replicas)");
     assert_eq!(all[1].findings, vec![], "it follows, and keeps all");
 
     let alone = replica.url();
@@ -164,6 +171,8 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
     let both = Client::builder().connect_timeout(WAIT);
     let all = both.examine(&master.url()).await.unwrap();
     assert_eq!(severity(&all, &replica, Topic::Reach), Some(Severity::Note));
+    let finding = found(&all, &replica, Topic::Reach).unwrap();
+    assert_fix(finding, "--map-address (ClientBuilder::map_addresses)");
     replica.resume();
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     let both = format!("redis://127.0.0.1:{},127.0.0.1:{port}", replica.port());
@@ -190,7 +199,7 @@ async fn what_a_server_does_not_know_is_found() {
 async fn each_right_that_is_missing_is_named() {
     let server = Server::start_with(&DURABLE).await;
     let mut raw = server.connection().await;
-    let page = include_str!("../../../leasehold/src/manual/connecting.md");
+    let page = include_str!("../../../leasehold/src/manual/operations.md");
     let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
     // Old servers do not know it, and nothing is missing without.
     let line = line.unwrap().replace(" +client|setinfo", "");
@@ -232,15 +241,21 @@ async fn each_right_that_is_missing_is_named() {
         let finding = finding.unwrap_or_else(|| panic!("without {missing}: {all:#?}"));
         // The cure does what it says.
         let cure: Vec<_> = finding.cure.as_ref().unwrap().split(' ').collect();
-        let cure: Vec<_> = cure
-            .into_iter()
-            .map(|it| it.replace("USER", "locks"))
-            .collect();
-        let cure: Vec<_> = cure.iter().map(String::as_str).collect();
         let cure = [&["ACL", "SETUSER", "locks"], &cure[3..]].concat();
         ask::<()>(&mut raw, &cure).await;
     }
     assert_eq!(server.keys().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_user_restricted_to_a_prefix_is_advised_to_set_it() {
+    let server = Server::start_with(&DURABLE).await;
+    let acl = ["ACL", "SETUSER", "app", "on", ">secret", "~app:*", "+@all"];
+    server.query::<()>(&acl).await;
+    let all = examine(&format!("redis://app:secret@127.0.0.1:{}", server.port())).await;
+    let finding = found(&all, &server, Topic::Rights).unwrap();
+    assert_eq!(finding.seen, r#"ACL user "app" lacks ~*"#);
+    assert_fix(finding, "--prefix (ClientBuilder::prefix)");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! The user of the manual does everything. With a right less it is told so, or does it poorly.
+//! The manual's ACL user can use every feature, and each missing rule has its documented effect.
 #![expect(
     clippy::unwrap_used,
     clippy::panic,
@@ -30,7 +30,7 @@ enum Went {
 
 /// The command of the manual that makes the user, without what this server does not know.
 async fn manual_user(server: &mut MultiplexedConnection) -> Vec<&'static str> {
-    let page = include_str!("../../../leasehold/src/manual/connecting.md");
+    let page = include_str!("../../../leasehold/src/manual/operations.md");
     let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
     let mut user = Vec::new();
     for word in line.unwrap().split(' ') {

@@ -1,22 +1,21 @@
-//! What an examination of a store tells.
+//! The report of a store's configuration check.
 
 use std::fmt;
 
-/// How much a [`Finding`] matters. The worse, the greater.
+/// The severity of a [`Finding`], ordered from least to most severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Severity {
-    /// Good to know, or something that could not be looked at.
+    /// Information, a minor risk, or a check that was skipped.
     Note,
-    /// Locks work, until something fails: then one may be forgotten, or none can be had. Or some
-    /// kinds of locks are refused.
+    /// A failure could lose locks or make them unavailable, or some kinds of lock do not work.
     Warning,
-    /// Two may have a lock although nothing fails, or no lock can be had.
+    /// Two clients can hold the same lock even without a failure, or locks cannot be acquired.
     Error,
 }
 
 impl Severity {
-    /// One word for it.
+    /// Returns `"note"`, `"warning"` or `"error"`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -33,46 +32,56 @@ impl fmt::Display for Severity {
     }
 }
 
-/// What a [`Finding`] is about.
+/// The category of a [`Finding`].
+///
+/// The [manual](crate::manual::operations) lists the checks in each category.
+#[doc(alias = "category")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Topic {
-    /// Who can get to the locks at all.
+    /// Connectivity: a server is unreachable, or the store is limited to one host or process.
+    #[doc(alias = "connectivity")]
     Reach,
-    /// Whether a server is the master, and the only one.
+    /// The URL leads to no master or to several, or treats a cluster node as a standalone server.
     Role,
-    /// Whether it takes writes.
+    /// The master rejects writes.
     Writes,
-    /// What it deletes when its memory is full.
+    /// The server's `maxmemory-policy` allows it to evict locks.
+    #[doc(alias = "maxmemory-policy")]
     Eviction,
-    /// How much memory is left.
+    /// Memory usage is close to `maxmemory`.
     Memory,
-    /// What it forgets when it restarts.
+    /// A restart or power failure can lose locks.
+    #[doc(alias = "AOF", alias = "durability")]
     Persistence,
-    /// How many more clients may connect.
+    /// The number of connections is close to `maxclients`.
     Connections,
-    /// What is forgotten when a replica takes over.
+    /// A failover can lose locks that have not been replicated.
     Failover,
-    /// How many replicas there are, and how well they follow.
+    /// A master has no replica, or a replica is out of sync.
     Replicas,
-    /// How far its clock is from others.
+    /// The server's clock differs from this host's or from its master's.
+    #[doc(alias = "skew")]
     Clock,
-    /// Commands that the server does not know.
+    /// The server does not support a required command.
     Commands,
-    /// What the user may not do.
+    /// The ACL user lacks a required permission.
+    #[doc(alias = "ACL", alias = "permissions")]
     Rights,
-    /// Who decides that another server is the master.
+    /// The sentinels are unreachable, disagree on the master, or are too few for a failover.
     Sentinels,
-    /// The slots of a cluster, and who has them.
+    /// A cluster has unassigned hash slots or fewer than three masters.
     Slots,
-    /// How releases are announced in a cluster.
+    /// Sharded pub/sub is unavailable in a cluster.
+    #[doc(alias = "pubsub", alias = "notifications")]
     Announcements,
-    /// What could not be looked at.
+    /// Some checks were skipped because the server rejected `INFO`, `CONFIG GET` or `TIME`.
+    #[doc(alias = "skipped", alias = "unchecked")]
     Unseen,
 }
 
 impl Topic {
-    /// Every one of them.
+    /// All topics.
     pub const ALL: &[Self] = &[
         Self::Reach,
         Self::Role,
@@ -92,7 +101,7 @@ impl Topic {
         Self::Unseen,
     ];
 
-    /// One word for it, which stays the same.
+    /// Returns the topic's stable lowercase name, as printed by `leasehold doctor`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -122,21 +131,26 @@ impl fmt::Display for Topic {
     }
 }
 
-/// Something about a store that matters to locks.
+/// A problem or risk reported by [`Client::examine`](crate::Client::examine).
 ///
-/// The texts are for people, and may change. They hold no password.
+/// The strings are human-readable and may change between releases, so match on `severity` and
+/// `topic` instead. They never contain a password.
+#[doc(alias = "diagnostic")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Finding {
-    /// How much it matters.
+    /// How serious the finding is.
     pub severity: Severity,
-    /// What it is about.
+    /// The category of the finding.
     pub topic: Topic,
-    /// What was seen.
+    /// What was observed, such as a setting and its value.
+    #[doc(alias = "observation")]
     pub seen: String,
-    /// Why that matters to locks.
+    /// The impact on locks.
+    #[doc(alias = "impact")]
     pub why: String,
-    /// The setting or command that cures it, if there is one.
+    /// The suggested fix, if there is one.
+    #[doc(alias = "fix", alias = "remediation")]
     pub cure: Option<String>,
 }
 
@@ -156,22 +170,26 @@ impl Finding {
         }
     }
 
-    /// The same with what cures it.
+    /// Sets the suggested fix.
     pub(crate) fn cured_by(self, cure: impl Into<String>) -> Self {
         let cure = Some(cure.into());
         Self { cure, ..self }
     }
 }
 
-/// One server that was examined, or what several are together.
+/// The report on one server, a set of sentinels, or a cluster as a whole.
+///
+/// Returned by [`Client::examine`](crate::Client::examine).
+#[doc(alias = "report", alias = "diagnosis")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Examined {
-    /// Its address, or what it is called.
+    /// The server's address, or a name such as `the cluster`.
     pub name: String,
-    /// What it is, in a few words: role, software and version.
+    /// A short description, such as `master, Redis 7.0.15`.
+    #[doc(alias = "description")]
     pub what: String,
-    /// What was found, the worst first. Nothing if all is well.
+    /// The findings, most severe first. Empty if every check passed.
     pub findings: Vec<Finding>,
 }
 
@@ -186,7 +204,7 @@ impl Examined {
         }
     }
 
-    /// How much the worst finding matters; none if nothing was found.
+    /// Returns the highest severity among the findings, or `None` if there are none.
     #[must_use]
     pub fn worst(&self) -> Option<Severity> {
         self.findings.iter().map(|finding| finding.severity).max()

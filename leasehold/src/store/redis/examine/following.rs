@@ -1,7 +1,7 @@
-//! What happens when a server fails: who takes over, and what that one knows.
+//! Checks roles, replication and clock skew.
 
 use super::visit::{Ahead, Role, Visit};
-use super::{Way, set};
+use super::{Way, count, set};
 use crate::model::{Finding, Severity, Topic};
 
 /// A replica that said nothing for so many seconds does not follow.
@@ -28,34 +28,37 @@ fn role(visit: &Visit, others: &[Visit], way: Way) -> Option<Finding> {
     if way != Way::Listed {
         return match &visit.role {
             Role::Replica(_) if masters == 0 => error(
-                "it is a replica, and no master is known",
-                "no lock can be taken",
-                "look again in a minute: another one may be about to become the master".to_owned(),
+                "the server is a replica, and no master was found",
+                "no lock can be acquired",
+                "check again in a minute; a failover may be in progress".to_owned(),
             ),
             _ => None,
         };
     }
     if visit.info("cluster_enabled") == Some("1") {
         return error(
-            "it is one of a cluster",
-            "it refuses locks that belong to other servers of the cluster",
-            "begin the URL with redis-cluster:".to_owned(),
+            "the server is a cluster node, but the URL is for a standalone server",
+            "locks whose hash slots are on other nodes cannot be acquired",
+            "use a redis-cluster:// URL, or rediss-cluster:// for TLS".to_owned(),
         );
     }
     match &visit.role {
         Role::Replica(of) if masters == 0 => {
             let master = of.as_ref().map(|of| format!("{}:{}", of.host, of.port));
-            let master = master.unwrap_or_else(|| "its master".to_owned());
+            let master = master.unwrap_or_else(|| "a master".to_owned());
             error(
-                &format!("it is a replica of {master}"),
-                "a replica takes no locks, and no master is in the URL",
-                format!("name {master} in the URL, or the sentinels by redis-sentinel:"),
+                &format!("the server is a replica of {master}"),
+                "no lock can be acquired, because the URL lists no reachable master",
+                format!("add {master} to the URL, or use a redis-sentinel:// URL"),
             )
         }
         Role::Master(_) if masters > 1 => error(
-            &format!("it is one of {masters} masters in the URL"),
-            "clients use any of them, and locks on one are not known to the other",
-            "make the others its replicas, or leave them out".to_owned(),
+            &format!("the URL lists {masters} masters, including this server"),
+            "new clients refuse to connect, and running clients may acquire the same lock on \
+             different masters",
+            "list only one master and its replicas; for independent masters, use a RedLock with \
+             one --url per server (RedLock::new)"
+                .to_owned(),
         ),
         _ => None,
     }
@@ -66,30 +69,38 @@ fn of_master(visit: &Visit, replicas: usize, way: Way) -> Vec<Finding> {
         if way == Way::Listed || visit.trial.is_idle {
             return vec![];
         }
-        let why = "when it fails nobody takes over, and its locks cannot be had until it is back";
-        let finding = Finding::new(Severity::Warning, Topic::Replicas, "it has no replica", why);
-        return vec![finding.cured_by("give it one, by REPLICAOF or CLUSTER REPLICATE there")];
+        let seen = "the master has no connected replica";
+        let why = "failover is impossible, so its locks are unavailable whenever it is down";
+        let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
+        let fix = "add a replica by running REPLICAOF or CLUSTER REPLICATE on another server";
+        return vec![finding.cured_by(fix)];
     }
     let least = visit.setting("min-replicas-to-write");
+    let connected = count(replicas, "replica");
     let seen = match least {
-        Some(least) => format!("replicas: {replicas}, min-replicas-to-write: {least}"),
-        None => format!("replicas: {replicas}"),
+        Some(least) => format!("the master has {connected}, and min-replicas-to-write is {least}"),
+        None => format!("the master has {connected}"),
     };
     let finding = match least {
         Some("0") => Finding::new(
             Severity::Warning,
             Topic::Failover,
             seen,
-            "a server that is cut off from its replicas gives locks on while one of them takes \
-             over and gives the same; and what it had not told them is forgotten",
+            "a master that is partitioned from its replicas keeps granting locks while a promoted \
+             replica grants the same ones; a failover also loses locks not yet replicated",
         )
         .cured_by(set("min-replicas-to-write 1")),
         _ => Finding::new(
             Severity::Note,
             Topic::Failover,
             seen,
-            "a replica that takes over does not know the locks of the last moments",
-        ),
+            "replication is asynchronous, so a failover can lose recently acquired locks unless \
+             clients wait for every replica",
+        )
+        .cured_by(format!(
+            "use --replicas {replicas} (ClientBuilder::replicas) if you accept that locks are \
+             unavailable while any replica is down"
+        )),
     };
     let mut findings = vec![finding];
     findings.extend((0..replicas).filter_map(|number| lag(visit.info(&format!("slave{number}"))?)));
@@ -107,9 +118,8 @@ fn lag(line: &str) -> Option<Finding> {
         return None;
     }
     let (host, port) = (field("ip")?, field("port")?);
-    let seen = format!("its replica {host}:{port} is {state}, and was heard {lag} s ago");
-    let why = "if that one takes over, it does not know the locks of that time";
-    Some(Finding::new(Severity::Warning, Topic::Replicas, seen, why))
+    let seen = format!("replica {host}:{port} is not in sync (state {state}, lag {lag}s)");
+    Some(stale_replica(seen))
 }
 
 fn of_replica(visit: &Visit) -> Vec<Finding> {
@@ -118,11 +128,17 @@ fn of_replica(visit: &Visit) -> Vec<Finding> {
     }
     let since = visit.info("master_link_down_since_seconds");
     let seen = match since.filter(|since| !since.starts_with('-')) {
-        Some(since) => format!("it has not been connected to its master for {since} s"),
-        None => "it is not connected to its master".to_owned(),
+        Some(since) => format!("the replica has been disconnected from its master for {since}s"),
+        None => "the replica is not connected to its master".to_owned(),
     };
-    let why = "if it takes over, it does not know the locks of that time";
-    vec![Finding::new(Severity::Warning, Topic::Replicas, seen, why)]
+    vec![stale_replica(seen)]
+}
+
+fn stale_replica(seen: String) -> Finding {
+    let why = "a failover to this replica loses the locks acquired since it was last in sync";
+    Finding::new(Severity::Warning, Topic::Replicas, seen, why).cured_by(
+        "wait for a running sync to finish, or check the replica's log and its link to the master",
+    )
 }
 
 /// How far the clock is from this machine's; that of a replica also from its master's.
@@ -147,18 +163,18 @@ fn clock(visit: &Visit, others: &[Visit]) -> Option<Finding> {
         let way = if apart > 0 { "ahead of" } else { "behind" };
         let seconds = apart.abs() / 1000;
         let tenths = apart.abs() % 1000 / 100;
-        is_far.then(|| format!("{seconds}.{tenths} s {way} {whose}"))
+        is_far.then(|| format!("{seconds}.{tenths}s {way} {whose}"))
     });
     let differs: Vec<_> = differs.collect();
     if differs.is_empty() {
         return None;
     }
-    let seen = format!("its clock is {}", differs.join(" and "));
-    let why = "if a replica takes over whose clock is not its master's, locks end so much earlier \
-               or later; fencing tokens may fall back where a server forgets; and Java's clients \
-               go by clocks of their own for fair locks and permits";
+    let seen = format!("the server's clock is {}", differs.join(" and "));
+    let why = "after a failover, locks expire early or late by the skew between master and \
+               replica; fencing tokens may decrease after data loss; and Redisson clients use \
+               their own clocks for fair locks and permits";
     let finding = Finding::new(Severity::Warning, Topic::Clock, seen, why);
-    Some(finding.cured_by("let NTP set the clocks of all machines"))
+    Some(finding.cured_by("synchronize all server and client clocks with NTP"))
 }
 
 #[cfg(test)]

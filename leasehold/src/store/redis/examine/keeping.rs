@@ -1,4 +1,4 @@
-//! Whether a server keeps the locks that it was given.
+//! Checks eviction, persistence and resource limits.
 
 use super::set;
 use super::visit::Visit;
@@ -24,14 +24,14 @@ fn writes(visit: &Visit) -> Option<Finding> {
     let finding = Finding::new(
         Severity::Error,
         Topic::Writes,
-        format!("it refuses to write: {words}"),
-        "no lock can be taken",
+        format!("the server rejects writes: {words}"),
+        "no lock can be acquired",
     );
     let cure = match words.split(' ').next() {
-        Some("OOM") => "raise maxmemory, or delete what nobody needs",
-        Some("MISCONF") => "see in the server's log why it cannot write to its disk",
-        Some("NOREPLICAS") => "connect the replicas, or lower min-replicas-to-write",
-        _ => return Some(finding),
+        Some("OOM") => "raise maxmemory, or delete unused keys",
+        Some("MISCONF") => "fix the disk error reported in the server's log",
+        Some("NOREPLICAS") => "reconnect the replicas, or lower min-replicas-to-write",
+        _ => "check the server's log for the cause",
     };
     Some(finding.cured_by(cure))
 }
@@ -54,15 +54,14 @@ fn eviction(visit: &Visit) -> Option<Finding> {
     let (severity, seen) = match limit(visit) {
         Some(limit) => (
             Severity::Error,
-            format!("maxmemory-policy is {policy}, and maxmemory is {limit}"),
+            format!("maxmemory-policy is {policy}, and maxmemory is {limit} bytes"),
         ),
         None => (
             Severity::Note,
-            format!("maxmemory-policy is {policy}, though maxmemory is not set"),
+            format!("maxmemory-policy is {policy}, but maxmemory is not set"),
         ),
     };
-    let why = "when its memory is full, the server deletes keys; those with a TTL go first or with \
-               the others, and every lock has one: then two may hold it";
+    let why = "at maxmemory, the server can evict a held lock and grant it to a second client";
     let finding = Finding::new(severity, Topic::Eviction, seen, why);
     Some(finding.cured_by(set("maxmemory-policy noeviction")))
 }
@@ -75,10 +74,10 @@ fn memory(visit: &Visit) -> Option<Finding> {
     if used < limit / 100 * NEARLY {
         return None;
     }
-    let seen = format!("{used} bytes are in use, and maxmemory is {limit}");
-    let why = "when it is full, a server that evicts nothing refuses new locks";
+    let seen = format!("the server uses {used} bytes, and maxmemory is {limit} bytes");
+    let why = "at maxmemory, the server rejects new locks or evicts keys, depending on its policy";
     let finding = Finding::new(Severity::Warning, Topic::Memory, seen, why);
-    Some(finding.cured_by("raise maxmemory, or delete what nobody needs"))
+    Some(finding.cured_by("raise maxmemory, or delete unused keys"))
 }
 
 fn persistence(visit: &Visit) -> Option<Finding> {
@@ -90,27 +89,24 @@ fn persistence(visit: &Visit) -> Option<Finding> {
         (true, Some("everysec"), _) => (
             Severity::Note,
             "appendfsync is everysec",
-            "after a power cut the locks of the last second or two are forgotten",
+            "a power failure can lose the locks acquired in the last two seconds",
             always,
         ),
         (true, Some(_), _) => (
             Severity::Warning,
             "appendfsync is no",
-            "after a power cut the locks of the last half a minute are forgotten",
+            "a power failure can lose the locks acquired in the last 30 seconds or so",
             always,
         ),
         (false, _, save) => (
             Severity::Warning,
             match save {
-                Some("") => "nothing is written to disk",
-                Some(_) => "only snapshots are written to disk",
-                None => "there is no append-only file",
+                Some("") => "persistence is disabled (appendonly is no, and save is empty)",
+                Some(_) => "only RDB snapshots are enabled (appendonly is no)",
+                None => "the append-only file is disabled (appendonly is no)",
             },
-            "when it restarts, locks that are held are forgotten, and others get them",
-            format!(
-                "{}, and the same with appendfsync always",
-                set("appendonly yes")
-            ),
+            "a restart can lose held locks, which the server then grants to other clients",
+            set("appendonly yes, CONFIG SET appendfsync always"),
         ),
     };
     let finding = Finding::new(severity, Topic::Persistence, seen, forgets);
@@ -126,7 +122,7 @@ fn connections(visit: &Visit) -> Option<Finding> {
         return None;
     }
     let seen = format!("{used} clients are connected, and maxclients is {most}");
-    let why = "a client that has to connect again may be refused, and then loses what it holds";
+    let why = "at maxclients, a client that has to reconnect is rejected and can lose its locks";
     let finding = Finding::new(Severity::Warning, Topic::Connections, seen, why);
-    Some(finding.cured_by("raise maxclients, or see by CLIENT LIST who keeps so many"))
+    Some(finding.cured_by("raise maxclients, or close unused connections (see CLIENT LIST)"))
 }

@@ -1,8 +1,7 @@
-//! Looks whether the servers that a URL leads to are safe for locks.
+//! Checks whether the servers behind a URL are configured safely for locks.
 //!
-//! Each server is asked on a connection of its own, whether it is a master or not: what a client
-//! could not use is what there is to find. What the user may not ask is a finding, too, and never
-//! the end of it.
+//! Each server gets its own connection, so that servers a client would reject, such as replicas,
+//! can be diagnosed too. A rejected command becomes a finding and does not abort the other checks.
 
 mod following;
 mod keeping;
@@ -23,27 +22,27 @@ use super::dial::{Address, Endpoint};
 use super::pubsub::Kind;
 use super::slots::{SLOTS, Slots, slot_of};
 use super::url::Servers;
-use crate::error::{Error, Result};
+use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
 use crate::store::url::StoreUrl;
 
 use rights::Trial;
 use visit::{Role, Visit};
 
-/// What it means that a server cannot be reached, and how much that matters.
+/// The severity and impact of a server being unreachable.
 type Missing = (Severity, &'static str);
 
-/// Clients have to get there now.
-const NEEDED: Missing = (Severity::Error, "the locks that it has cannot be had");
-/// They have to when it has become the master.
+/// A master, which clients need now.
+const NEEDED: Missing = (Severity::Error, "locks on this master cannot be acquired");
+/// A server that clients need after a failover.
 const NEXT: Missing = (
     Severity::Warning,
-    "if it takes over, this client gets no locks",
+    "this client cannot acquire locks while this server is the master",
 );
-/// They go there only if the URL comes to name it.
+/// A replica that is not in the host list, so clients never connect to it.
 const UNNAMED: Missing = (
     Severity::Note,
-    "it is a replica that the URL does not name: whether it could take over was not looked at",
+    "this replica was not checked; it is not in the URL, so the client does not use it",
 );
 
 /// With fewer masters, the others are no majority when one fails.
@@ -101,7 +100,7 @@ impl Examiner {
                 let about = cluster_itself(&slots, kind);
                 let template = seeds
                     .first()
-                    .ok_or_else(|| Error::config("no server is named"))?;
+                    .ok_or_else(|| Error::config("the cluster URL has no host"))?;
                 let all = slots.known.iter();
                 let (masters, replicas): (Vec<_>, Vec<_>) =
                     all.partition(|address| slots.servers().contains(address));
@@ -129,7 +128,7 @@ impl Examiner {
 /// The error that says most: what does not pass by itself.
 fn worst(errors: impl Iterator<Item = Error>) -> Error {
     let worst = errors.min_by_key(Error::is_retryable);
-    worst.unwrap_or_else(|| Error::unavailable("no server is known"))
+    worst.unwrap_or_else(|| Error::unavailable("found no server to check"))
 }
 
 /// The servers that were looked at so far.
@@ -239,19 +238,40 @@ impl Round<'_> {
         });
         let missed = self.missed.iter().map(|(server, error, (severity, why))| {
             let finding = Finding::new(*severity, Topic::Reach, error.to_string(), *why);
-            Examined::new(server.to_string(), "not looked at", vec![finding])
+            let finding = finding.cured_by(connection_fix(error));
+            Examined::new(server.to_string(), "not checked", vec![finding])
         });
         visits.chain(missed)
     }
 }
 
+/// Returns the fix for a server that could not be checked because of `error`.
+fn connection_fix(error: &Error) -> &'static str {
+    match error {
+        Error::Refused(Refusal::Auth(_)) => {
+            "configure the URL's user and password on this server; ACLs are not replicated"
+        }
+        Error::Refused(Refusal::Tls(_)) => {
+            "check this server's certificate; set a private CA with --cacert \
+             (ClientBuilder::ca_certificate), and a client certificate with --cert and --key \
+             (ClientBuilder::client_certificate)"
+        }
+        _ => {
+            "check that the server is running and reachable from this host; if it announces an \
+             address behind NAT, use --map-address (ClientBuilder::map_addresses)"
+        }
+    }
+}
+
 fn unseen(visit: &Visit) -> Option<Finding> {
-    let questions = visit.unseen.join(", ");
-    (!questions.is_empty()).then(|| {
-        let seen = format!("{questions}: refused");
-        let why = "so not all that matters to locks could be looked at";
-        let finding = Finding::new(Severity::Note, Topic::Unseen, seen, why);
-        finding.cured_by("look again as a user who may ask that")
+    let commands = visit.unseen.join(", ");
+    (!commands.is_empty()).then(|| {
+        let seen = format!("the server rejected {commands}");
+        let why = "some checks were skipped, so this report may be incomplete";
+        Finding::new(Severity::Note, Topic::Unseen, seen, why).cured_by(format!(
+            "repeat the check as a user who may run {commands}; on managed Redis, review the \
+             provider's eviction and persistence settings instead"
+        ))
     })
 }
 
@@ -262,32 +282,43 @@ fn cluster_itself(slots: &Slots, kind: Kind) -> Examined {
         .filter(|slot| slots.server(*slot).is_none())
         .count();
     if free > 0 {
-        let seen = format!("{free} of {SLOTS} slots belong to no server");
-        let why = "locks whose names fall there cannot be had";
+        let seen = format!("no master is assigned to {free} of {SLOTS} hash slots");
+        let why = "locks in these slots cannot be acquired; with cluster-require-full-coverage \
+                   yes, no lock can";
         let finding = Finding::new(Severity::Error, Topic::Slots, seen, why);
-        findings.push(finding.cured_by("redis-cli --cluster fix, or CLUSTER ADDSLOTS"));
+        let fix = "assign the slots with redis-cli --cluster fix or CLUSTER ADDSLOTS";
+        findings.push(finding.cured_by(fix));
     }
     let masters = slots.servers().len();
     if masters < MASTERS {
-        let seen = format!("masters with slots: {masters}");
-        let why = "when one fails the others are no majority, so that no replica takes over";
+        let seen = format!("the cluster has {} with slots", count(masters, "master"));
+        let why = "if a master fails, no majority of masters remains to promote a replica";
         let finding = Finding::new(Severity::Warning, Topic::Slots, seen, why);
-        findings.push(finding.cured_by("let three or more masters share the slots"));
+        findings.push(finding.cured_by("distribute the slots over at least three masters"));
     }
     if kind == Kind::Global {
-        let seen = "the servers have no sharded channels";
-        let why = "each release of a lock is announced to every server of the cluster";
+        let seen = "sharded pub/sub is unavailable: the cluster rejected PUBSUB SHARDNUMSUB";
+        let why = "every release notification is broadcast to all nodes of the cluster";
         let finding = Finding::new(Severity::Note, Topic::Announcements, seen, why);
-        findings.push(finding.cured_by("use Redis 7.0 or newer, or Valkey"));
+        let fix = "use Redis 7.0 or later, or Valkey, and grant the user +pubsub|shardnumsub";
+        findings.push(finding.cured_by(fix));
     }
     let what = format!(
-        "{} servers, {masters} masters with slots",
-        slots.known.len()
+        "{}, {} with slots",
+        count(slots.known.len(), "node"),
+        count(masters, "master")
     );
     Examined::new("the cluster".to_owned(), what, findings)
 }
 
-/// The command that changes a setting, and that keeps it over a restart.
+/// Returns the fix that applies `setting` now and keeps it across restarts.
 fn set(setting: &str) -> String {
-    format!("CONFIG SET {setting}, and CONFIG REWRITE to keep it")
+    // Not `CONFIG REWRITE`, which fails on a server that was started without a config file.
+    format!("CONFIG SET {setting}, then update redis.conf (managed Redis: use provider settings)")
+}
+
+/// Formats a number with its noun, as in "1 node" or "3 nodes".
+fn count(number: usize, noun: &str) -> String {
+    let suffix = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{suffix}")
 }

@@ -1,4 +1,4 @@
-//! What a user and a server must be able to do, and what goes wrong without.
+//! The commands, keys and channels that each feature requires.
 
 use crate::model::hold::RECORDS;
 use crate::model::{Name, Severity};
@@ -42,26 +42,26 @@ pub(super) fn verb(command: &str, kind: Kind) -> String {
 pub(super) const NEEDS: [Need; 12] = [
     Need {
         severity: Severity::Error,
-        what: "taking, renewing and giving back nearly every lock",
+        what: "acquiring, renewing and releasing most kinds of lock",
         commands: "evalsha, script|load, hdel, hget, hset, exists, pttl, pexpire, del",
         places: |name| vec![format!("~{}", name.as_str())],
     },
     Need {
         severity: Severity::Error,
-        what: "waiting for a lock that is held",
+        what: "waiting for a held lock",
         commands: "hlen, hgetall",
         places: |_| vec![],
     },
     Need {
         severity: Severity::Warning,
-        what: "locks whose slot is on its way to another server",
+        what: "locks in a migrating hash slot",
         // Tried in a cluster only.
         commands: "asking",
         places: |_| vec![],
     },
     Need {
         severity: Severity::Warning,
-        what: "waking waiters, who else look by themselves",
+        what: "release notifications (waiters fall back to polling)",
         commands: "publish, subscribe, unsubscribe",
         places: |name| {
             let channels = [
@@ -96,20 +96,20 @@ pub(super) const NEEDS: [Need; 12] = [
     },
     Need {
         severity: Severity::Warning,
-        what: "reading under a read-write lock",
+        what: "read locks",
         commands: "set",
         places: |name| vec![format!("~{}*", name.read_holds())],
     },
     Need {
         severity: Severity::Warning,
-        what: "permits with leases",
+        what: "permit semaphores",
         commands: "get, set, time, incrby, decrby, zadd, zadd gt, zcard, zcount, zscore, zrem, \
                    zrangebyscore, zremrangebyrank",
         places: |name| vec![format!("~{}", name.permits_key())],
     },
     Need {
         severity: Severity::Warning,
-        what: "the plain format",
+        what: "the plain key format",
         commands: "get, getex, set",
         places: |_| vec![],
     },
@@ -121,14 +121,14 @@ pub(super) const NEEDS: [Need; 12] = [
     },
     Need {
         severity: Severity::Note,
-        what: "looking at locks of any kind, and listing them",
+        what: "lock status and listing",
         commands: "scan, llen, lrange, getrange, hscan, zcard, zcount, zrangebyscore",
         places: |name| vec![format!("~{}", name.line_key())],
     },
     Need {
         severity: Severity::Note,
-        what: "telling who holds a lock, noticing a replica or a silent server early, and cutting \
-               off old connections",
+        what: "holder details, early detection of a demoted or unresponsive server, and closing \
+               stale connections",
         commands: "role, ping, time, client|info, client|setname, client|kill",
         places: |_| vec![format!("~{}*", RECORDS)],
     },
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn what_is_needed_of_a_prefix_is_what_the_manual_gives() {
-        let page = include_str!("../../../manual/connecting.md");
+        let page = include_str!("../../../manual/operations.md");
         let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
         let given: Vec<_> = line.unwrap().split(' ').collect();
         let name = Name::new("app:*").unwrap();

@@ -1,5 +1,4 @@
-//! What the user may do, and what the server knows: found out by doing it, to one key that is
-//! deleted at once.
+//! Probes ACL permissions and command support by running each command on a temporary key.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +32,8 @@ pub(super) struct Trial {
 /// What became of it.
 #[derive(Default, Debug)]
 pub(super) struct Access {
-    user: String,
+    /// `None` if the server rejected `ACL WHOAMI`.
+    user: Option<String>,
     /// What the user may not do, as `ACL SETUSER` takes it.
     denied: BTreeSet<String>,
     /// Commands that the server does not know.
@@ -48,9 +48,7 @@ impl Access {
         let key = trial.name.as_str();
         let user = talk.ask(&command("ACL WHOAMI", key)).await?;
         let mut access = Self {
-            user: Some(text(&user))
-                .filter(|user| !user.is_empty())
-                .unwrap_or_else(|| "USER".to_owned()),
+            user: Some(text(&user)).filter(|user| !user.is_empty()),
             ..Self::default()
         };
         // Who may not delete a key must not make one.
@@ -174,25 +172,45 @@ impl Access {
         };
         let mut findings = vec![];
         for severity in [Severity::Error, Severity::Warning, Severity::Note] {
-            findings.extend(missing(severity, denied).map(|(rights, what)| {
-                let seen = format!("the user {} lacks {rights}", self.user);
-                Finding::new(severity, Topic::Rights, seen, what)
-                    .cured_by(format!("ACL SETUSER {} {rights}", self.user))
-            }));
-            findings.extend(missing(severity, unknown).map(|(commands, what)| {
-                let commands = commands.to_ascii_uppercase().replace('|', " ");
-                let seen = format!("the server does not know {commands}");
-                Finding::new(severity, Topic::Commands, seen, what).cured_by(
-                    "use Redis 6.2 or newer, or Valkey, and let rename-command leave these alone",
-                )
-            }));
+            if let Some((rules, impact)) = missing(severity, denied) {
+                findings.push(self.acl_finding(severity, &rules, impact));
+            }
+            if let Some((commands, impact)) = missing(severity, unknown) {
+                let commands = commands.join(", ").to_ascii_uppercase().replace('|', " ");
+                let seen = format!("the server does not support {commands}");
+                let fix = "use Redis 6.2 or later, or Valkey, and remove any rename-command \
+                           directive for these commands";
+                findings.push(Finding::new(severity, Topic::Commands, seen, impact).cured_by(fix));
+            }
         }
         findings
     }
+
+    /// Builds the finding for a user that lacks the ACL `rules`.
+    fn acl_finding(&self, severity: Severity, rules: &[String], impact: String) -> Finding {
+        let list = rules.join(" ");
+        let seen = match &self.user {
+            Some(user) => format!("ACL user {user:?} lacks {list}"),
+            None => format!("the ACL user lacks {list}"),
+        };
+        let user = self.user.as_deref().unwrap_or("<username>");
+        let mut fix = format!("ACL SETUSER {user} {list}");
+        // Without a prefix, the probe key is outside the key patterns of any restricted user.
+        if rules.iter().any(|rule| rule == "~*") {
+            fix.push_str(
+                ", or set the key prefix that the user may access with --prefix \
+                 (ClientBuilder::prefix)",
+            );
+        }
+        Finding::new(severity, Topic::Rights, seen, impact).cured_by(fix)
+    }
 }
 
-/// All that is missing for needs that matter so much, and what is refused or goes worse by it.
-fn missing(severity: Severity, lacks: impl Fn(&Need) -> Vec<String>) -> Option<(String, String)> {
+/// Returns what the requirements of this severity lack, and the impact.
+fn missing(
+    severity: Severity,
+    lacks: impl Fn(&Need) -> Vec<String>,
+) -> Option<(Vec<String>, String)> {
     let (mut all, mut what) = (BTreeSet::new(), vec![]);
     for need in NEEDS.iter().filter(|need| need.severity == severity) {
         let lacking = lacks(need);
@@ -202,8 +220,8 @@ fn missing(severity: Severity, lacks: impl Fn(&Need) -> Vec<String>) -> Option<(
         }
     }
     let all: Vec<_> = all.into_iter().collect();
-    let what = format!("without it are refused, or go worse: {}", what.join("; "));
-    (!all.is_empty()).then(|| (all.join(" "), what))
+    let impact = format!("these features fail or degrade: {}", what.join("; "));
+    (!all.is_empty()).then_some((all, impact))
 }
 
 /// The words of a refusal, in small letters; none for any other answer.

@@ -1,4 +1,4 @@
-//! Whether sentinels agree on the master, and are enough to choose another one.
+//! Checks that the sentinels agree on the master and can authorize a failover.
 
 use std::time::Duration;
 
@@ -53,17 +53,20 @@ pub(super) async fn ask(group: &Group, limit: Duration) -> Result<(Examined, End
     let master = group.server.at(&newest.master)?;
     let mut findings = findings(&said, group.sentinels.len());
     findings.extend(failed.iter().map(|(name, error)| {
-        let seen = format!("{name} does not help: {error}");
-        let why = "with fewer sentinels it takes less until nobody chooses another master";
-        Finding::new(Severity::Warning, Topic::Sentinels, seen, why)
+        let seen = format!("cannot query sentinel {name}: {error}");
+        let why = "fewer sentinels remain to report the master and authorize a failover";
+        Finding::new(Severity::Warning, Topic::Sentinels, seen, why).cured_by(
+            "check that this sentinel is reachable, accepts the URL's credentials and monitors \
+             the master, or remove it from the URL",
+        )
     }));
     let name = format!("the sentinels of {}", group.service);
-    let what = format!("{} of {} answer", said.len(), group.sentinels.len());
+    let what = format!("{} of {} replied", said.len(), group.sentinels.len());
     Ok((Examined::new(name, what, findings), master))
 }
 
 async fn ask_one(logins: Vec<Endpoint>, service: &str, limit: Duration) -> Result<Said> {
-    let mut last = Error::config("the URL names no sentinel");
+    let mut last = Error::config("the URL lists no sentinel");
     for sentinel in logins {
         // Many have the servers' password, and many none.
         match Talk::begin(&sentinel, limit).await {
@@ -82,12 +85,18 @@ async fn hear(talk: &mut Talk, sentinel: String, service: &str) -> Result<Said> 
     }
     let answers = talk.ask_all(&questions).await?;
     let [state, place, quorum] = answers.as_slice() else {
-        return Err(Error::protocol("a sentinel did not answer each question"));
+        return Err(Error::protocol(format!(
+            "sentinel {sentinel} sent {} replies to 3 commands",
+            answers.len()
+        )));
     };
     if let Value::ServerError(refused) = state {
         let words = error::words(refused);
         return Err(match words.contains("No such master") {
-            true => Error::config(format!("it knows no master called {service:?}")),
+            true => Error::config(format!(
+                "sentinel {sentinel} monitors no master named {service:?}; check the master name \
+                 in the URL"
+            )),
             false => error::judge(refused, "").error,
         });
     }
@@ -115,39 +124,44 @@ fn findings(said: &[Said], named: usize) -> Vec<Finding> {
     if said.iter().any(|one| one.master != said[0].master) {
         let place = |one: &Said| {
             let Address { host, port } = &one.master;
-            format!("{} says {host}:{port}", one.sentinel)
+            format!("{} reports {host}:{port}", one.sentinel)
         };
         let places: Vec<_> = said.iter().map(place).collect();
         add(
             Severity::Error,
-            format!("they do not agree on the master: {}", places.join(", ")),
-            "clients may lock on several masters, which do not know of each other",
-            "look again in a minute; if that lasts, SENTINEL RESET where the old one is named",
+            format!(
+                "the sentinels disagree on the master: {}",
+                places.join(", ")
+            ),
+            "clients may acquire the same lock on different masters",
+            "check again in a minute; if they still disagree, run SENTINEL RESET on the sentinels \
+             that report the old master",
         );
     }
     let known = said.iter().map(|one| one.known).max().unwrap_or(0);
     if known < ENOUGH {
         add(
             Severity::Warning,
-            format!("there are {known}"),
-            "when one machine fails, the others may be too few to choose another master",
-            "let three or more watch, each on a machine of its own",
+            format!("the number of sentinels monitoring the master is {known}"),
+            "if one host fails, too few sentinels may remain to authorize a failover",
+            "run at least three sentinels on separate hosts",
         );
     }
     if let Some(words) = said.iter().find_map(|one| one.no_quorum.as_ref()) {
         add(
             Severity::Warning,
-            words.clone(),
-            "when the master fails nobody takes over, and no lock can be had until it is back",
-            "start the sentinels that are missing, or lower the quorum by SENTINEL SET",
+            format!("SENTINEL CKQUORUM failed: {words}"),
+            "failover is impossible, so locks are unavailable whenever the master is down",
+            "start the missing sentinels; if a majority is already running, lower the quorum with \
+             SENTINEL SET",
         );
     }
     if named == 1 && known > 1 {
         add(
             Severity::Note,
-            format!("the URL names one of {known}"),
-            "a client that starts while that one is away finds no master",
-            "name all of them in the URL",
+            format!("the URL lists only 1 of {known} sentinels"),
+            "a client that starts while that sentinel is down cannot find the master",
+            "list every sentinel in the URL",
         );
     }
     findings
@@ -161,5 +175,7 @@ fn address(reply: &Value) -> Result<Address> {
         let host = text(host);
         return Ok(Address { host, port });
     }
-    Err(Error::protocol("it did not say where the master is"))
+    Err(Error::protocol(
+        "SENTINEL GET-MASTER-ADDR-BY-NAME did not return a host and port",
+    ))
 }
