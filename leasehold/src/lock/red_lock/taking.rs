@@ -334,7 +334,7 @@ impl Taking {
                 Some(Some(false)) => {}
                 Some(None) | None => {
                     return Err(Error::unavailable(format!(
-                        "only {know} of {} servers stored the fencing token; a majority is required",
+                        "only {know} of {} servers stored the fencing token; a quorum is required",
                         self.nodes.len()
                     )));
                 }
