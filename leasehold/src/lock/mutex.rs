@@ -459,7 +459,7 @@ impl<O: Order> Mutex<O> {
     /// # let memory = leasehold::Memory::new();
     /// # let first = leasehold::Client::builder().memory(&memory);
     /// # let second = leasehold::Client::builder().memory(&memory);
-    /// let hold = first.mutex("lock:import").lock().await?.forget(); // send this ID to another process
+    /// let hold = first.mutex("lock:import").lock().await?.forget(); // send to another process
     /// let guard = second.mutex("lock:import").adopt(hold).await?;
     /// guard.release().await?;
     /// # Ok(())
