@@ -610,8 +610,8 @@ impl ClientBuilder {
         let store = match &url.target {
             Target::Local(_) if self.trust.is_set() => {
                 return Err(Error::config(
-                    "certificates are set, but the local store does not use TLS; remove them or \
-                     use a rediss:// URL",
+                    "a TLS certificate is configured, but the local store does not use TLS; \
+                     remove it or use a rediss:// URL",
                 ));
             }
             Target::Local(_) if self.replicas > 0 => {
