@@ -1,112 +1,182 @@
-//! What can go wrong, said once.
+//! Error types.
 
+use std::fmt;
 use std::sync::Arc;
 
-/// The result of every call that can fail.
+/// A `Result` whose error type defaults to [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a call failed. Being busy is not an error: `try_*` answers `None`.
+/// The error type for all Leasehold operations.
 ///
-/// No variant carries a password or another secret.
-#[derive(Clone, Debug, thiserror::Error)]
+/// Contention is not an error: methods such as `try_lock` return `Ok(None)` if the lock is held.
+/// Errors never contain passwords or other secrets. Messages may change between releases, so match
+/// on the variant instead of the text.
+#[doc(alias = "RedisException")]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// The client was closed, or the runtime that made it has ended.
-    #[error("the client is closed: {0}")]
+    /// The client was closed, or the tokio runtime that created it has shut down.
+    #[doc(alias = "RedissonShutdownException")]
     Closed(&'static str),
-    /// What was passed cannot work. Nothing was sent.
-    #[error("bad setting: {0}")]
+    /// A setting, name or URL is invalid, or does not match the server's configuration.
     Config(String),
-    /// The wait was ended by an interrupt of the caller's. Nothing is held.
-    #[error("the wait was interrupted")]
+    /// The application interrupted a blocking wait. The call acquired nothing.
+    #[doc(alias = "InterruptedException")]
     Interrupted,
-    /// The hold ended before this call: it ran out, or somebody removed it.
-    #[error("the hold was lost: {0}")]
+    /// The lock is no longer held, for example because its lease expired or its key was deleted.
+    ///
+    /// Another client may have acquired it since. See [leases and
+    /// loss](crate::manual::leases_and_loss).
+    #[doc(alias = "IllegalMonitorStateException", alias = "expired")]
     Lost(&'static str),
-    /// Too few servers of a [`RedLock`](crate::RedLock) gave it, and not because somebody else has
-    /// it. What each answered, in the order of the clients. Nothing is held.
-    #[error("no majority of {} servers{}", .0.len(), each(.0))]
+    /// A [`RedLock`](crate::RedLock) did not reach a quorum, for a reason other than contention.
+    ///
+    /// Contains the result from each server, in the order of the clients. The call acquired
+    /// nothing.
     NoQuorum(Arc<[Answer]>),
-    /// The server or a file answered what no lock of ours answers.
-    #[error("unexpected state or answer: {0}")]
+    /// A key or lock file contains unexpected data, or the server sent an unexpected reply.
+    ///
+    /// The usual cause is a name that is already used for application data or for another kind of
+    /// lock.
+    #[doc(alias = "WRONGTYPE")]
     Protocol(String),
-    /// The server refused the command, or a side the connection. It was not run.
-    #[error("refused, {0}")]
+    /// The server rejected the request, or the TLS handshake failed.
+    #[doc(alias = "rejected")]
     Refused(Refusal),
-    /// No answer in time. The command may have run.
-    #[error("no answer within {0:?}; the outcome is unknown")]
+    /// No reply arrived within the given timeout. The request may still have been executed.
+    #[doc(alias = "RedisTimeoutException")]
     Timeout(std::time::Duration),
-    /// The store could not be reached.
-    #[error("unavailable: {message}")]
+    /// The store is unreachable, or is temporarily unable to serve requests.
+    #[doc(alias = "RedisConnectionException")]
     Unavailable {
-        /// What failed, without secrets.
+        /// A description of the failure.
         message: String,
-        /// The cause, where there is one.
-        #[source]
+        /// The underlying error, if any.
+        ///
+        /// [`source()`](std::error::Error::source) skips a cause whose text is already part of
+        /// `message`, so that error reporters print it once. Use this field to downcast it.
         source: Option<Arc<dyn std::error::Error + Send + Sync>>,
-        /// Whether a command may have run before the connection failed.
+        /// Whether the request may have been executed before the failure.
         outcome_unknown: bool,
     },
 }
 
-/// What one server of a [`RedLock`](crate::RedLock) answered.
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Closed(reason) => write!(f, "the client is closed: {reason}"),
+            Self::Config(message) => write!(f, "invalid configuration: {message}"),
+            Self::Interrupted => f.write_str("the wait was interrupted"),
+            Self::Lost(reason) => write!(f, "lock lost: {reason}"),
+            Self::NoQuorum(answers) => write!(
+                f,
+                "no quorum among {} servers{}",
+                answers.len(),
+                each(answers)
+            ),
+            Self::Protocol(message) => write!(f, "unexpected data or reply: {message}"),
+            Self::Refused(refusal) => write!(f, "{refusal}"),
+            Self::Timeout(timeout) => write!(
+                f,
+                "timed out after {timeout:?} without a reply; the request may have been executed"
+            ),
+            Self::Unavailable { message, .. } => write!(f, "store unavailable: {message}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    /// Returns the first underlying error that the message does not already include.
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        let Self::Unavailable {
+            message, source, ..
+        } = self
+        else {
+            return None;
+        };
+        let mut cause: &(dyn std::error::Error + 'static) = source.as_ref()?;
+        while message.contains(&cause.to_string()) {
+            cause = cause.source()?;
+        }
+        Some(cause)
+    }
+}
+
+/// The result of a [`RedLock`](crate::RedLock) request on one server.
+#[doc(alias = "NodeResult", alias = "vote")]
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It gave the lock, and that counts.
-    #[error("it gave the lock")]
+    /// The server granted the lock, and the grant counts toward the quorum.
+    #[doc(alias = "granted")]
+    #[error("granted the lock")]
     Given,
-    /// Nobody has the lock there.
-    #[error("nobody has the lock")]
+    /// The lock is not held on this server.
+    #[error("the lock is free")]
     Free,
-    /// Somebody else has the lock there.
-    #[error("somebody has the lock")]
+    /// The lock has another holder on this server.
+    #[error("the lock is already held")]
     Busy,
-    /// It gave the lock, but has not been up for long enough to know that nobody else has it. It
-    /// counts after this time.
-    #[error("it may have forgotten who has the lock; it counts in {0:.1?}")]
+    /// The server granted the lock, but the grant does not count toward the quorum.
+    ///
+    /// The server started recently, so it may have lost a lock that is still held. Its grants count
+    /// again after the given duration.
+    #[doc(alias = "restarted", alias = "quarantine")]
+    #[error("started recently and may have lost locks; counts toward the quorum in {0:.1?}")]
     Forgetful(std::time::Duration),
-    /// It could not be asked, or has refused.
+    /// The server was unreachable or rejected the request.
     #[error("{0}")]
     Failed(Error),
-    /// It has not answered in time.
-    #[error("it was silent")]
+    /// The server did not reply within the per-node timeout.
+    #[doc(alias = "TimedOut")]
+    #[error("timed out")]
     Silent,
 }
 
 /// One line for each answer.
 fn each(answers: &[Answer]) -> String {
     let numbered = answers.iter().enumerate();
-    let line = |(at, answer): (usize, &Answer)| format!("\n  {}: {answer}", at + 1);
+    let line = |(at, answer): (usize, &Answer)| format!("\n  server {}: {answer}", at + 1);
     numbered.map(line).collect()
 }
 
-/// Why a server refused.
+/// The reason why a request or connection was rejected.
+#[doc(alias = "rejection")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
     /// The user name or password is wrong or missing.
-    #[error("authentication: {0}")]
+    #[doc(alias = "NOAUTH", alias = "WRONGPASS")]
+    #[error("authentication failed: {0}")]
     Auth(String),
-    /// The user lacks a right that the command needs.
-    #[error("permission: {0}")]
+    /// The user lacks a required permission, such as ACL access to a command, key or channel.
+    #[doc(alias = "NOPERM", alias = "ACL")]
+    #[error("permission denied: {0}")]
     Permission(String),
     /// The server is a replica, or was demoted to one.
     #[error("the server is read-only: {0}")]
     ReadOnly(String),
-    /// The server is at its memory limit.
+    /// The server has reached its `maxmemory` limit.
+    #[doc(alias = "OOM")]
     #[error("the server is out of memory: {0}")]
     OutOfMemory(String),
-    /// The server cannot run scripts.
-    #[error("scripts are disabled: {0}")]
+    /// Lua scripting or another required command is disabled or unsupported on the server.
+    #[error("a required command is disabled on the server: {0}")]
     ScriptsDisabled(String),
-    /// No TLS with this server: a certificate, its name or its time, or a server without TLS.
-    #[error("TLS: {0}")]
+    /// The TLS handshake failed.
+    ///
+    /// Typically a certificate is untrusted, expired or issued for another host name, or the port
+    /// does not use TLS.
+    #[error("TLS handshake failed: {0}")]
     Tls(String),
 }
 
 impl Error {
-    /// Whether the same call may succeed later without a change of settings or rights.
+    /// Returns `true` if a retry may succeed without changes to configuration or permissions.
+    ///
+    /// Before retrying an operation that is not idempotent, such as incrementing a counter, check
+    /// [`outcome_is_unknown`](Self::outcome_is_unknown).
+    #[doc(alias = "is_transient")]
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -138,10 +208,10 @@ impl Error {
         }
     }
 
-    /// Whether the command may have run although the call failed, at the last try or before.
+    /// Returns `true` if the request, or an earlier attempt at it, may have been executed.
     ///
-    /// A refusal that lasts, as of a password, says false: what an earlier try may have left is
-    /// given back in the background.
+    /// Returns `false` for a permanent rejection, such as a wrong password. In that case, anything
+    /// that an earlier attempt may have acquired is released in the background.
     #[must_use]
     pub fn outcome_is_unknown(&self) -> bool {
         match self {

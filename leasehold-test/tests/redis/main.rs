@@ -11,6 +11,7 @@ mod connections;
 mod damaged_keys;
 mod doctor;
 mod errands;
+mod error_messages;
 mod fair;
 mod fencing;
 mod golden;

@@ -266,7 +266,7 @@ impl<'a> Acquisition<'a> {
                 drop(asking);
                 let Some(grant) = granted else {
                     drop(opening);
-                    let why = "the store answers more slowly than the lease lasts";
+                    let why = "the lease expired before the reply arrived; use a longer lease";
                     return self.failed(asked, Error::unavailable(why), turn).await;
                 };
                 if let Some(turn) = turn {

@@ -29,7 +29,10 @@ impl Core {
             return Err(Error::Lost(reason));
         }
         if !shared.watch_new(&hold) {
-            return Err(Error::config("this client has that hold already"));
+            return Err(Error::config(format!(
+                "this client already has a guard for hold {} of {:?}",
+                hold.claim.id, request.name
+            )));
         }
         // After that, so that a close either finds the hold watched or is seen here.
         if let Err(closed) = shared.life.check() {
@@ -41,7 +44,10 @@ impl Core {
 
     /// The term that the hold has from now on.
     async fn adopted_term(&self, request: &Request, id: &HoldId) -> Result<LeaseTerm> {
-        let gone = Error::Lost("the store does not have it");
+        let gone = Error::Lost(
+            "the hold ID does not hold this lock (it expired, was released, or belongs to another \
+             lock)",
+        );
         let (name, term) = (request.name.clone(), request.term);
         if matches!(request.kind, Kind::Mutex | Kind::Fair) {
             // A read hold looks the same, and its release would take the other readers along.

@@ -156,12 +156,12 @@ async fn attend_some(shared: &Shared, op: fair::Attend, until: Moment) {
         }
         Outcome::Refused(error) if !error.is_retryable() => {
             // Nobody puts the queue right, or tells whose turn it is: each has to look for itself.
-            tracing::warn!(lock = name.as_str(), %error, "a sign of life was refused");
+            tracing::warn!(lock = name.as_str(), %error, "fair lock waiter heartbeat rejected");
             op.holds.iter().for_each(wake);
         }
         Outcome::Refused(error) | Outcome::Unknown(error) => {
             // The next one is as good, unless there is none in time: then the place is lost.
-            tracing::debug!(lock = name.as_str(), %error, "a sign of life was not taken");
+            tracing::debug!(lock = name.as_str(), %error, "fair lock waiter heartbeat failed");
         }
     }
 }

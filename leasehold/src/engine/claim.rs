@@ -300,7 +300,11 @@ impl Claim {
     /// Says so if waiters were not told of its release.
     pub(crate) fn freed(&self, announced: bool) {
         if !announced {
-            tracing::warn!(lock = self.name.as_str(), "waiters were not told");
+            tracing::warn!(
+                lock = self.name.as_str(),
+                "cannot publish the release notification, so waiters may be delayed; check the \
+                 user's ACL permissions for pub/sub"
+            );
         }
     }
 

@@ -112,7 +112,7 @@ impl Hold {
         self.with(|inner, now| inner.tracker.ended(now))
             .map(|end| match end {
                 End::Lost(reason) => reason,
-                End::Released => "it was given back",
+                End::Released => "it was already released",
             })
     }
 

@@ -100,29 +100,21 @@ fn describe() {
     metrics::describe_histogram!(
         WAIT,
         Unit::Seconds,
-        "How long a call that takes a lock took, by its outcome"
+        "Duration of lock acquisition calls, by outcome"
     );
-    metrics::describe_gauge!(WAITERS, Unit::Count, "Calls that wait for a lock");
-    metrics::describe_gauge!(
-        HOLDS,
-        Unit::Count,
-        "Holds that are neither lost nor given back"
-    );
+    metrics::describe_gauge!(WAITERS, Unit::Count, "Calls currently waiting for a lock");
+    metrics::describe_gauge!(HOLDS, Unit::Count, "Locks currently held");
     metrics::describe_histogram!(
         MARGIN,
         Unit::Seconds,
-        "What was left of a lease when its renewal was confirmed"
+        "Time remaining on a lease when its renewal was confirmed"
     );
-    metrics::describe_counter!(LOSSES, Unit::Count, "Holds that were lost, by the reason");
-    metrics::describe_counter!(WAKES, Unit::Count, "Waiters that were woken, by the cause");
+    metrics::describe_counter!(LOSSES, Unit::Count, "Locks lost, by reason");
+    metrics::describe_counter!(WAKES, Unit::Count, "Waiter wakeups, by cause");
     metrics::describe_counter!(
         VOTES,
         Unit::Count,
-        "What the servers of a RedLock answered, by their numbers"
+        "Results of RedLock acquire requests, by server"
     );
-    metrics::describe_counter!(
-        RECONNECTS,
-        Unit::Count,
-        "Connections that were made again, by what they are for"
-    );
+    metrics::describe_counter!(RECONNECTS, Unit::Count, "Reconnections, by connection type");
 }

@@ -264,7 +264,7 @@ impl Observer {
             holds,
             error,
             store,
-            "renewal got no definite answer"
+            "lease renewal was not confirmed"
         );
     }
 
@@ -279,7 +279,7 @@ impl Observer {
             hold = claim.id.as_str(),
             store = self.store,
             reason = loss.word(),
-            "the hold was lost: {reason}"
+            "lock lost: {reason}"
         );
     }
 

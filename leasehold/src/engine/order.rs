@@ -30,7 +30,7 @@ impl Core {
         });
         match self.shared.clock.limit(limit, told).await {
             Some(Ok(result)) => result,
-            Some(Err(_)) => Err(Error::Closed("the runtime that made it has ended")),
+            Some(Err(_)) => Err(Error::Closed("the runtime that created it has shut down")),
             None => Err(Error::Timeout(self.shared.limits.call)),
         }
     }

@@ -280,7 +280,8 @@ async fn step(shared: &Shared, tenure: &Tenure, ttl: Duration) -> bool {
     };
     if let Err(error) = &paid {
         let lock = tenure.hold.claim.name.as_str();
-        tracing::warn!(lock, %error, "a hold count stays too high until its last release");
+        tracing::warn!(lock, %error,
+            "cannot decrement the reentrancy count; the final release will clear it");
     }
     paid.is_ok()
 }
@@ -304,7 +305,8 @@ async fn release(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
             Outcome::Done(_) => return true,
             Outcome::Refused(Error::Closed(_)) => return false,
             Outcome::Refused(error) if !error.is_retryable() => {
-                tracing::warn!(lock = claim.name.as_str(), %error, "a release was refused");
+                tracing::warn!(lock = claim.name.as_str(), %error,
+                    "release rejected; the lock may stay held until its lease expires");
                 return false;
             }
             Outcome::Refused(error) | Outcome::Unknown(error) => error,

@@ -12,6 +12,7 @@ use super::chance::jitter;
 use super::{Core, Hold, Shared};
 use crate::error::{Error, Result};
 use crate::model::Moment;
+use crate::model::lease::NOT_IN_STORE;
 use crate::op::Operation;
 use crate::op::mutex::Released;
 use crate::planted::{Fault, planted};
@@ -195,7 +196,7 @@ impl Shared {
                 // The first try may have freed it, and it was sent while the lease was valid.
                 Outcome::Done(Released::Gone) if release.may_be_free => return Ok(()),
                 Outcome::Done(Released::Gone | Released::StillHeld) => {
-                    return Err(Error::Lost("the store no longer had it"));
+                    return Err(Error::Lost(NOT_IN_STORE));
                 }
                 Outcome::Refused(error) if !error.is_retryable() => return Err(error),
                 Outcome::Refused(error) => error,

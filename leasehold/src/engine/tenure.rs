@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::{Core, Hold, Kind, Shared};
 use crate::error::{Error, Result};
+use crate::model::lease::NOT_IN_STORE;
 use crate::model::{HoldId, LeaseTerm, Moment, Name, Owner};
 use crate::op::mutex::{Acquired, Released};
 use crate::op::renew::Renewal;
@@ -223,7 +224,7 @@ impl Tenure {
         }
         match self.hold.claim.count(&shared.store, until).await {
             Outcome::Done(0) => {
-                self.hold.lose("the store no longer had it");
+                self.hold.lose(NOT_IN_STORE);
                 Outcome::Done(false)
             }
             Outcome::Done(count) => {
@@ -426,9 +427,9 @@ impl Drop for Stake {
 }
 
 fn unanswered() -> Error {
-    Error::unavailable("an earlier step of this owner has no answer yet")
+    Error::unavailable("an earlier request by this owner is still waiting for a reply")
 }
 
 fn unsteady() -> Error {
-    Error::protocol("somebody else changes the count of this hold")
+    Error::protocol("another client is changing the reentrancy count of this lock")
 }

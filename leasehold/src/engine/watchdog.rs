@@ -11,6 +11,7 @@ use tracing::{Instrument, Span};
 
 use super::{Hold, Kind, Shared, presence};
 use crate::error::Error;
+use crate::model::lease::MISSING_AT_RENEWAL;
 use crate::model::{Moment, Ttl};
 use crate::op::renew::Renewal;
 use crate::planted::{Fault, planted};
@@ -264,7 +265,7 @@ struct Ended(Arc<Shared>);
 
 impl Drop for Ended {
     fn drop(&mut self) {
-        self.0.life.end("the runtime that made it has ended");
+        self.0.life.end("the runtime that created it has shut down");
     }
 }
 
@@ -315,7 +316,7 @@ async fn renew(shared: Arc<Shared>, kind: Kind, holds: Vec<Arc<Hold>>, span: Spa
     let errors = match send_batch(&shared, kind, &holds).await {
         Ok(()) => vec![],
         Err(failure) if failure.rejected && holds.len() > 1 => {
-            tracing::debug!(error = %failure.error, "retrying a rejected batch hold by hold");
+            tracing::debug!(error = %failure.error, "batch renewal rejected; retrying each lock");
             let singles = holds.chunks(1).map(|hold| renew_alone(&shared, kind, hold));
             join_all(singles).await.into_iter().flatten().collect()
         }
@@ -398,13 +399,13 @@ async fn send_batch(shared: &Shared, kind: Kind, holds: &[Arc<Hold>]) -> Result<
                     }
                     hold.confirmed(asked, ttl);
                 } else {
-                    hold.lose("the store no longer has it");
+                    hold.lose(MISSING_AT_RENEWAL);
                 }
             }
             return Ok(());
         }
         Outcome::Done(_) => (
-            Error::protocol("a renewal's reply is of another length"),
+            Error::protocol("the renewal reply does not have one result per lock"),
             false,
         ),
         Outcome::Refused(error)

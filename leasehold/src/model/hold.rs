@@ -73,17 +73,19 @@ impl ClientId {
 /// How many permits one hold may have. Each is an entry of its own at the store.
 pub(crate) const MOST_PERMITS: u16 = 1000;
 
-/// The identity of one hold, as it stands on the wire: `uuid:digits`.
+/// The unique ID of a hold, which is one acquisition of a lock.
 ///
-/// That of a [`Permit`](crate::Permit) is 32 hexadecimal digits; of several at once, those of the
-/// first one, an `x`, and how many there are.
+/// The ID of a lock's hold has the form `uuid:number`. The ID of a [`Permit`](crate::Permit) is 32
+/// hexadecimal digits. Permits that were acquired together share one ID: that of the first permit,
+/// followed by `x` and the count.
 ///
-/// Every acquisition gets a fresh one. It is no secret, but whoever shows it may release the hold.
+/// A hold ID is not a secret, but any client that knows it can release the hold.
+#[doc(alias = "LockId", alias = "permitId")]
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct HoldId(Arc<str>);
 
 impl HoldId {
-    /// The text as it stands on the wire.
+    /// Returns the ID as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -135,14 +137,14 @@ impl fmt::Display for ClientId {
 impl FromStr for HoldId {
     type Err = Error;
 
-    /// Reads `uuid:digits`, or the identity of permits.
+    /// Parses `uuid:number` or a permit ID. Returns [`Error::Config`] for any other string.
     fn from_str(text: &str) -> Result<Self> {
         let hold = Self(text.into());
         if Self::is_of_lock(text) || hold.permits().is_some() {
             return Ok(hold);
         }
         Err(Error::config(format!(
-            "{text:?} is no hold id: expected uuid:digits, or 32 hexadecimal digits of a permit"
+            "{text:?} is not a hold ID: expected uuid:number, or 32 hex digits for a permit"
         )))
     }
 }

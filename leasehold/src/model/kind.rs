@@ -2,26 +2,26 @@
 
 use std::fmt;
 
-/// What stands under a name, as far as that can be told from the store.
+/// The kind of object stored under a name, as inferred from its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum LockKind {
-    /// A reentrant lock; or a fair one, for which nobody waits.
+    /// A mutex in the hash format. A fair mutex without waiters is also reported as this kind.
     Mutex,
-    /// A fair lock with a line of those who wait.
+    /// A fair mutex with at least one queued waiter.
     Fair,
     /// A read-write lock.
     ReadWrite,
     /// A lock in the [plain format](crate::Wire::Plain).
     Plain,
-    /// A semaphore of which somebody has a permit with a lease.
+    /// A [`PermitSemaphore`](crate::PermitSemaphore) with at least one acquired permit.
     Permits,
-    /// A number: a semaphore, a latch or a counter. The store has no more of any of them.
+    /// A semaphore, latch or counter. All are stored as a number, so they are indistinguishable.
     Number,
 }
 
 impl LockKind {
-    /// One word for it.
+    /// Returns the name of the kind, such as `"mutex"` or `"read-write"`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

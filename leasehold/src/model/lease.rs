@@ -4,18 +4,21 @@ use std::time::Duration;
 
 use super::{Moment, Ttl};
 
-/// How much a holder may rely on its hold.
+/// The state of a lock's lease, as known to the client that acquired it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum LeaseState {
-    /// The last answer said held, and the lease has not run out.
+    /// The store's latest reply confirmed the lock, and the lease has not expired.
     Held,
-    /// The lease has not run out, but an answer is missing, a renewal is overdue, or the
-    /// connection was replaced since the last definite answer.
+    /// The lease has not expired, but the client cannot currently confirm that it holds the lock.
+    ///
+    /// A reply is missing, a renewal is overdue, or the client has reconnected since the last
+    /// confirmation.
     Uncertain,
-    /// The store said that the hold is gone, or the lease ran out. It never comes back.
+    /// The lease expired, or the store reported that the lock is no longer held. This is final.
+    #[doc(alias = "expired")]
     Lost,
-    /// This client gave the hold back. That is no loss, but nothing is held any more.
+    /// This client released the lock.
     Released,
 }
 
@@ -55,10 +58,18 @@ impl LeaseTerm {
     }
 }
 
-/// Why a hold is lost whose lease ran out.
-pub(crate) const RAN_OUT: &str = "its lease ran out";
-/// Why a hold is lost whose client was closed.
-pub(crate) const CLIENT_CLOSED: &str = "its client was closed";
+/// The loss reason when the store no longer has a hold.
+pub(crate) const NOT_IN_STORE: &str = "it is no longer in the store (typical causes: a \
+    force-unlock, a deleted or evicted key, or a server restart or failover)";
+/// Like [`NOT_IN_STORE`], when the watchdog detects the loss.
+pub(crate) const MISSING_AT_RENEWAL: &str = "the watchdog found it missing from the store \
+    (typical causes: a force-unlock, a deleted or evicted key, or a server restart or failover)";
+/// The loss reason when a lease expires.
+pub(crate) const RAN_OUT: &str = "the lease expired (typical causes: the work outlasted a \
+    fixed lease or the maximum hold time, or a server outage, blocked runtime or paused process \
+    prevented renewal)";
+/// The loss reason when the client is closed.
+pub(crate) const CLIENT_CLOSED: &str = "the client was closed";
 
 /// What a client knows of one lease. Pure: the caller tells the time.
 #[derive(Clone, Debug)]

@@ -22,14 +22,14 @@ impl Name {
     /// with an opening brace keeps its own tag, so that tag must be usable.
     pub(crate) fn new(text: &str) -> Result<Self> {
         if text.is_empty() {
-            return Err(Error::config("the name is empty"));
+            return Err(Error::config("the name must not be empty"));
         }
         match (text.find('{'), text.contains('}')) {
             (None, false) => Ok(Self(text.into())),
             (Some(open), _) if tag_after(text, open).is_some() => Ok(Self(text.into())),
             _ => Err(Error::config(format!(
-                "the braces of the name {text:?} break its slot: \
-                 use none, or one tag such as a{{b}}c"
+                "the name {text:?} has an empty or unbalanced hash tag; remove the braces, or use \
+                 one tag as in a{{b}}c"
             ))),
         }
     }

@@ -5,13 +5,17 @@ use std::num::NonZeroU64;
 
 use super::{ClientId, HoldId};
 
-/// Who may enter a lock again: everybody who shows it. From [`Client::owner`].
+/// An identity for reentrant locking, created by [`Client::owner`].
 ///
-/// It belongs to the client that made it; a handle of another client refuses it as
-/// [`Error::Config`]. Clones are the same owner. It keeps nothing alive and holds nothing itself.
+/// Handles that share an owner can re-enter each other's locks, as code on one thread can in
+/// Redisson. Clones represent the same owner. An `Owner` holds no lock itself and does not keep its
+/// client alive.
+///
+/// Using it with a handle from another client returns [`Error::Config`].
 ///
 /// [`Client::owner`]: crate::Client::owner
 /// [`Error::Config`]: crate::Error::Config
+#[doc(alias = "threadId", alias = "reentrant")]
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Owner {
     client: ClientId,
@@ -36,7 +40,9 @@ impl fmt::Debug for Owner {
     }
 }
 
-/// What a lock can be asked about: a [`HoldId`] or an [`Owner`]. Nothing else implements it.
+/// Identifies a holder when querying a lock: either a [`HoldId`] or an [`Owner`].
+///
+/// This trait is sealed and cannot be implemented outside this crate.
 pub trait Identity: Named {}
 
 impl Identity for HoldId {}

@@ -20,7 +20,11 @@ impl Stay {
         let millis = u32::try_from(longest.as_millis()).ok();
         let millis = millis.filter(|_| range.contains(&longest));
         let millis = millis.and_then(NonZeroU32::new).map(Self);
-        millis.ok_or_else(|| Error::config("a place is kept for 150 ms to an hour"))
+        millis.ok_or_else(|| {
+            Error::config(format!(
+                "`keep_place` must be between 150ms and 1 hour, got {longest:?}"
+            ))
+        })
     }
 
     pub(crate) const fn as_duration(self) -> Duration {

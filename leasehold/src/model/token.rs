@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-/// The number of a fenced hold: higher than that of every fenced hold of the same lock before it.
+/// A fencing token: a number that increases with every fenced acquisition of a lock.
 ///
-/// Pass it along with each write, and let the resource refuse a write whose token is lower than
-/// one that it has seen. [`manual::fencing`](crate::manual::fencing) has recipes.
+/// Send the token with each write, and have the protected resource reject any token lower than the
+/// highest it has seen. See [`manual::fencing`](crate::manual::fencing) for examples.
 ///
 /// # Examples
 ///
@@ -13,7 +13,7 @@ use std::fmt;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let mutex = client.mutex("orders:42").fenced();
+/// let mutex = client.mutex("lock:orders:42").fenced();
 /// let guard = mutex.lock().await?;
 /// let first = guard.token().unwrap();
 /// guard.release().await?;
@@ -22,17 +22,18 @@ use std::fmt;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "FencingToken")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Token(u64);
 
 impl Token {
-    /// A token of this number, as read back from where it was kept.
+    /// Creates a token from a number, such as one read from a database.
     #[must_use]
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    /// The number. Tokens of a server fit into an `i64`.
+    /// Returns the token as a number. Tokens issued by Redis always fit in an `i64`.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0

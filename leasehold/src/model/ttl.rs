@@ -20,27 +20,18 @@ impl Ttl {
 
     /// A lease that is not renewed.
     pub(crate) fn fixed(duration: Duration) -> Result<Self> {
-        Self::within("the lease", duration, Self::SHORTEST)
+        Self::within("a fixed lease or expiry", duration, Self::SHORTEST)
     }
 
     /// A lease that is renewed every third of it.
     pub(crate) fn renewed(duration: Duration) -> Result<Self> {
-        Self::within(
-            "the TTL of a renewed lease",
-            duration,
-            Self::SHORTEST_RENEWED,
-        )
+        Self::within("`ttl`", duration, Self::SHORTEST_RENEWED)
     }
 
     fn within(what: &str, duration: Duration, shortest: Duration) -> Result<Self> {
-        if duration < shortest {
+        if !(shortest..=Self::LONGEST).contains(&duration) {
             return Err(Error::config(format!(
-                "{what} is {duration:?}; the least is {shortest:?}"
-            )));
-        }
-        if duration > Self::LONGEST {
-            return Err(Error::config(format!(
-                "{what} is longer than a hundred years"
+                "{what} must be between {shortest:?} and 100 years, got {duration:?}"
             )));
         }
         let whole = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// How a waiter learns that a lock may be free.
+/// The strategy for waiting until a lock is free.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Wait {
-    /// Sleep until a release is announced, or the holder's lease has run out. The default.
+    /// Waits for a release notification, or for the holder's lease to expire. This is the default.
+    #[doc(alias = "pubsub")]
     #[default]
     Notify,
-    /// Ask again and again, with pauses: the spin lock. For holders that announce nothing.
+    /// Polls with the given backoff. Use this if holders do not publish release notifications.
+    #[doc(alias = "spin", alias = "getSpinLock", alias = "RedissonSpinLock")]
     Poll(Backoff),
 }
 
@@ -25,7 +27,10 @@ impl Wait {
     }
 }
 
-/// The pauses between two tries of a polling waiter.
+/// The delay between attempts to acquire a lock with [`Wait::Poll`].
+///
+/// Delays must be greater than zero and at most one hour. Acquiring a lock with an invalid backoff
+/// returns [`Error::Config`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Backoff {
     first: Duration,
@@ -34,7 +39,11 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Pauses that grow from `first` by `factor` up to `most`, each with jitter of up to a half.
+    /// Creates a backoff that starts at `first` and is multiplied by `factor` up to `most`.
+    ///
+    /// Random jitter shortens each delay by up to half, unless `first` equals `most`. `first` must
+    /// not exceed `most`, and `factor` must be at least 1.
+    #[doc(alias = "ExponentialBackOff")]
     #[must_use]
     pub const fn exponential(first: Duration, most: Duration, factor: u32) -> Self {
         Self {
@@ -44,7 +53,8 @@ impl Backoff {
         }
     }
 
-    /// The same pause each time, without jitter.
+    /// Creates a backoff with a constant delay and no jitter.
+    #[doc(alias = "ConstantBackOff")]
     #[must_use]
     pub const fn constant(pause: Duration) -> Self {
         Self {
@@ -55,13 +65,23 @@ impl Backoff {
     }
 
     pub(crate) fn check(&self) -> Result<()> {
-        let usable = !self.first.is_zero() && self.first <= self.most && self.factor > 0;
-        if usable && self.most <= Duration::from_secs(3600) {
+        let Self {
+            first,
+            most,
+            factor,
+        } = *self;
+        let problem = if first.is_zero() {
+            "delay must be greater than zero".to_owned()
+        } else if first > most {
+            format!("initial delay ({first:?}) must not exceed its maximum delay ({most:?})")
+        } else if most > Duration::from_secs(3600) {
+            format!("delay must be at most 1 hour, got {most:?}")
+        } else if factor == 0 {
+            "factor must be at least 1, got 0".to_owned()
+        } else {
             return Ok(());
-        }
-        Err(Error::config(
-            "a back-off needs 0 < first <= most <= 1 h and a factor of at least 1",
-        ))
+        };
+        Err(Error::config(format!("the polling backoff's {problem}")))
     }
 
     /// No pause is longer.
@@ -85,7 +105,7 @@ impl Backoff {
 }
 
 impl Default for Backoff {
-    /// From 1 ms, doubled up to 128 ms, as Redisson's spin lock.
+    /// Returns a backoff that doubles from 1 ms to 128 ms, like Redisson's spin lock.
     fn default() -> Self {
         Self::exponential(Duration::from_millis(1), Duration::from_millis(128), 2)
     }

@@ -1,19 +1,22 @@
 //! Formats in which a lock is kept.
 
-/// How a mutex is kept at the store, and so with whom it is shared.
+/// The key format of a mutex, which determines the libraries that it interoperates with.
 ///
-/// One name has one format. Who uses the other one on it gets
-/// [`Error::Protocol`](crate::Error::Protocol), and changes nothing.
+/// All clients must use the same format for a given name. An operation on a key in the other format
+/// returns [`Error::Protocol`](crate::Error::Protocol) and leaves the key unchanged.
+#[doc(alias = "KeyFormat")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub enum Wire {
-    /// A hash with the hold and its count, as Redisson keeps it. The default.
+    /// A hash that maps the hold ID to its reentrancy count, as in Redisson. This is the default.
+    #[doc(alias = "hash")]
     #[default]
     Redisson,
-    /// A string with the holder's token, as `SET name token NX PX ttl` makes it: the format of
-    /// redsync, node-redlock, redis-py's `Lock`, redislock and many others.
+    /// A string that identifies the holder, as written by `SET name value NX PX ttl`.
     ///
-    /// Such holders do not announce a release, so waiters also ask again and again, with pauses
-    /// from 20 up to 250 ms. On a server it needs Redis 6.2 or newer, or Valkey.
+    /// This is the format of redsync, node-redlock, redis-py's `Lock`, redislock and many others.
+    /// Those libraries do not publish release notifications, so waiters also poll, with a backoff
+    /// from 20 ms to 250 ms. Requires Redis 6.2 or later, or Valkey, when used with a server.
+    #[doc(alias = "SETNX")]
     Plain,
 }

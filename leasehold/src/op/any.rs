@@ -235,7 +235,9 @@ impl Operation for Inspect {
             key,
         ] = reply.as_slice()
         else {
-            return Err(Error::protocol(format!("the look replied {reply:?}")));
+            return Err(Error::protocol(format!(
+                "the inspect script returned {reply:?}"
+            )));
         };
         let maybe = |raw: &Raw| match raw {
             Raw::Nil => Ok(None),
@@ -304,7 +306,9 @@ fn is_number(text: &str) -> bool {
 fn items(raw: &Raw) -> Result<&[Raw]> {
     match raw {
         Raw::List(items) => Ok(items),
-        other => Err(Error::protocol(format!("the look replied {other:?}"))),
+        other => Err(Error::protocol(format!(
+            "the inspect script returned {other:?}"
+        ))),
     }
 }
 

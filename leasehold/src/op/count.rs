@@ -72,7 +72,7 @@ pub(super) fn millis() -> u64 {
 
 /// Parses an integer in a reply. The operation has already validated it.
 pub(super) fn whole(text: &str) -> Result<i64> {
-    check::integer(text).ok_or_else(|| Error::protocol("a script replied with an invalid integer"))
+    check::integer(text).ok_or_else(|| Error::protocol("a script returned an invalid integer"))
 }
 
 /// Parses the stored result of a request that replies with the previous count, if there was one.

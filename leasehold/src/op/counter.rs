@@ -68,7 +68,7 @@ fn float(text: &str) -> Result<f64> {
         .ok()
         .filter(|_| text.len() <= MAX_FLOAT_LEN);
     let number = number.filter(|number| number.is_finite() && begins && text.chars().all(form));
-    number.ok_or_else(|| Error::protocol("a script replied with an invalid number"))
+    number.ok_or_else(|| Error::protocol("a script returned an invalid number"))
 }
 
 /// A number as others read it: without an exponent, in as many digits as it needs.

@@ -180,12 +180,13 @@ impl Raw {
 }
 
 fn unexpected(raw: &Raw) -> Error {
-    Error::protocol(format!("a script replied {raw:?}"))
+    Error::protocol(format!("a script returned {raw:?}"))
 }
 
 /// The error for a key that holds something else than the lock looked for.
 pub(crate) fn wrong_type(key: &str) -> Error {
     Error::protocol(format!(
-        "the key {key:?} is of another type, so it is no lock of this kind"
+        "the key {key:?} has the wrong type: it stores application data or another kind of lock; \
+         use another name, or the matching lock kind and key format"
     ))
 }

@@ -51,7 +51,9 @@ impl Operation for Acquire {
                     usize::try_from(number.int()?).unwrap_or(usize::MAX),
                     left.int()?,
                 )),
-                _ => Err(Error::protocol("a list of two was expected")),
+                _ => Err(Error::protocol(
+                    "the multi-lock script did not return a two-element array",
+                )),
             },
         }
     }

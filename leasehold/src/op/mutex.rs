@@ -180,7 +180,9 @@ impl Operation for Release {
             1 => Ok(Released::Freed { announced: true }),
             0 => Ok(Released::StillHeld),
             GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!("the release replied {other}"))),
+            other => Err(Error::protocol(format!(
+                "the release script returned {other}"
+            ))),
         }
     }
 
@@ -247,7 +249,9 @@ impl Operation for ForceUnlock {
         match raw.int()? {
             1 | 2 => Ok(true),
             0 => Ok(false),
-            other => Err(Error::protocol(format!("the force-unlock replied {other}"))),
+            other => Err(Error::protocol(format!(
+                "the force-unlock script returned {other}"
+            ))),
         }
     }
 
@@ -325,7 +329,7 @@ impl Operation for Inspect {
         let (pttl, fields) = match raw.list()?.as_slice() {
             [pttl] => (pttl.int()?, vec![]),
             [pttl, field, count] => (pttl.int()?, vec![(field.text()?, count.text()?)]),
-            other => return Err(Error::protocol(format!("a script replied {other:?}"))),
+            other => return Err(Error::protocol(format!("a script returned {other:?}"))),
         };
         Ok(Inspected { pttl, fields })
     }

@@ -281,7 +281,9 @@ impl Operation for Release {
             2 => Ok(Released::Freed { announced: false }),
             1 => Ok(Released::Freed { announced: true }),
             GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!("the release replied {other}"))),
+            other => Err(Error::protocol(format!(
+                "the release script returned {other}"
+            ))),
         }
     }
 

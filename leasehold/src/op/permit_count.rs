@@ -93,7 +93,9 @@ impl Operation for Inspect {
                 all,
                 left,
             }),
-            other => Err(Error::protocol(format!("the look replied {other:?}"))),
+            other => Err(Error::protocol(format!(
+                "the inspect script returned {other:?}"
+            ))),
         }
     }
 
@@ -169,7 +171,9 @@ fn done(raw: &Raw) -> Result<bool> {
     match raw.int()? {
         1 => Ok(true),
         0 => Ok(false),
-        other => Err(Error::protocol(format!("the semaphore replied {other}"))),
+        other => Err(Error::protocol(format!(
+            "the semaphore script returned {other}"
+        ))),
     }
 }
 

@@ -116,7 +116,9 @@ impl Operation for Release {
             2 => Ok(Released::Freed { announced: false }),
             1 => Ok(Released::Freed { announced: true }),
             GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!("the release replied {other}"))),
+            other => Err(Error::protocol(format!(
+                "the release script returned {other}"
+            ))),
         }
     }
 
@@ -268,7 +270,9 @@ impl Operation for Inspect {
         match raw.list()?.as_slice() {
             [Raw::Int(pttl)] => Ok(Inspected::of(*pttl, None)),
             [Raw::Int(pttl), Raw::Bytes(value)] => Ok(Inspected::of(*pttl, Some(value))),
-            other => Err(Error::protocol(format!("the look replied {other:?}"))),
+            other => Err(Error::protocol(format!(
+                "the inspect script returned {other:?}"
+            ))),
         }
     }
 

@@ -115,7 +115,9 @@ impl Operation for Undo {
             2 => Ok(Released::Freed { announced: false }),
             1 => Ok(Released::Freed { announced: true }),
             GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!("the undoing replied {other}"))),
+            other => Err(Error::protocol(format!(
+                "the rollback script returned {other}"
+            ))),
         }
     }
 

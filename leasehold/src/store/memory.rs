@@ -12,10 +12,10 @@ use crate::op::{Operation, State};
 use crate::planted::{Fault, planted};
 use crate::sync::{Mutex, MutexGuard, task};
 
-/// A store in this process, shared by every client that is made from it.
+/// An in-memory store, shared by all clients that are created from it or its clones.
 ///
-/// It runs on tokio's clock, so a test with a paused clock goes through a lease of thirty
-/// seconds in no time.
+/// It uses tokio's clock, so a test with paused time can expire a lease without waiting for it.
+#[doc(alias = "InMemory", alias = "mock")]
 #[derive(Clone, Debug)]
 pub struct Memory {
     shared: Arc<Shared>,
@@ -37,7 +37,7 @@ struct Listener {
 }
 
 impl Memory {
-    /// An empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         let (state, listeners) = (Mutex::default(), Mutex::default());

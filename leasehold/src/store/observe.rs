@@ -36,7 +36,7 @@ impl Connection {
             %server,
             connection,
             reason,
-            "lost the connection"
+            "connection lost"
         );
     }
 
@@ -48,7 +48,7 @@ impl Connection {
             %server,
             connection,
             %error,
-            "cannot connect, trying on"
+            "cannot connect; retrying"
         );
     }
 
@@ -59,7 +59,7 @@ impl Connection {
             target: TARGET,
             %server,
             connection,
-            "connected again"
+            "reconnected"
         );
         #[cfg(feature = "metrics")]
         metrics::counter!(RECONNECTS, "connection" => connection).increment(1);
@@ -72,7 +72,7 @@ pub(crate) const RECONNECTS: &str = "leasehold_reconnects_total";
 
 /// A sentinel cannot be asked or listened to. Others may do.
 pub(crate) fn sentinel_lost(sentinel: &impl Display, error: &Error) {
-    tracing::debug!(target: TARGET, %sentinel, %error, "lost a sentinel, trying on");
+    tracing::debug!(target: TARGET, %sentinel, %error, "sentinel connection failed; retrying");
 }
 
 /// A server did not answer, so the connection is given up.
@@ -81,7 +81,7 @@ pub(crate) fn silent(server: &impl Display) {
         name: "silent",
         target: TARGET,
         %server,
-        "the server is silent, connecting anew"
+        "server is unresponsive; reconnecting"
     );
 }
 

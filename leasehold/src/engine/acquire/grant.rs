@@ -26,7 +26,9 @@ impl Acquisition<'_> {
                 claim.along.push(arm(name)?);
             }
         }
-        self.claim.as_deref().ok_or(Error::Closed("no claim"))
+        self.claim.as_deref().ok_or(Error::Closed(
+            "internal error: the acquisition has no hold ID",
+        ))
     }
 
     /// The store said held: a hold, unless its lease has run out on the way.
@@ -65,7 +67,9 @@ impl Acquisition<'_> {
                 self.core.debts.leave_claim(*claim);
                 Ok(Attempt::Again)
             }
-            _ => Err(Error::protocol("a fresh hold was said to have been lost")),
+            _ => Err(Error::protocol(
+                "the store reported a new hold as already lost",
+            )),
         }
     }
 }

@@ -90,7 +90,8 @@ impl Cluster {
         events: Arc<dyn Events>,
     ) -> Result<Self> {
         let template = seeds.first().cloned();
-        let template = template.ok_or_else(|| Error::config("the URL names no server"))?;
+        let template =
+            template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
         let (slots, known) = look(seeds.clone(), limit).await?;
         let shared = Arc::new(Shared {
             template,
@@ -142,7 +143,7 @@ impl Cluster {
                     Ok(line) => return Ok(line),
                     Err(error) => error,
                 },
-                None => Error::unavailable(format!("no server of the cluster has slot {slot}")),
+                None => Error::unavailable(format!("no cluster node serves slot {slot}")),
             };
             if !down.is_retryable() || Clock::Boot.now() >= until {
                 return Err(down);
@@ -207,7 +208,7 @@ impl Cluster {
         let map = Arc::clone(&self.shared.map.borrow());
         match map.servers.get(at) {
             Some(server) => server.node.line(until).await,
-            None => Err(Error::unavailable("the cluster changes its servers")),
+            None => Err(Error::unavailable("the cluster topology is changing")),
         }
     }
 
@@ -298,7 +299,7 @@ impl Shared {
             if let Some(slots) = self.ask_all().await
                 && let Err(error) = self.adopt(|known| *known = slots, None)
             {
-                tracing::warn!(%error, "a server of the cluster cannot be used");
+                tracing::warn!(%error, "cannot use a cluster node");
             }
             let has_changed = !Arc::ptr_eq(&map, &self.map.borrow());
             pause = match has_changed {
@@ -450,13 +451,16 @@ fn read(replies: &[Value], asked: &Address) -> Result<Slots> {
             let error = error::judge(refused, "").error;
             Err(
                 match error::words(refused).contains("cluster support disabled") {
-                    true => Error::config("the server is none of a cluster: use redis:"),
+                    true => Error::config(format!(
+                        "{}:{} is not in cluster mode; use a redis:// URL",
+                        asked.host, asked.port
+                    )),
                     false => error,
                 },
             )
         }
         [nodes, slots, ..] => Ok(Slots::read(&text(nodes), &places(slots), asked)),
-        _ => Err(Error::protocol("CLUSTER NODES has no reply")),
+        _ => Err(Error::protocol("no reply to CLUSTER NODES")),
     }
 }
 
@@ -468,7 +472,7 @@ pub(super) async fn look(servers: Vec<Endpoint>, limit: Duration) -> Result<(Slo
             let (mut connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
             let end = Clock::Boot.now().after(limit);
             let answer = Clock::Boot.limit(end, ask(&mut connection.handle));
-            let silent = || Error::unavailable(format!("{server} is silent"));
+            let silent = || Error::unavailable(format!("{server} did not reply within {limit:?}"));
             let replies = answer.await.ok_or_else(silent)??;
             let asked = server.address().ok_or_else(silent)?;
             let kind = match replies.last() {
@@ -478,7 +482,7 @@ pub(super) async fn look(servers: Vec<Endpoint>, limit: Duration) -> Result<(Slo
             Ok((read(&replies, &asked)?, kind))
         });
     }
-    let mut last = Error::unavailable("no server of the cluster is known");
+    let mut last = Error::unavailable("no cluster nodes are known");
     while let Some(answer) = asking.join_next().await {
         match answer {
             Ok(Ok(answer)) => return Ok(answer),

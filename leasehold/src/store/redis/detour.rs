@@ -73,10 +73,10 @@ impl Place {
             }
             // As in a URL, a password may stand in it.
             _ if text.contains(['/', '@', '=']) => Err(Error::config(
-                "a URL cannot be mapped, only an address: host or host:port",
+                "`map_addresses` expects host or host:port, not a URL",
             )),
             _ => Err(Error::config(format!(
-                "the address {text:?} cannot be mapped: it must read host or host:port"
+                "`map_addresses` expects host or host:port, got {text:?}"
             ))),
         }
     }

@@ -97,6 +97,12 @@ const CODES: [&str; 12] = [
 pub(super) fn judge(error: &ServerError, key: &str) -> Verdict {
     let words = words(error);
     let lower = words.to_ascii_lowercase();
+    if lower.contains("unknown command") && lower.contains("sentinel") {
+        return Verdict::untouched(Error::config(
+            "the server is not a sentinel; list the sentinels in the URL (default port 26379), or \
+             use a redis:// URL",
+        ));
+    }
     if lower.contains("unknown command") || lower.contains("unknown subcommand") {
         return Verdict::untouched(Error::Refused(Refusal::ScriptsDisabled(words)));
     }
@@ -126,7 +132,7 @@ pub(super) fn judge(error: &ServerError, key: &str) -> Verdict {
             elsewhere: Elsewhere::read(&words),
             apart: words.starts_with("CROSSSLOT"),
             ..Verdict::untouched(Error::config(
-                "the server is one of a cluster: the URL must begin with redis-cluster:",
+                "the server is in cluster mode; use a redis-cluster:// URL",
             ))
         },
         "LOADING" | "MASTERDOWN" | "BUSY" | "TRYAGAIN" | "CLUSTERDOWN" | "NOREPLICAS"
@@ -163,8 +169,8 @@ pub(super) fn refused_connection(error: RedisError, server: &str, plain: bool) -
         return match judge(&error, "").error {
             // The server's words are about the handshake, which nobody wrote.
             Error::Refused(Refusal::Auth(words)) if words.starts_with("NOAUTH") => {
-                let words = "the server asks for a password, and none was given";
-                Error::Refused(Refusal::Auth(words.to_owned()))
+                let words = format!("{server} requires a password, but none was given");
+                Error::Refused(Refusal::Auth(words))
             }
             // Without the handshake's command nothing works, scripts or not.
             Error::Refused(Refusal::ScriptsDisabled(words)) => Error::protocol(words),
@@ -172,31 +178,31 @@ pub(super) fn refused_connection(error: RedisError, server: &str, plain: bool) -
         };
     }
     match error.kind() {
-        ErrorKind::AuthenticationFailed => {
-            Error::Refused(Refusal::Auth("the server refused the password".to_owned()))
-        }
-        ErrorKind::RESP3NotSupported => {
-            Error::protocol("the server is too old: it does not know RESP3")
-        }
+        ErrorKind::AuthenticationFailed => Error::Refused(Refusal::Auth(format!(
+            "{server} rejected the user name or password"
+        ))),
+        ErrorKind::RESP3NotSupported => Error::protocol(format!(
+            "{server} does not support RESP3: it is too old, or the HELLO command is disabled"
+        )),
         // The only setting that the handshake sends beside the log-in is the database number.
         ErrorKind::Server(_) => {
             let words = error.detail().unwrap_or("no reason given").to_owned();
             if words.contains("no permissions") {
                 Error::Refused(Refusal::Permission(words))
             } else {
-                Error::config(format!("the server refused the database number: {}", words))
+                Error::config(format!("{server} rejected the database number: {words}"))
             }
         }
         _ if error.is_connection_dropped() => {
             let tls = if plain {
-                "does it want rediss:, or "
+                "requires TLS (rediss://) or "
             } else {
                 ""
             };
             Error::Unavailable {
                 message: format!(
-                    "cannot connect to {server}: it closed the connection at log-in: {tls}has it \
-                     too many clients?"
+                    "cannot connect to {server}: the connection was closed during the handshake; \
+                     check that it is a Redis server, and whether it {tls}has too many clients"
                 ),
                 source: Some(Arc::new(error)),
                 outcome_unknown: false,
@@ -257,12 +263,12 @@ mod tests {
             ("OOM command not allowed", "out of memory"),
             (
                 "ERR unknown command 'EVALSHA', with args beginning with: 'a'",
-                "scripts are disabled",
+                "a required command is disabled",
             ),
-            ("WRONGTYPE Operation against a key", "another type"),
+            ("WRONGTYPE Operation against a key", "wrong type"),
             (
                 "ERR Error running script: @user_script: 5: WRONGTYPE Operation",
-                "another type",
+                "wrong type",
             ),
             ("LOADING Redis is loading", "unavailable"),
             ("ERR max number of clients reached", "unavailable"),

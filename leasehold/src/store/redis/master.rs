@@ -92,7 +92,7 @@ pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
         [(_, error), ..] if failed.iter().all(|(_, error)| !error.is_retryable()) => error.clone(),
         all => {
             let why: Vec<_> = all.iter().map(why).collect();
-            Error::unavailable(format!("no server is a master: {}", why.join("; ")))
+            Error::unavailable(format!("no master is reachable: {}", why.join("; ")))
         }
     })
 }
@@ -148,7 +148,9 @@ async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Resul
         .send_packed_commands(&hello, 0, hello.len())
         .await
         .map_err(|cause| {
-            Error::unavailable(format!("the connection broke in the handshake: {cause}"))
+            Error::unavailable(format!(
+                "the connection to {endpoint} was lost during the handshake: {cause}"
+            ))
         })?;
     check_role(replies.first())?;
     if let (Some(_), Some(reply)) = (record, replies.last()) {
@@ -161,7 +163,7 @@ async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Resul
 fn introduced(introduction: &Introduction, reply: Value) {
     match script::raw(reply).and_then(WriteRecord::parse) {
         Ok(since) => introduction.written(since),
-        Err(error) => tracing::debug!(%error, "no record of this client was written"),
+        Err(error) => tracing::debug!(%error, "cannot write the client record"),
     }
 }
 
@@ -189,10 +191,13 @@ fn check_role(reply: Option<&Value>) -> Result<()> {
     match role.as_str() {
         "master" => Ok(()),
         "slave" => Err(Error::Refused(Refusal::ReadOnly(
-            "the server is a replica".to_owned(),
+            "it is a replica; connect to the master".to_owned(),
         ))),
+        "sentinel" => Err(Error::protocol(
+            "the server is a sentinel, not a master; use a redis-sentinel://host:port/SERVICE URL",
+        )),
         other => Err(Error::protocol(format!(
-            "the server says that its role is {other:?}"
+            "expected a master, but ROLE returned {other:?}"
         ))),
     }
 }

@@ -180,7 +180,9 @@ impl RedisStore {
         let outcome = self.put(question, flight, until).await;
         match (outcome, said) {
             (Outcome::Done(()), Some(reply)) => Outcome::Done(reply),
-            (Outcome::Done(()), None) => Outcome::Refused(Error::protocol("a reply was not read")),
+            (Outcome::Done(()), None) => {
+                Outcome::Refused(Error::protocol("the reply was not parsed"))
+            }
             (Outcome::Refused(error), _) => Outcome::Refused(error),
             (Outcome::Unknown(error), _) => Outcome::Unknown(error),
         }
@@ -232,7 +234,7 @@ impl RedisStore {
             let at = match line {
                 Ok(line) if Clock::Boot.now() < until => line,
                 Ok(_) => {
-                    let late = Error::unavailable("no time was left to ask the server");
+                    let late = Error::unavailable("timed out before the request could be sent");
                     return Outcome::Refused(late);
                 }
                 Err(error) => return Outcome::Refused(error),
@@ -270,7 +272,10 @@ impl RedisStore {
                 return Outcome::Refused(refused.error);
             };
             if moves == MOVES {
-                let error = Error::unavailable("the servers of the cluster do not agree on a slot");
+                let error = Error::unavailable(
+                    "too many redirects: the cluster nodes disagree on which one serves the key's \
+                     slot",
+                );
                 return Outcome::Refused(error);
             }
             moves += 1;
@@ -333,7 +338,10 @@ impl RedisStore {
         let role = line.ask(&ask, until, self.response_timeout).await?;
         if master::is_replica(&role) {
             line.end();
-            let words = "the server is no master any more, so its word does not count";
+            let words = format!(
+                "{} was demoted to a replica during the request",
+                line.server
+            );
             return Err(Error::unavailable(words));
         }
         Ok(())
@@ -528,10 +536,12 @@ fn page(reply: Value) -> Result<(String, Vec<String>)> {
     let items = match reply {
         Value::Array(items) => items,
         Value::ServerError(refused) => return Err(error::judge(&refused, "").error),
-        other => return Err(Error::protocol(format!("SCAN replied {other:?}"))),
+        other => return Err(Error::protocol(format!("SCAN returned {other:?}"))),
     };
     let [cursor, Value::Array(keys)] = items.as_slice() else {
-        return Err(Error::protocol("SCAN did not reply a cursor and keys"));
+        return Err(Error::protocol(
+            "SCAN did not return a cursor and an array of keys",
+        ));
     };
     // A key that is no text is no lock of ours.
     let name = |key: &Value| match key {

@@ -30,7 +30,7 @@ pub(super) enum Tls {}
 impl Tls {
     pub(super) fn new(_host: &str, _trust: &Trust) -> Result<Self> {
         Err(Error::config(
-            "a rediss: URL needs leasehold's feature \"tls\", and this program was built without",
+            "the URL requires TLS, but leasehold was built without the Cargo feature \"tls\"",
         ))
     }
 

@@ -36,7 +36,7 @@ enum State {
 impl State {
     fn line(&self) -> Result<Arc<Line>> {
         match self {
-            Self::New => Err(Error::unavailable("the server was not reached yet")),
+            Self::New => Err(Error::unavailable("not connected to the server yet")),
             Self::Up(line) => Ok(Arc::clone(line)),
             Self::Down(error) => Err(error.clone()),
         }
@@ -126,7 +126,7 @@ impl Node {
         });
         match Clock::Boot.limit(until, decided).await {
             Some(Ok(state)) => state.line(),
-            Some(Err(_)) => Err(Error::Closed("the runtime that made it has ended")),
+            Some(Err(_)) => Err(Error::Closed("the runtime that created it has shut down")),
             None => {
                 let state = self.state.borrow();
                 Err(match state.line() {
@@ -222,16 +222,16 @@ impl Supervisor {
         tokio::pin!(demoted);
         loop {
             tokio::select! {
-                _ = driver.join_next() => return "it ended",
+                _ = driver.join_next() => return "the socket was closed",
                 () = &mut demoted => {
                     driver.shutdown().await;
-                    return "it is no master any more";
+                    return "the server was demoted to a replica";
                 }
                 Ok(()) = self.masters.changed() => {
                     let masters = self.masters.borrow_and_update().clone();
                     if !masters.iter().any(|master| master.is_at(&self.place.borrow())) {
                         driver.shutdown().await;
-                        return "another server is the master";
+                        return "another server became the master";
                     }
                 }
             }

@@ -231,7 +231,7 @@ impl Session {
         let reply = match answer.reply {
             Some(Ok(reply)) => reply,
             Some(Err(cause)) => return Err(cause.to_string()),
-            None => return Err("the server is silent".to_owned()),
+            None => return Err("the server did not reply in time".to_owned()),
         };
         self.heard = Clock::Boot.now();
         if let (Value::ServerError(refused), Question::Subscribe(name)) = (&reply, &answer.to) {
@@ -254,7 +254,7 @@ impl Session {
             (Question::Beat(_), None) if matches!(reply, Value::ServerError(_)) => {
                 self.beat.1 = false;
             }
-            (question, _) => return Err(format!("{question:?} was answered {reply:?}")),
+            (question, _) => return Err(format!("unexpected reply to {question:?}: {reply:?}")),
         }
         Ok(())
     }
@@ -283,7 +283,7 @@ impl Session {
             tracing::warn!(
                 channel = name,
                 words,
-                "cannot subscribe, so waiters look by themselves"
+                "cannot subscribe to release notifications; waiters fall back to polling"
             );
         }
         self.refused.insert(name.to_owned());
@@ -402,7 +402,7 @@ impl Supervisor {
             let due = session.due();
             tokio::select! {
                 Ok(()) = server.changed() => {
-                    return Err("the commands go over a new connection".to_owned());
+                    return Err("the command connection was replaced".to_owned());
                 }
                 push = session.pushes.recv() => match push {
                     Some(push) => {
@@ -410,11 +410,11 @@ impl Supervisor {
                         let ends = [PushKind::SUnsubscribe, PushKind::Unsubscribe];
                         if ends.contains(&push.kind) && session.lost(&push) {
                             session.channels.1.notify_one();
-                            return Err("the slot of a channel has moved".to_owned());
+                            return Err("a channel's slot moved to another node".to_owned());
                         }
                         hear(&push, desk)?;
                     }
-                    None => return Err("it was closed".to_owned()),
+                    None => return Err("the socket was closed".to_owned()),
                 },
                 order = orders.recv() => match order {
                     Some(order) => desk.take(order),
@@ -441,7 +441,7 @@ fn hear(push: &PushInfo, desk: &Desk) -> Result<(), String> {
             }
             Ok(())
         }
-        PushKind::Disconnection => Err("the server closed it".to_owned()),
+        PushKind::Disconnection => Err("the server closed the connection".to_owned()),
         _ => Ok(()),
     }
 }
@@ -453,7 +453,7 @@ async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Resul
     match handle.send_packed_command(&name).await {
         Ok(_) => Ok(()),
         Err(cause) => Err(crate::error::Error::unavailable(format!(
-            "the connection broke in the handshake: {cause}"
+            "the connection to {endpoint} was lost during the handshake: {cause}"
         ))),
     }
 }

@@ -67,7 +67,7 @@ impl Request {
             None => format!("fewer than {wanted}"),
         };
         let end = match line.is_usable() {
-            true => "in time; check that they are online, or raise response_timeout if they lag",
+            true => "in time; check that they are online, or raise `response_timeout` if they lag",
             false => "before the connection was lost",
         };
         let server = &line.server;
@@ -165,7 +165,7 @@ pub(super) async fn probe(line: &Line, until: Moment, limit: Duration) -> Result
     match read(line.ask(&wait(0, 0), until, limit).await?) {
         Ok(_) => Ok(()),
         Err(Error::Refused(Refusal::ScriptsDisabled(_))) => Err(Error::config(
-            "replicas are to be waited for, but the server does not know WAIT",
+            "`replicas` requires the WAIT command, which is disabled or unsupported on the server",
         )),
         Err(error) => Err(error),
     }
@@ -181,6 +181,6 @@ fn read(reply: Value) -> Result<u64> {
     match reply {
         Value::Int(have) => Ok(have.unsigned_abs()),
         Value::ServerError(refused) => Err(error::judge(&refused, "").error),
-        other => Err(Error::protocol(format!("WAIT replied {other:?}"))),
+        other => Err(Error::protocol(format!("WAIT returned {other:?}"))),
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn call<O: Operation>(op: &O, kind: Kind) -> Result<Cmd> {
 fn pack(script: Script, keys: &[&str], add: &dyn Fn(&mut Args<'_>), kind: Kind) -> Result<Cmd> {
     let hash = HASHES
         .get(script.name)
-        .ok_or_else(|| Error::protocol("a script is not listed"))?;
+        .ok_or_else(|| Error::protocol(format!("script {} is not registered", script.name)))?;
     let mut call = Cmd::with_capacity(ARGS, BYTES);
     call.arg("EVALSHA").arg(hash).arg(keys.len());
     for key in keys {
@@ -89,7 +89,8 @@ pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> Verdic
             *words = format!("{words}: {}", keys.join(" "));
         } else if words.contains("this command or subcommand") {
             let commands = commands(script.text).join(", ");
-            *words = format!("the user lacks one of the commands {commands}");
+            *words =
+                format!("the ACL user must be allowed to run all of these commands: {commands}");
         }
     }
     verdict
@@ -136,7 +137,7 @@ pub(super) fn load_failed(reply: &Value) -> Verdict {
     let Value::ServerError(error) = reply else {
         // Loaded, and flushed before the call: to be tried again.
         return Verdict {
-            error: Error::unavailable("the server forgets scripts as they are loaded"),
+            error: Error::unavailable("the server replied NOSCRIPT right after SCRIPT LOAD"),
             untouched: true,
             redial: false,
             elsewhere: None,
@@ -163,7 +164,7 @@ pub(super) fn raw(reply: Value) -> Result<Raw> {
         Value::Array(items) | Value::Set(items) => {
             Raw::List(items.into_iter().map(raw).collect::<Result<_>>()?)
         }
-        other => return Err(Error::protocol(format!("a script replied {other:?}"))),
+        other => return Err(Error::protocol(format!("a script returned {other:?}"))),
     })
 }
 

@@ -65,7 +65,7 @@ impl Watch {
             tasks.spawn(Arc::clone(&board).attend(sentinel, first.clone()));
         }
         drop(first);
-        let mut failed = Error::config("the URL names no sentinel");
+        let mut failed = Error::config("the URL does not specify a sentinel");
         let (mut known, mut end) = (false, Moment::NEVER);
         while let Some(Some(outcome)) = Clock::Boot.limit(end, outcomes.recv()).await {
             match outcome {
@@ -137,7 +137,7 @@ impl Board {
         let count = subscribe.len();
         let subscribed = connection.handle.send_packed_commands(&subscribe, 0, count);
         // A user may have no right to the second, which only saves time.
-        if let Some(reply) = self.answer(subscribed).await?.first() {
+        if let Some(reply) = self.answer(sentinel, subscribed).await?.first() {
             self.read(reply)?;
         }
         loop {
@@ -148,9 +148,9 @@ impl Board {
                 questions.cmd("SENTINEL").arg(question).arg(&self.service);
             }
             let asked = connection.handle.send_packed_commands(&questions, 0, 2);
-            let replies = self.answer(asked).await?;
+            let replies = self.answer(sentinel, asked).await?;
             let [master, place] = replies.as_slice() else {
-                return Err(Error::protocol("a sentinel left a question unanswered"));
+                return Err(Error::protocol("a sentinel sent an incomplete reply"));
             };
             self.hear(
                 sentinel,
@@ -165,7 +165,9 @@ impl Board {
                     Some(Some(push)) if push.kind == PushKind::Message => break,
                     Some(Some(push)) if push.kind != PushKind::Disconnection => {}
                     Some(_) => {
-                        return Err(Error::unavailable("the sentinel closed the connection"));
+                        return Err(Error::unavailable(format!(
+                            "sentinel {sentinel} closed the connection"
+                        )));
                     }
                     None => break,
                 }
@@ -173,11 +175,22 @@ impl Board {
         }
     }
 
-    async fn answer<T>(&self, asked: impl Future<Output = Result<T, RedisError>>) -> Result<T> {
+    async fn answer<T>(
+        &self,
+        sentinel: &Endpoint,
+        asked: impl Future<Output = Result<T, RedisError>>,
+    ) -> Result<T> {
         let end = Clock::Boot.now().after(self.limit);
         match Clock::Boot.limit(end, asked).await {
-            Some(answer) => answer.map_err(|cause| Error::unavailable(cause.to_string())),
-            None => Err(Error::unavailable("the sentinel is silent")),
+            Some(answer) => answer.map_err(|cause| {
+                Error::unavailable(format!(
+                    "the connection to sentinel {sentinel} was lost: {cause}"
+                ))
+            }),
+            None => Err(Error::unavailable(format!(
+                "sentinel {sentinel} did not reply within {:?}",
+                self.limit
+            ))),
         }
     }
 
@@ -188,7 +201,7 @@ impl Board {
         };
         Err(match error::words(refused).contains("No such master") {
             true => Error::config(format!(
-                "the sentinels know no master called {:?}",
+                "the sentinels do not monitor a master named {:?}; check the name in the URL",
                 self.service
             )),
             false => error::judge(refused, "").error,
@@ -236,7 +249,7 @@ fn address(reply: &Value) -> Result<Address> {
         return Ok(Address { host, port });
     }
     Err(Error::protocol(
-        "a sentinel did not say where the master is",
+        "a sentinel did not return the address of the master",
     ))
 }
 

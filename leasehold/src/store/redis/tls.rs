@@ -65,15 +65,15 @@ impl Trust {
             roots.add_parsable_certificates(found.certs);
             if roots.is_empty() {
                 return Err(Error::config(
-                    "this system trusts no authority: name one with ca_certificate",
+                    "no system CA certificates were found; install them or set `ca_certificate`",
                 ));
             }
             return Ok(roots);
         };
-        for certificate in certificates(pem, "of the authority")? {
-            roots.add(certificate).map_err(|bad| {
-                Error::config(format!("a certificate of the authority is bad: {bad}"))
-            })?;
+        for certificate in certificates(pem, "CA")? {
+            roots
+                .add(certificate)
+                .map_err(|bad| Error::config(format!("the CA certificate is invalid: {bad}")))?;
         }
         Ok(roots)
     }
@@ -83,18 +83,18 @@ impl Trust {
         let provider = Arc::new(crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|bad| Error::config(format!("TLS cannot be used: {bad}")))?
+            .map_err(|bad| Error::config(format!("cannot initialize TLS: {bad}")))?
             .with_root_certificates(self.roots()?);
         let Some((certificate, key)) = &self.identity else {
             return Ok(builder.with_no_client_auth());
         };
-        let chain = certificates(certificate, "of the client")?;
+        let chain = certificates(certificate, "client")?;
         // What is wrong with a key is not said in the parser's words: they might quote it.
         let key = PrivateKeyDer::from_pem_slice(key)
-            .map_err(|_| Error::config("the client's private key is no key in PEM"))?;
+            .map_err(|_| Error::config("the client private key is not an unencrypted PEM key"))?;
         builder.with_client_auth_cert(chain, key).map_err(|bad| {
             Error::config(format!(
-                "the client's certificate and key do not fit: {bad}"
+                "the client certificate and private key do not match or are unsupported: {bad}"
             ))
         })
     }
@@ -128,15 +128,15 @@ fn set_from_url<T: PartialEq>(setting: &mut Option<T>, value: T, parameter: &str
     Ok(())
 }
 
-fn certificates(pem: &[u8], whose: &str) -> Result<Vec<CertificateDer<'static>>> {
+fn certificates(pem: &[u8], role: &str) -> Result<Vec<CertificateDer<'static>>> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match read {
         Ok(read) if !read.is_empty() => Ok(read),
         Ok(_) => Err(Error::config(format!(
-            "the certificate {whose} is none in PEM"
+            "the {role} certificate is not in PEM format: no BEGIN CERTIFICATE section was found"
         ))),
         Err(bad) => Err(Error::config(format!(
-            "the certificate {whose} cannot be read: {bad}"
+            "the {role} certificate contains malformed PEM: {bad}"
         ))),
     }
 }
@@ -152,7 +152,7 @@ impl Tls {
     /// The certificate of the server must be for `host`, a name or an address.
     pub(super) fn new(host: &str, trust: &Trust) -> Result<Self> {
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| Error::config("the URL's host is no name that a certificate can have"))?;
+            .map_err(|_| Error::config("the host in the URL is not a valid TLS server name"))?;
         let config = Arc::new(trust.config()?);
         Ok(Self {
             name,
@@ -164,7 +164,9 @@ impl Tls {
     pub(super) fn of(&self, host: &str) -> Result<Self> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| {
-            Error::protocol("a server is called by a name that no certificate can have")
+            Error::protocol(format!(
+                "the advertised host {host:?} is not a valid TLS server name"
+            ))
         })?;
         let connector = self.connector.clone();
         Ok(Self { name, connector })
@@ -187,7 +189,9 @@ pub(super) fn refusal(failed: &(dyn StdError + 'static), server: &str) -> Option
     let why = match verdict(failed)? {
         TlsError::InvalidCertificate(bad) => certificate(bad),
         TlsError::AlertReceived(alert) => alerted(*alert),
-        TlsError::InvalidMessage(_) => "it does not speak TLS".to_owned(),
+        TlsError::InvalidMessage(_) => {
+            "the server did not reply with TLS; check the port and the URL scheme".to_owned()
+        }
         other => other.to_string(),
     };
     Some(Error::Refused(Refusal::Tls(format!("{server}: {why}"))))
@@ -215,18 +219,18 @@ fn verdict<'a>(failed: &'a (dyn StdError + 'static)) -> Option<&'a TlsError> {
 fn certificate(bad: &CertificateError) -> String {
     let words = match bad {
         CertificateError::UnknownIssuer => {
-            "its certificate is of no authority that this client trusts"
+            "the server certificate is not signed by a trusted CA; configure its CA certificate"
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "its certificate is for another name"
+            "the server certificate is not valid for this host name"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired"
+            "the server certificate has expired"
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet"
+            "the server certificate is not valid yet; check the system clock"
         }
-        other => return format!("its certificate is bad: {other:?}"),
+        other => return format!("the server certificate is invalid: {other:?}"),
     };
     words.to_owned()
 }
@@ -234,20 +238,20 @@ fn certificate(bad: &CertificateError) -> String {
 /// The server refused.
 fn alerted(alert: AlertDescription) -> String {
     let words = match alert {
-        AlertDescription::CertificateRequired => "it asks for a client certificate",
-        AlertDescription::UnknownCA => "it does not trust the authority of the client certificate",
+        AlertDescription::CertificateRequired => "the server requires a client certificate",
+        AlertDescription::UnknownCA => "the server does not trust the CA of the client certificate",
         AlertDescription::CertificateExpired => "the client certificate has expired",
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateRevoked
         | AlertDescription::CertificateUnknown
-        | AlertDescription::AccessDenied => "it refuses the client certificate",
+        | AlertDescription::AccessDenied => "the server rejected the client certificate",
         // Before TLS 1.3 a missing client certificate has no word of its own.
         AlertDescription::HandshakeFailure => {
-            "the two sides have nothing in common, or it asks for a client certificate"
+            "no cipher suite in common, or the server requires a client certificate"
         }
-        AlertDescription::ProtocolVersion => "it speaks no version of TLS that is safe",
-        other => return format!("it refuses: {other:?}"),
+        AlertDescription::ProtocolVersion => "the server supports neither TLS 1.2 nor TLS 1.3",
+        other => return format!("the server sent the alert {other:?}"),
     };
     words.to_owned()
 }

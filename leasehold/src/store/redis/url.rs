@@ -55,5 +55,5 @@ fn logins(sentinel: &Endpoint, url: &StoreUrl) -> Vec<Endpoint> {
 }
 
 fn no_server() -> Error {
-    Error::config("the URL names no server")
+    Error::config("the URL does not specify a Redis server")
 }

@@ -81,40 +81,44 @@ impl Credentials {
 }
 
 impl StoreUrl {
-    /// Whether the URL names the local store instead of a server.
+    /// Returns `true` if the URL names the local store instead of a server.
     #[must_use]
     pub fn is_local(&self) -> bool {
         matches!(self.target, Target::Local(_))
     }
 
-    /// The database number, which defaults to 0.
+    /// Returns the database number, which defaults to 0.
     #[must_use]
     pub fn database(&self) -> i64 {
         self.options.database.unwrap_or(0)
     }
 
-    /// Whether the URL contains a password for servers or sentinels.
+    /// Returns `true` if the URL contains a password for servers or sentinels.
     #[must_use]
     pub fn has_password(&self) -> bool {
         self.options.credentials.password.is_some()
             || self.options.sentinel_credentials.password.is_some()
     }
 
-    /// A URL for the same store, with absolute paths and without passwords or ignored parameters.
+    /// Returns the URL with absolute paths, and without passwords or ignored parameters.
     ///
-    /// It is valid UTF-8 unless it includes a current directory that is not.
+    /// The result is valid UTF-8 unless a relative path was resolved against a directory whose name
+    /// is not.
+    #[doc(alias = "redacted")]
     #[must_use]
     pub fn without_passwords(&self) -> &OsStr {
         &self.redacted
     }
 
-    /// One message for each part of the URL that has no effect. Connecting also logs them.
+    /// Returns a warning for each part of the URL that has no effect. Connecting also logs them.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Whether both URLs name the same server, in any database. Host names are not resolved.
+    /// Returns `true` if both URLs name the same server, regardless of the database number.
+    ///
+    /// Host names are not resolved.
     #[must_use]
     pub fn shares_server_with(&self, other: &Self) -> bool {
         let overlap = |a: &[Host], b: &[Host]| a.iter().any(|host| b.contains(host));

@@ -62,10 +62,24 @@ fn parse_scheme(scheme: &str) -> Result<(Topology, Option<bool>)> {
         "redis" | "valkey" => Ok((topology, None)),
         "rediss" | "valkeys" => Ok((topology, Some(true))),
         _ if scheme == "unix" => Ok((Topology::Socket, Some(false))),
-        _ => Err(invalid(
+        _ => Err(invalid(format!(
             "it must begin with redis://, rediss://, redis-sentinel://, redis-cluster://, \
-             valkey://, valkeys://, unix:// or local:",
-        )),
+             valkey://, valkeys://, unix:// or local:{}",
+            scheme_hint(scheme)
+        ))),
+    }
+}
+
+/// Explains an unknown scheme that looks correct at first sight.
+fn scheme_hint(scheme: &str) -> &'static str {
+    if scheme.starts_with(char::is_whitespace) {
+        " (remove the leading whitespace)"
+    } else if scheme.starts_with(['"', '\'']) {
+        " (remove the quotation marks)"
+    } else if scheme.starts_with(char::is_uppercase) {
+        " (in lower case)"
+    } else {
+        ""
     }
 }
 
