@@ -39,5 +39,5 @@ pub(crate) fn measured() -> BTreeMap<String, (String, String, BTreeSet<String>)>
             (cells[1].to_owned(), cells[2].to_owned(), words(cells[3])),
         )
     };
-    rows("## Measurements").into_iter().map(row).collect()
+    rows("## Metrics").into_iter().map(row).collect()
 }
