@@ -85,13 +85,15 @@ impl Locks {
     fn new(names: Vec<String>, form: &cli::Form) -> Result<Self, Wrong> {
         let kind = match (form.kind, form.permits) {
             (None | Some(cli::Kind::Semaphore), Some(0)) => {
-                return Err("with no permit nobody ever gets in".into());
+                return Err("--permits must be at least 1, got 0".into());
             }
             (None | Some(cli::Kind::Semaphore), Some(permits)) => Kind::Permit(permits),
             (Some(cli::Kind::Semaphore), None) => {
-                return Err("say by --permits how many may have the semaphore at once".into());
+                return Err("--kind semaphore requires --permits COUNT".into());
             }
-            (Some(_), Some(_)) => return Err("only a semaphore has --permits".into()),
+            (Some(_), Some(_)) => {
+                return Err("--permits requires --kind semaphore, or no --kind".into());
+            }
             (None | Some(cli::Kind::Mutex), None) if form.format.plain => Kind::Mutex(Wire::Plain),
             (None | Some(cli::Kind::Mutex), None) => Kind::Mutex(Wire::Redisson),
             (Some(cli::Kind::Fair), None) => Kind::Fair,
@@ -101,16 +103,19 @@ impl Locks {
         let mutex = matches!(kind, Kind::Mutex(_));
         let fenced = form.fenced;
         if form.format.plain && !mutex {
-            return Err("the plain format has mutexes only".into());
+            return Err("--plain supports only --kind mutex".into());
         }
         if fenced && matches!(kind, Kind::Read | Kind::Permit(_)) {
-            return Err("who shares a lock gets no fencing token".into());
+            return Err("--fenced cannot be used with --kind read or --permits".into());
         }
         if names.len() > 1 && matches!(kind, Kind::Permit(_)) {
-            return Err("permits are taken of one semaphore only".into());
+            return Err(format!("--permits takes one name, got {}", names.len()));
         }
         if names.len() > MOST_LOCKS {
-            return Err(format!("at most {MOST_LOCKS} locks are taken together"));
+            return Err(format!(
+                "`run` takes at most {MOST_LOCKS} lock names, got {}",
+                names.len()
+            ));
         }
         let locks = Self {
             names,
@@ -268,8 +273,8 @@ impl TryFrom<cli::Command> for Question {
             },
             cli::Command::Unlock(_) => {
                 return Err(
-                    "unlock breaks the lock whoever holds it, and the holder learns of it \
-                            late: say --force if that is meant"
+                    "`unlock` removes the lock while its holder may still be working; \
+                     pass --force to confirm"
                         .into(),
                 );
             }
@@ -284,15 +289,17 @@ impl TryFrom<cli::Command> for Question {
             | cli::Command::Doctor(_)
             | cli::Command::Completions(_)
             | cli::Command::Man(_) => {
-                return Err("this asks nothing of a store".into());
+                return Err("internal error: the subcommand is not a store query".into());
             }
         })
     }
 }
 
 fn hold(text: &str) -> Result<HoldId, Wrong> {
-    text.parse()
-        .map_err(|error: leasehold::Error| error.to_string())
+    text.parse().map_err(|_| {
+        let text = cli::redacted(text);
+        format!("--hold must be a hold ID printed by `leasehold acquire`, got {text:?}")
+    })
 }
 
 fn busy(asked: Option<u8>) -> Exit {
@@ -363,11 +370,18 @@ fn grace(asked: Option<Duration>, lease: Lease) -> Result<Duration, Wrong> {
         return Ok((lease.length() / 3).min(Duration::from_secs(5)));
     };
     if grace < Duration::from_millis(1) {
-        return Err("the grace must be at least 1ms".into());
+        return Err(format!(
+            "--grace must be at least 1ms, got {}",
+            humantime::format_duration(grace)
+        ));
     }
     if grace >= lease.length() / 2 {
+        let flag = match lease {
+            Lease::Fixed(_) => "--lease",
+            Lease::Renewed(_) => "--ttl",
+        };
         return Err(format!(
-            "a grace of {} leaves too little of a lease of {}: it must be less than half",
+            "--grace ({}) must be less than half of {flag} ({})",
             humantime::format_duration(grace),
             humantime::format_duration(lease.length()),
         ));
@@ -379,8 +393,7 @@ fn min_hold_within(min_hold: Duration, lease: Lease) -> Result<Duration, Wrong> 
     match lease {
         // A little less than the lease can be relied upon.
         Lease::Fixed(length) if min_hold >= length / 20 * 19 => Err(format!(
-            "--min-hold {} does not fit into --lease {}, which is not renewed: \
-             it must be less than 95 % of it",
+            "--min-hold ({}) must be less than 95% of --lease ({}); use --ttl for a renewed lock",
             humantime::format_duration(min_hold),
             humantime::format_duration(length),
         )),
@@ -389,13 +402,13 @@ fn min_hold_within(min_hold: Duration, lease: Lease) -> Result<Duration, Wrong> 
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use clap::{CommandFactory, FromArgMatches};
 
     use super::*;
 
     /// Parses `line` without the environment. `line` needs `--url`, to override `LEASEHOLD_URL`.
-    fn config(line: &str) -> Result<Config, Wrong> {
+    pub(crate) fn config(line: &str) -> Result<Config, Wrong> {
         let words = ["leasehold"].into_iter().chain(line.split(' '));
         Cli::command()
             .mut_args(|arg| arg.env(None))

@@ -9,28 +9,29 @@ use signal_hook::low_level::emulate_default_handler;
 /// The table, as `--help` shows it.
 pub(crate) const TABLE: &str = "\
 Exit codes:
-  0..255  run: those of CMD itself
-  128+N   run: signal N ended CMD, or ended leasehold while it waited for the lock (acquire,
-          too); by INT (Ctrl-C) and QUIT leasehold dies as CMD did, so that a shell ends its loop
-  141     other commands: nobody reads the output
-  126     run: CMD was found but could not be started
+  0..255  run: the exit code of CMD
+  128+N   run, acquire: signal N killed CMD, or interrupted the wait for the
+          lock. leasehold re-raises SIGINT and SIGQUIT, so shell loops stop
+  141     Except for run: stdout is a broken pipe
+  126     run: CMD could not be executed
   127     run: CMD was not found
-  0       status: held, or a number; doctor: nothing worse than a note; other commands: done
-  1       status: free; doctor: a warning, and nothing worse
-  64      usage: an option, a name, a URL or a combination that cannot work; nothing was sent
-  65      the key holds something else than what was asked for, or a number that would be too
-          large, and is left alone; or the server is too old, or none
-  69      the server could not be reached, did not answer in time, or refuses for now (read-only,
-          out of memory): the same may work later
-  70      a bug of leasehold, or the system failed it (no process, no space for its output), or
-          the supervisor of CMD was killed
-  75      run, acquire, semaphore: the lock or permit was not acquired in time; wait, latch: it is
-          still held or closed; latch set: it was closed already (another code with -E)
-  76      run: the hold was lost, or its lease was about to end; beats CMD's own code;
-          renew, release: the hold is not there
-  77      the server refused the log-in, or a right is missing
-  78      the server cannot be used as it is set up: TLS (certificate, host name),
-          scripts disabled, or what doctor calls an error";
+  0       Success. status: the lock is held, or the key is a semaphore, latch
+          or counter. doctor: no warnings or errors
+  1       status: the lock is free. doctor: warnings, but no errors
+  64      Invalid option, name, URL or combination of options
+  65      The key has the wrong type or format, or a number would overflow
+          (the key is not modified); or the server is too old or is not Redis
+  69      The server is unreachable, timed out, is read-only or is out of
+          memory; a retry may succeed
+  70      Internal or operating system error (such as a failed fork or a full
+          disk), or the supervisor of CMD was killed
+  75      Busy: the lock or permit was not available in time, or the latch is
+          still closed or already set. Use -E to choose another code
+  76      run: the lock was lost or about to expire; overrides the exit code
+          of CMD. renew, release: the hold ID does not hold the lock
+  77      Authentication failed, or an ACL permission is missing
+  78      Server configuration error: TLS failed (certificate, host name),
+          scripting is disabled, or doctor found an error";
 
 /// The rows of the table: codes and what they mean.
 pub(crate) fn rows() -> Vec<(String, String)> {

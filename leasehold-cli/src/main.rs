@@ -47,7 +47,7 @@ fn with_hint(mut error: clap::Error) -> clap::Error {
     let usage = error.get(ContextKind::Usage).map(ToString::to_string);
     let in_run = usage.is_some_and(|usage| usage.contains(cli::RUN_USAGE));
     if in_run && !std::env::args_os().any(|word| word == "--") {
-        let hint = "put a double hyphen before the command: leasehold run NAME -- CMD".into();
+        let hint = "put '--' before the command: leasehold run NAME -- CMD".into();
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint]));
     }
     error

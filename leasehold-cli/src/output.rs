@@ -38,6 +38,12 @@ pub(crate) fn escaped(text: &str) -> String {
     shown
 }
 
+/// Quotes each name and joins them with `separator`.
+pub(crate) fn quoted(names: &[String], separator: &str) -> String {
+    let names: Vec<_> = names.iter().map(|name| format!("{name:?}")).collect();
+    names.join(separator)
+}
+
 /// Marks that turn the direction of text around or take no room: they disguise a name.
 fn is_invisible(each: char) -> bool {
     matches!(

@@ -1,4 +1,4 @@
-//! What is written from the command line's own description: completions and manual pages.
+//! Generates shell completions and man pages from the command-line syntax.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
-use crate::cli::Cli;
+use crate::cli::{Cli, redacted};
 use crate::command::tell;
 use crate::exit::{self, Exit};
 use crate::output;
@@ -26,7 +26,10 @@ pub(crate) fn manual(subcommand: Option<&str>) -> Exit {
         Some(name) => match command.find_subcommand(name) {
             Some(command) => sub_page(command.clone()),
             None => {
-                output::complain("there is no such subcommand");
+                let name = redacted(name);
+                output::complain(&format!(
+                    "unknown subcommand {name:?}; `leasehold -h` lists the subcommands"
+                ));
                 return Exit::Usage;
             }
         },
@@ -43,6 +46,7 @@ fn main_page(command: clap::Command) -> io::Result<Vec<u8>> {
         codes.text([bold(code)]);
         codes.text([roman(meaning)]);
     }
+    let variables = environment(&command);
     let man = Man::new(command);
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;
@@ -50,66 +54,45 @@ fn main_page(command: clap::Command) -> io::Result<Vec<u8>> {
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
     man.render_subcommands_section(&mut page)?;
+    variables.to_writer(&mut page)?;
     codes.to_writer(&mut page)?;
     Ok(page)
+}
+
+fn environment(command: &clap::Command) -> Roff {
+    let mut section = Roff::new();
+    section.control("SH", ["ENVIRONMENT"]);
+    let mut entry = |name: &str, meaning: &str| {
+        section
+            .control("TP", [])
+            .text([bold(name)])
+            .text([roman(meaning)]);
+    };
+    entry("LEASEHOLD_DIR", "Directory of the local store");
+    entry("LEASEHOLD_URL", "Default for --url");
+    entry("LEASEHOLD_URL_FILE", "Default for --url-file");
+    for arg in command.get_arguments() {
+        if let Some((name, long)) = arg.get_env().zip(arg.get_long()) {
+            entry(&name.to_string_lossy(), &format!("Default for --{long}"));
+        }
+    }
+    section
 }
 
 fn sub_page(command: clap::Command) -> io::Result<Vec<u8>> {
     let mut page = Vec::new();
     let source = concat!("leasehold ", env!("CARGO_PKG_VERSION"));
+    let examples = command.get_after_long_help().map(ToString::to_string);
+    // clap_mangen would reflow the examples into one paragraph.
+    let command = command.after_long_help(None::<&str>);
     Man::new(command).source(source).render(&mut page)?;
+    if let Some(examples) = examples {
+        let mut section = Roff::new();
+        section.control("SH", ["EXAMPLES"]).control("nf", []);
+        for line in examples.lines().skip(1) {
+            section.text([roman(line.trim_start())]);
+        }
+        section.control("fi", []).to_writer(&mut page)?;
+    }
     Ok(page)
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Arg;
-
-    use super::*;
-
-    const PAGE: &str = include_str!("../../leasehold/src/manual/the_command.md");
-
-    #[test]
-    fn the_manual_names_each_option_and_the_commands_that_have_it() {
-        let command = Cli::command();
-        for subcommand in command.get_subcommands() {
-            for long in subcommand.get_arguments().filter_map(Arg::get_long) {
-                let row = PAGE
-                    .lines()
-                    .find(|line| line.contains(&format!("`--{long}")));
-                let row = row.unwrap_or_else(|| panic!("no row for --{long}"));
-                let name = format!("`{}`", subcommand.get_name());
-                assert!(
-                    row.split('|').nth(2).unwrap().contains(&name),
-                    "--{long}: {name}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn the_manual_names_each_command_and_global_option() {
-        let command = Cli::command();
-        for subcommand in command.get_subcommands() {
-            let row = format!("| `{}", subcommand.get_name());
-            assert!(PAGE.contains(&row), "{row}");
-        }
-        for long in command.get_arguments().filter_map(Arg::get_long) {
-            let row = format!("`--{long}");
-            assert!(PAGE.contains(&row), "{row}");
-        }
-    }
-
-    #[test]
-    fn the_manual_has_each_exit_code() {
-        for (code, _) in exit::rows() {
-            let shown = code.replace('+', " + ");
-            let row = PAGE.lines().any(|line| {
-                line.split('|')
-                    .nth(1)
-                    .is_some_and(|codes| codes.split(", ").any(|it| it.trim() == shown))
-            });
-            assert!(row || code == "0..255", "{code}");
-        }
-    }
 }

@@ -7,9 +7,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use leasehold::StoreUrl;
+use leasehold::{Error, StoreUrl};
 
-use crate::cli::{Global, may_contain_password};
+use crate::cli::{Global, Sources, may_contain_password};
 use crate::config::Wrong;
 use crate::output;
 
@@ -44,6 +44,7 @@ pub(crate) struct Place {
     pub(crate) replicas: Option<u32>,
     /// The longest lease that anybody takes from several servers, if that was said.
     pub(crate) longest_lease: Option<Duration>,
+    pub(crate) sources: Sources,
 }
 
 impl Place {
@@ -56,32 +57,52 @@ impl Place {
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, Wrong> {
         let named = || variable(URL_FILE).map(PathBuf::from);
-        let (said, file) = match (global.url, global.url_file.or_else(named)) {
+        let file_option = if global.url_file.is_some() {
+            "--url-file"
+        } else {
+            URL_FILE
+        };
+        let (said, file, source) = match (global.url, global.url_file.or_else(named)) {
             (urls, None) if urls.is_empty() => {
                 let urls = variable(URL).map(OsString::into_string).transpose();
-                let urls = urls.map_err(|_| format!("{URL} is no text"))?;
-                (urls.as_deref().map(lines).unwrap_or_default(), None)
+                let urls = urls.map_err(|_| format!("{URL} is not valid UTF-8"))?;
+                (
+                    urls.as_deref().map(lines).unwrap_or_default(),
+                    None,
+                    URL.to_owned(),
+                )
             }
-            (urls, Some(file)) if urls.is_empty() => (read(&file)?, lasting(&file)),
-            (urls, _) => (urls, None),
+            (urls, Some(file)) if urls.is_empty() => {
+                let source = format!("{file_option} {file:?}");
+                (read(&file, file_option)?, lasting(&file), source)
+            }
+            (urls, _) => (urls, None, "--url".to_owned()),
         };
         // A variable that a template left empty must not turn into "this machine only".
         if said.iter().any(String::is_empty) {
-            return Err("the URL is empty".into());
+            return Err(format!("{source}: the URL is empty"));
         }
-        let parsed = parse(&said)?;
+        let parsed = parse(&said).map_err(|error| format!("{source}: {error}"))?;
         let distributed = !parsed.is_empty() && !parsed.iter().any(StoreUrl::is_local);
         // CMD would resolve a relative `local:` path in the file against its own directory.
         let is_relative = |(url, text): (&StoreUrl, &String)| {
             url.is_local() && url.without_passwords() != text.as_str()
         };
         let file = file.filter(|_| !parsed.iter().zip(&said).any(is_relative));
+        let mut sources = global.sources;
+        if !said.is_empty() {
+            sources.insert("url", source.clone());
+        }
+        let is_default_directory = |url: &StoreUrl| url.without_passwords() == "local:";
+        if variable(DIRECTORY).is_some() && parsed.iter().all(is_default_directory) {
+            sources.insert("dir", DIRECTORY.to_owned());
+        }
         match said.as_slice() {
-            [_, _, ..] if !distributed => {
-                Err("this machine is no server beside others: name one URL".into())
-            }
+            [_, _, ..] if !distributed => Err(format!(
+                "{source}: a local: URL cannot be combined with other URLs"
+            )),
             _ if global.require_distributed && !distributed => Err(
-                "--require-distributed needs the URL of a server (--url, --url-file, LEASEHOLD_URL \
+                "--require-distributed requires a server URL (--url, --url-file, LEASEHOLD_URL \
                  or LEASEHOLD_URL_FILE)"
                     .into(),
             ),
@@ -97,6 +118,7 @@ impl Place {
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
                 longest_lease: global.longest_lease,
+                sources,
             }),
         }
     }
@@ -156,9 +178,15 @@ impl Place {
 
 fn parse(urls: &[String]) -> Result<Vec<StoreUrl>, Wrong> {
     let parse = |(url, position): (&String, usize)| {
-        url.parse::<StoreUrl>().map_err(|error| match urls.len() {
-            1 => error.to_string(),
-            count => format!("URL {position} of {count}: {error}"),
+        url.parse::<StoreUrl>().map_err(|error| {
+            let reason = match error {
+                Error::Config(reason) => reason,
+                other => other.to_string(),
+            };
+            match urls.len() {
+                1 => reason,
+                count => format!("URL {position} of {count}: {reason}"),
+            }
         })
     };
     urls.iter().zip(1..).map(parse).collect()
@@ -184,18 +212,17 @@ fn lines(text: &str) -> Vec<String> {
     lines.map(line).collect()
 }
 
-/// The URLs in a file. What it says is shown in no message.
-fn read(path: &Path) -> Result<Vec<String>, Wrong> {
+/// Reads the URLs from the file that `option` names. No message quotes its contents.
+fn read(path: &Path, option: &str) -> Result<Vec<String>, Wrong> {
     if path.as_os_str().is_empty() {
-        return Err("the file with the URL has no name".into());
+        return Err(format!("{option} is empty; expected a file name"));
     }
     if may_contain_password(&path.to_string_lossy()) && !path.exists() {
         return Err(format!(
-            "--url-file and {URL_FILE} take a file name; for a URL, use --url or {URL}"
+            "{option} takes a file name; for a URL, use --url or {URL}"
         ));
     }
-    let wrong = |why: String| format!("{}: {why}", path.display());
-    let unreadable = |error: io::Error| wrong(error.to_string());
+    let unreadable = |error: io::Error| format!("cannot read {option} {path:?}: {error}");
     let file = File::open(path).map_err(unreadable)?;
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();
     let mut content = String::new();
@@ -204,12 +231,14 @@ fn read(path: &Path) -> Result<Vec<String>, Wrong> {
         .map_err(unreadable)?;
     let urls = lines(&content);
     if urls.len() > 1 && urls.iter().any(String::is_empty) {
-        return Err(wrong("it has a line without a URL".into()));
+        return Err(format!(
+            "{option} {path:?} has an empty line; expected one URL per line"
+        ));
     }
     let has_password = |url: &String| url.parse().is_ok_and(|url: StoreUrl| url.has_password());
     if mode & OTHERS != 0 && urls.iter().any(has_password) {
-        output::complain(&wrong(
-            "it has a password, and every user can read it".into(),
+        output::complain(&format!(
+            "warning: {option} {path:?} contains a password and is world-readable; use chmod 600"
         ));
     }
     Ok(urls)
@@ -236,6 +265,7 @@ mod tests {
             sharded_pubsub: None,
             replicas: None,
             longest_lease: None,
+            sources: Sources::default(),
         };
         let variable = |name: &str| variable.filter(|_| name == URL).map(OsString::from);
         Place::new(global, variable).map(|place| place.urls.into_iter().next())

@@ -15,10 +15,10 @@ pub(crate) fn rows(status: &Status) -> String {
             .remaining
             .map(|left| format!(", {} left", span(left)));
         let role = role(status, holder);
-        format!("{role} {}{}", whole(holder), left.unwrap_or_default())
+        format!("{role} by {}{}", whole(holder), left.unwrap_or_default())
     });
     let waiters = status.waiters.iter();
-    let waiters = waiters.map(|waiter| format!("waits {}", whole(waiter)));
+    let waiters = waiters.map(|waiter| format!("waiter {}", whole(waiter)));
     let head = format!("{}: {}", escaped(&status.name), state(status, whole));
     let rows = holders.chain(waiters).map(|row| format!("\n  {row}"));
     head + &rows.collect::<String>()
@@ -36,38 +36,37 @@ pub(crate) fn in_short(status: &Status) -> String {
 fn state(status: &Status, who: impl Fn(&Holder) -> String) -> String {
     let free = status.number.as_deref().map(escaped).unwrap_or_default();
     let state = match (status.kind, status.holders.as_slice()) {
-        (LockKind::Number, _) => return format!("{free} (a semaphore, a latch or a counter)"),
-        (LockKind::Permits, _) => return format!("{free} free, {} out", status.holding),
+        (LockKind::Number, _) => return format!("{free} (semaphore, latch or counter)"),
+        (LockKind::Permits, _) => return format!("{free} available, {} leased", status.holding),
         (_, []) => "free".to_owned(),
         (_, [holder]) => {
             let count = match holder.count {
                 1 => String::new(),
-                count => format!(", entered {count} times"),
+                count => format!(", hold count {count}"),
             };
             let end = end(status.remaining);
             format!("{} by {}{count}, {end}", role(status, holder), who(holder))
         }
-        _ => format!("held by {}, {}", status.holding, end(status.remaining)),
+        _ => format!("{} holders, {}", status.holding, end(status.remaining)),
     };
     match status.waiting {
         0 => state,
-        1 => format!("{state}; 1 waits"),
-        count => format!("{state}; {count} wait"),
+        count => format!("{state}; {count} waiting"),
     }
 }
 
 fn end(left: Option<Duration>) -> String {
     match left {
         Some(left) => format!("{} left", span(left)),
-        None => "without an end".to_owned(),
+        None => "no expiry".to_owned(),
     }
 }
 
 /// What somebody does with the lock.
 fn role(status: &Status, holder: &Holder) -> &'static str {
     match (status.kind, holder.exclusive) {
-        (LockKind::ReadWrite, true) => "written",
-        (LockKind::ReadWrite, false) => "read",
+        (LockKind::ReadWrite, true) => "write-locked",
+        (LockKind::ReadWrite, false) => "read-locked",
         _ => "held",
     }
 }

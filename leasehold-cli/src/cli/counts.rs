@@ -1,4 +1,4 @@
-//! What can be said of numbers that several share: semaphores, latches, counters.
+//! Arguments of `semaphore`, `latch` and `counter`.
 
 use clap::{Args, ValueEnum};
 
@@ -6,111 +6,119 @@ use super::Patience;
 
 #[derive(Debug, Args)]
 pub(crate) struct Semaphore {
-    /// The semaphore.
+    /// Semaphore name
     pub(crate) name: String,
 
-    /// What to do with it.
+    /// Operation to perform
     #[arg(value_enum, default_value_t = SemaphoreAction::Get)]
     pub(crate) action: SemaphoreAction,
 
-    /// How many permits. Default for acquire and release: 1.
+    /// Number of permits; defaults to 1 for acquire and release
     #[arg(value_name = "COUNT", allow_negative_numbers = true)]
     pub(crate) count: Option<i32>,
 
     #[command(flatten)]
     pub(crate) patience: Patience,
 
-    /// One line of JSON for get and drain: name and number.
+    /// Print the result of get or drain as JSON
+    ///
+    /// Fields: name, number (a string).
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum SemaphoreAction {
-    /// Print how many permits are free.
+    /// Print the number of available permits
     Get,
-    /// Let there be so many in all. Those that are out with a lease count.
+    /// Set the total number of permits, including leased ones
     Set,
-    /// Add so many; fewer than none takes some away.
+    /// Add COUNT permits; a negative COUNT removes permits
     Add,
-    /// Take permits, and wait until there are enough. They are nobody's: if the script dies, they
-    /// do not come back. `run --permits` gives them back.
+    /// Wait for COUNT permits and acquire them. They have no lease and leak if the script crashes;
+    /// `run --permits` avoids this
     Acquire,
-    /// Give permits back.
+    /// Release COUNT permits
     Release,
-    /// Return when a permit is free, without taking it.
+    /// Wait until a permit is available, without acquiring it
     Wait,
-    /// Take all that are free, and print how many.
+    /// Acquire all available permits and print their number
     Drain,
-    /// Remove it.
+    /// Delete the semaphore
     Delete,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Latch {
-    /// The latch.
+    /// Latch name
     pub(crate) name: String,
 
-    /// What to do with it.
+    /// Operation to perform
     #[arg(value_enum, default_value_t = LatchAction::Get)]
     pub(crate) action: LatchAction,
 
-    /// For set: how often it is to be counted down.
+    /// Initial count, for set
     #[arg(value_name = "COUNT", allow_negative_numbers = true)]
     pub(crate) count: Option<u32>,
 
     #[command(flatten)]
     pub(crate) patience: Patience,
 
-    /// One line of JSON for get: name and number.
+    /// Print the result of get as JSON
+    ///
+    /// Fields: name, number (a string).
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum LatchAction {
-    /// Print how often it has still to be counted down. 0: it is open, or was never set.
+    /// Print the remaining count; 0 if the latch is open or was never set
     Get,
-    /// Close it, unless it is closed already: then exit with 75.
+    /// Set the count, which closes the latch; exit with 75 if it is already set
     Set,
-    /// Count it down once. At 0 it opens.
+    /// Decrement the count; the latch opens at 0
     CountDown,
-    /// Return when it is open.
+    /// Wait until the latch is open
     Wait,
-    /// Remove it, which opens it.
+    /// Delete the latch, which opens it
     Delete,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Counter {
-    /// The counter.
+    /// Counter name
     pub(crate) name: String,
 
-    /// What to do with it.
+    /// Operation to perform
     #[arg(value_enum, default_value_t = CounterAction::Get)]
     pub(crate) action: CounterAction,
 
-    /// The number. Default for add: 1.
+    /// Value to set or add; defaults to 1 for add
     #[arg(value_name = "NUMBER", allow_negative_numbers = true)]
     pub(crate) number: Option<String>,
 
-    /// The number may have a fraction. All who add to one counter must say the same.
+    /// Use a floating-point counter
+    ///
+    /// All clients that add to the counter must use the same setting.
     #[arg(long)]
     pub(crate) float: bool,
 
-    /// One line of JSON for get and add: name and number.
+    /// Print the result of get or add as JSON
+    ///
+    /// Fields: name, number (a string).
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum CounterAction {
-    /// Print it. 0 if there is none.
+    /// Print the value; 0 if the counter does not exist
     Get,
-    /// Let it be this number.
+    /// Set the value to NUMBER
     Set,
-    /// Add this number, and print the sum. Sent once: after an error it may have counted.
+    /// Add NUMBER and print the result. Not idempotent: a failed add may have been applied
     Add,
-    /// Remove it.
+    /// Delete the counter
     Delete,
 }

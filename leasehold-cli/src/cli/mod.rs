@@ -1,9 +1,11 @@
-//! What can be typed. Nothing is decided here.
+//! The command-line syntax. Doc comments in this module are the help text.
 
 #[cfg(test)]
 mod compat;
 mod counts;
+mod examples;
 mod parse;
+mod sources;
 mod taking;
 
 use std::path::PathBuf;
@@ -13,13 +15,14 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
-pub(crate) use parse::may_contain_password;
-use taking::RUN_NOTES;
+pub(crate) use parse::{may_contain_password, redacted};
+pub(crate) use sources::Sources;
 pub(crate) use taking::{Acquire, Form, Kind, Patience, RUN_USAGE, Run};
 
-/// Distributed locks on Redis, Valkey or this machine: flock(1) across hosts.
+/// Distributed locks on Redis or Valkey: flock(1) across hosts
 #[derive(Debug, Parser)]
-#[command(name = "leasehold", version, after_help = crate::exit::TABLE)]
+#[command(name = "leasehold", version, after_long_help = crate::exit::TABLE)]
+#[command(after_help = "See `leasehold <COMMAND> --help` for all options and for examples.")]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -28,185 +31,264 @@ pub(crate) struct Cli {
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Where the locks are")]
+#[command(next_help_heading = "Connection options")]
 pub(crate) struct Global {
-    /// The store: redis://[user:password@]host[:port][/database], rediss: for the same under TLS,
-    /// unix:///socket[?db=1&user=name&pass=word], or local:[/directory].
+    /// Store URL [env: LEASEHOLD_URL]
     ///
-    /// Server URLs accept the parameters db, username, password, ssl, ssl_ca_certs, ssl_certfile
-    /// and ssl_keyfile. An unsupported parameter causes a warning.
+    /// One server: redis://[user:password@]host[:port][/database], or
+    /// unix:///path[?db=1&user=name&pass=password]. The parameters db, username, password, ssl,
+    /// ssl_ca_certs, ssl_certfile and ssl_keyfile are supported; others cause a warning.
     ///
-    /// Several servers: redis://host,host of which one is the master,
-    /// redis-sentinel://host,host/SERVICE, redis-cluster://host,host; under TLS with rediss.
+    /// A master and its replicas: redis://host,host. Sentinel: redis-sentinel://host,host/SERVICE.
+    /// Cluster: redis-cluster://host,host. For TLS, replace redis with rediss.
     ///
     /// Repeat --url for independent servers: `run` then acquires the lock on a majority of them
     /// (RedLock). Put every --url on the same side of the subcommand.
     ///
-    /// Without it, and without --url-file, LEASEHOLD_URL_FILE and LEASEHOLD_URL, locks are those of
-    /// this user on this machine, in LEASEHOLD_DIR or a directory of the user. A store that is
-    /// named and cannot be reached is an error, never replaced by another. A password on a command
-    /// line shows in ps: prefer --url-file or LEASEHOLD_URL.
+    /// The default is the local store, local:[/directory], which is not shared with other hosts or
+    /// users. It keeps its files in LEASEHOLD_DIR or a per-user directory. It is never used as a
+    /// fallback for an unreachable server.
+    ///
+    /// Passwords on the command line are visible in ps(1); prefer --url-file or LEASEHOLD_URL.
     #[arg(long, global = true)]
     pub(crate) url: Vec<String>,
 
-    /// A file whose lines are the URLs, mostly one, to keep a password out of ps and the
-    /// environment. It should be readable by its owner only. LEASEHOLD_URL_FILE names one, too, and
-    /// comes before LEASEHOLD_URL.
+    /// Read the URL from FILE [env: LEASEHOLD_URL_FILE]
+    ///
+    /// Keeps the password out of ps(1) and the environment. The file has one URL per line and
+    /// should be readable only by its owner. Takes precedence over LEASEHOLD_URL.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "url")]
     pub(crate) url_file: Option<PathBuf>,
 
-    /// Refuse to work on this machine only: without the URL of a server, exit with 64.
-    #[arg(long, global = true)]
+    /// Never use the local store
+    ///
+    /// Exits with 64 unless a server URL is configured.
+    #[arg(long, global = true, hide_short_help = true)]
     pub(crate) require_distributed: bool,
 
-    /// What stands in front of the name of every lock, such as app: for all locks of an
-    /// application. Names are shown without it.
-    #[arg(long, global = true, value_name = "TEXT", env = "LEASEHOLD_PREFIX")]
+    /// Prefix for lock names
+    ///
+    /// For example, "app:". Names are printed without the prefix.
+    #[arg(
+        long,
+        global = true,
+        value_name = "TEXT",
+        env = "LEASEHOLD_PREFIX",
+        hide_env_values = true
+    )]
     pub(crate) prefix: Option<String>,
 
-    /// Trust rediss: servers by these authorities, in a PEM file, instead of those of the system.
-    #[arg(long, global = true, value_name = "FILE", env = "LEASEHOLD_CACERT")]
+    /// CA certificates for verifying the server (PEM)
+    ///
+    /// Replaces the system trust store. Requires a TLS URL.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "LEASEHOLD_CACERT",
+        hide_short_help = true
+    )]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// The certificate to show to a rediss: server that asks for one, in a PEM file.
+    /// Client certificate for mutual TLS (PEM)
+    ///
+    /// Requires --key.
     #[arg(
         long,
         global = true,
         value_name = "FILE",
         env = "LEASEHOLD_CERT",
-        requires = "key"
+        requires = "key",
+        hide_short_help = true
     )]
     pub(crate) cert: Option<PathBuf>,
 
-    /// The private key of the certificate, in a PEM file.
+    /// Private key of the client certificate (PEM)
+    ///
+    /// Requires --cert.
     #[arg(
         long,
         global = true,
         value_name = "FILE",
         env = "LEASEHOLD_KEY",
-        requires = "cert"
+        hide_env_values = true,
+        requires = "cert",
+        hide_short_help = true
     )]
     pub(crate) key: Option<PathBuf>,
 
-    /// Where a server is reached that sentinels or a cluster announce elsewhere, as in
-    /// 172.18.0.2:6379=localhost:7001. Without ports: all of that host. May be said several times,
-    /// or with commas.
+    /// Map an address announced by Sentinel or Cluster to a reachable one
+    ///
+    /// For servers behind NAT, as in 172.18.0.2:6379=localhost:7001. Omit the ports to map every
+    /// port of a host. Repeat the option or separate mappings with commas.
     #[arg(
         long,
         global = true,
         value_name = "HOST[:PORT]=HOST[:PORT]",
         env = "LEASEHOLD_MAP_ADDRESS",
         value_delimiter = ',',
-        value_parser = pair
-    )]
+        value_parser = pair, hide_short_help = true)]
     pub(crate) map_address: Vec<(String, String)>,
 
-    /// Whether releases in a cluster are announced by SPUBLISH. All who use a lock must agree.
-    /// Default: if the cluster knows it.
+    /// Use sharded pub/sub (SPUBLISH) for release notifications in a cluster
+    ///
+    /// Defaults to yes if the cluster supports it. All clients of a lock must use the same setting.
+    /// Also accepts true/false, on/off and 1/0.
     #[arg(
         long,
         global = true,
         value_name = "yes|no",
         env = "LEASEHOLD_SHARDED_PUBSUB",
-        value_parser = BoolishValueParser::new()
-    )]
+        value_parser = BoolishValueParser::new(), hide_short_help = true, hide_possible_values = true)]
     pub(crate) sharded_pubsub: Option<bool>,
 
-    /// With several servers that know nothing of each other: the longest lease that anybody takes.
-    /// One that was started later does not count, since it may have forgotten a lock. All who use a
-    /// lock must agree. Default: 30s.
+    /// Maximum TTL that any client of a RedLock uses [default: 30s]
+    ///
+    /// A server that restarted within this time may have lost locks, so it does not count toward
+    /// the quorum. All clients of a lock must use the same value.
     #[arg(
         long,
         global = true,
         value_name = "TIME",
         env = "LEASEHOLD_LONGEST_LEASE",
-        value_parser = time
-    )]
+        value_parser = time, hide_short_help = true)]
     pub(crate) longest_lease: Option<Duration>,
 
-    /// How many replicas must have a lock before it counts as held. Default: none.
-    #[arg(long, global = true, value_name = "N", env = "LEASEHOLD_REPLICAS")]
+    /// Number of replicas that must acknowledge a lock [default: 0]
+    ///
+    /// Uses WAIT to reduce the risk of losing the lock in a failover.
+    #[arg(
+        long,
+        global = true,
+        value_name = "N",
+        env = "LEASEHOLD_REPLICAS",
+        hide_short_help = true
+    )]
     pub(crate) replicas: Option<u32>,
+
+    #[arg(skip)]
+    pub(crate) sources: Sources,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Take a lock, or several, run a command, give the lock back.
-    #[command(after_long_help = RUN_NOTES, override_usage = RUN_USAGE)]
+    /// Run a command while holding a lock
+    ///
+    /// Acquires the lock, renews it while CMD runs, releases it, and exits with CMD's exit code.
+    /// `leasehold --help` lists the other exit codes.
+    ///
+    /// CMD receives the lock name in LEASEHOLD_NAME, the hold ID in LEASEHOLD_HOLD and, with
+    /// --fenced, the fencing token in LEASEHOLD_TOKEN. With several locks, each variable has one
+    /// line per lock, sorted by name. If a URL is configured, CMD receives it without its password
+    /// in LEASEHOLD_URL; if it was read from a file, LEASEHOLD_URL_FILE has the path.
+    ///
+    /// Signals are forwarded to CMD. In a terminal, CMD runs in the foreground. If stdout is a
+    /// pipe, CMD moves to the foreground only when it needs the terminal, so that a pager works.
+    ///
+    /// If the lease would expire within the grace period, CMD and its descendants receive SIGTERM,
+    /// then SIGKILL before it expires. This happens even if leasehold hangs or is killed.
+    ///
+    /// If CMD exits normally, its descendants keep running. On the local store they hold the lock
+    /// until they exit, as with flock(1); on a server they do not. If CMD exits after SIGTERM,
+    /// SIGINT, SIGHUP or SIGQUIT, or is killed by a signal, leasehold renews the lock until all
+    /// descendants have exited, and sends SIGTERM to those that the signal missed.
+    #[command(after_long_help = examples::RUN, override_usage = RUN_USAGE)]
     Run(Run),
 
-    /// Take a lock for a time and print the identity of the hold, for renew and release.
+    /// Acquire a lock for a fixed time and print its hold ID
     ///
-    /// Nothing watches over the hold: it ends with its lease, whatever the script does then. Where
-    /// one command can do the work, use run.
+    /// Pass the hold ID to `renew` and `release`. The lock is not renewed automatically, and your
+    /// script is not stopped when the lease expires. Prefer `run` if the work is a single command.
+    #[command(after_long_help = examples::ACQUIRE)]
     Acquire(Acquire),
 
-    /// Let a hold that acquire took last longer. Exits with 76 when it is lost.
+    /// Extend the lease of a lock obtained with `acquire`
+    ///
+    /// Exits with 76 if the lock was already lost.
+    #[command(after_long_help = examples::RENEW)]
     Renew(Renew),
 
-    /// Give back a hold that acquire took. Exits with 76 when it was lost before.
+    /// Release a lock obtained with `acquire`
+    ///
+    /// Exits with 76 if the lock was already lost.
+    #[command(after_long_help = examples::RELEASE)]
     Release(Release),
 
-    /// Show what a lock is, who holds it and who waits. Exits with 0 when it is held, with 1 when
-    /// it is free. A number, which may be a semaphore, a latch or a counter, counts as held.
+    /// Show the holders and waiters of a lock
+    ///
+    /// Exits with 0 if the lock is held and with 1 if it is free. An existing semaphore, latch or
+    /// counter counts as held.
+    #[command(after_long_help = examples::STATUS)]
     Status(Status),
 
-    /// List the locks that are held, in the order of their names.
+    /// List held locks, sorted by name
+    #[command(after_long_help = examples::LS)]
     Ls(Ls),
 
-    /// Return when a lock is free, without taking it.
+    /// Wait until a lock is free, without acquiring it
     ///
-    /// It looks at the lock again and again, at most 4 times a second. Another may have it by the
-    /// time that this returns: to do something under the lock, use run. A number does not tell
-    /// what it counts: leasehold semaphore NAME wait and leasehold latch NAME wait do.
+    /// Polls the lock, backing off to one poll every 250ms. Another client may acquire the lock
+    /// before this command exits; use `run` to do work under the lock. For a semaphore or a latch,
+    /// use `leasehold semaphore NAME wait` or `leasehold latch NAME wait`.
+    #[command(after_long_help = examples::WAIT)]
     Wait(Wait),
 
-    /// Break a lock of any kind, whoever holds it.
+    /// Force-unlock a lock, regardless of its holder
+    #[command(after_long_help = examples::UNLOCK)]
     Unlock(Unlock),
 
-    /// Look whether the store is safe for locks: what its servers delete, forget and refuse, who
-    /// takes over when one fails, and whether their clocks are right.
+    /// Check that the servers are configured safely for locks
     ///
-    /// Exits with 0 if nothing was found but notes, with 1 if the worst is a warning, and with 78
-    /// if it is an error. Nothing is changed.
+    /// Checks eviction, persistence, ACLs, replication, failover and clock skew, without changing
+    /// any setting. Exits with 78 if it finds an error, with 1 if the worst finding is a warning,
+    /// and with 0 otherwise.
+    #[command(after_long_help = examples::DOCTOR)]
     Doctor(Doctor),
 
-    /// Count permits that several share: leasehold semaphore NAME acquire.
+    /// Manage a counting semaphore
+    #[command(after_long_help = examples::SEMAPHORE)]
     Semaphore(Semaphore),
 
-    /// Wait until so many things are done: leasehold latch NAME wait.
+    /// Manage a countdown latch
+    #[command(after_long_help = examples::LATCH)]
     Latch(Latch),
 
-    /// Count, across processes and machines: leasehold counter NAME add.
+    /// Manage an atomic counter
+    #[command(after_long_help = examples::COUNTER)]
     Counter(Counter),
 
-    /// Print a script that completes the words of this command in a shell.
+    /// Print a shell completion script
+    #[command(after_long_help = examples::COMPLETIONS)]
     Completions(Completions),
 
-    /// Print the manual page, or that of a subcommand: leasehold man | man -l -
+    /// Print a man page in roff format
+    #[command(after_long_help = examples::MAN)]
     Man(Man),
 }
 
 /// In which format the lock is kept.
 #[derive(Debug, Args)]
 pub(crate) struct Format {
-    /// The lock is in the plain format, SET NAME TOKEN NX PX: that of redsync, node-redlock,
-    /// redis-py and many others. All who use one name must use one format; ls does not list it.
+    /// Use the plain key format (SET NX PX)
+    ///
+    /// This is the format of redsync, node-redlock, redis-py and many other libraries. All clients
+    /// of a lock must use the same format. `ls` does not list plain locks.
     #[arg(long)]
     pub(crate) plain: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Renew {
-    /// The lock.
+    /// Lock name
     pub(crate) name: String,
 
-    /// The hold, as acquire printed it.
+    /// Hold ID printed by `acquire`
     #[arg(long, value_name = "ID")]
     pub(crate) hold: String,
 
-    /// How long the lock is to be held from now on; what is left of it is never shortened.
-    /// Default: 30s.
+    /// New lease, counted from now [default: 30s]
+    ///
+    /// Never shortens the remaining lease.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) lease: Option<Duration>,
 
@@ -216,10 +298,10 @@ pub(crate) struct Renew {
 
 #[derive(Debug, Args)]
 pub(crate) struct Release {
-    /// The lock.
+    /// Lock name
     pub(crate) name: String,
 
-    /// The hold, as acquire printed it.
+    /// Hold ID printed by `acquire`
     #[arg(long, value_name = "ID")]
     pub(crate) hold: String,
 
@@ -229,12 +311,14 @@ pub(crate) struct Release {
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
-    /// The lock.
+    /// Lock name
     pub(crate) name: String,
 
-    /// One line of JSON: name, held, and if it is there: kind, remaining_ms, holding (how many),
-    /// holders, waiting, waiters, number. Of each holder and waiter: hold, count, exclusive,
-    /// remaining_ms, host, pid, program, label, since_ms; null is what is not known.
+    /// Print a JSON object
+    ///
+    /// Fields: name, held and, if the lock exists, kind, remaining_ms, holding (the number of
+    /// holders), holders, waiting, waiters, number. Each holder and waiter has hold, count,
+    /// exclusive, remaining_ms, host, pid, program, label, since_ms. Unknown values are null.
     #[arg(long)]
     pub(crate) json: bool,
 
@@ -244,14 +328,18 @@ pub(crate) struct Status {
 
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
-    /// The lock.
+    /// Lock name
     pub(crate) name: String,
 
-    /// How long to wait. Default: for ever; then a server that does not answer for 30s ends it.
+    /// Maximum time to wait [default: no limit]
+    ///
+    /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
+    /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
+    /// and after 30s if the server becomes unreachable later.
     #[arg(short, long, value_name = "TIME", value_parser = time)]
     pub(crate) wait: Option<Duration>,
 
-    /// The exit code when the lock is still held at the end of the wait. Default: 75.
+    /// Exit code if still held [default: 75]
     #[arg(short = 'E', long, value_name = "CODE")]
     pub(crate) conflict_exit_code: Option<u8>,
 
@@ -261,29 +349,37 @@ pub(crate) struct Wait {
 
 #[derive(Debug, Args)]
 pub(crate) struct Ls {
-    /// Which names: * stands for any text, ? for one character.
+    /// Glob pattern for lock names
+    ///
+    /// Use * to match any string and ? to match one character.
     #[arg(default_value = "*")]
     pub(crate) pattern: String,
 
-    /// A JSON array of objects as of status.
+    /// Print a JSON array of `status --json` objects
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// A JSON array with an object for each server: name, what, worst, findings. Of each finding:
-    /// severity (note, warning or error), topic, seen, why, cure; null is what there is not.
+    /// Print a JSON array with one object per server
+    ///
+    /// Fields: name, what (description), worst (highest severity), findings. Each finding has
+    /// severity (note, warning or error), topic, seen (observation), why (impact), cure (fix).
+    /// Absent values are null.
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Unlock {
-    /// The lock.
+    /// Lock name
     pub(crate) name: String,
 
-    /// Yes, break it: its holder learns of it at its next renewal, so for a while two may work.
+    /// Confirm the force-unlock (required)
+    ///
+    /// The holder does not notice until its next renewal, so it may still be working when another
+    /// client acquires the lock.
     #[arg(long)]
     pub(crate) force: bool,
 
@@ -293,28 +389,31 @@ pub(crate) struct Unlock {
 
 #[derive(Debug, Args)]
 pub(crate) struct Completions {
-    /// The shell.
+    /// Target shell
     pub(crate) shell: clap_complete::Shell,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Man {
-    /// The subcommand.
+    /// Subcommand to document; omit for the main page
     pub(crate) subcommand: Option<String>,
 }
 
-/// Two texts with = between them.
+/// Parses `FROM=TO`.
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (from, to) = text.split_once('=').ok_or("there is no = in it")?;
+    let (from, to) = text
+        .split_once('=')
+        .ok_or("expected ANNOUNCED=REACHABLE, as in 172.18.0.2=localhost")?;
     Ok((from.to_owned(), to.to_owned()))
 }
 
-/// A time with units, or as flock(1) takes it: a number of seconds.
+/// Parses a duration with units, or a number of seconds as flock(1) does.
 fn time(text: &str) -> Result<Duration, String> {
-    let wrong =
-        |error: String| format!("{error}; write it as 10s, 1m30s, or 0.5 for half a second");
+    let wrong = |error: String| {
+        format!("{error}; expected a duration such as 10s or 1m30s, or a number of seconds")
+    };
     if !text.contains(|each: char| !each.is_ascii_digit() && each != '.') {
-        let seconds: f64 = text.parse().map_err(|_| wrong("no number".to_owned()))?;
+        let seconds: f64 = text.parse().map_err(|_| wrong("not a number".to_owned()))?;
         return Duration::try_from_secs_f64(seconds).map_err(|error| wrong(error.to_string()));
     }
     // humantime would read `5M` as five months, and `1 30s` as 130 seconds.

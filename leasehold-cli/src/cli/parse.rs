@@ -9,14 +9,17 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, Error, FromArgMatches};
 use leasehold::StoreUrl;
 
-use super::{Cli, Global};
+use super::{Cli, Global, Sources};
 
 impl Cli {
     /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
     pub(crate) fn try_parse() -> Result<Self, Error> {
         let args = &Vec::from_iter(std::env::args_os());
-        let matches = Self::command().try_get_matches_from(args).map_err(redact)?;
+        let matches = Self::command()
+            .try_get_matches_from(args)
+            .map_err(|error| redact(name_variable(error, args)))?;
         let mut cli = Self::from_arg_matches(&matches)?;
+        cli.global.sources = Sources::new(&Self::command(), &matches);
         keep_leading_options(args, &mut cli.global)?;
         if let Some(run) = matches.subcommand_matches("run") {
             reject_split_values(args, run)?;
@@ -33,6 +36,17 @@ pub(crate) fn may_contain_password(text: &str) -> bool {
         .any(|mark| text.contains(mark))
 }
 
+/// Returns `text`, or a placeholder if it may contain a password or a private key.
+pub(crate) fn redacted(text: &str) -> &str {
+    if may_contain_password(text) {
+        "<URL>"
+    } else if text.contains("-----BEGIN") {
+        "<PEM data>"
+    } else {
+        text
+    }
+}
+
 fn redact(mut error: Error) -> Error {
     for kind in [
         ContextKind::InvalidArg,
@@ -47,6 +61,44 @@ fn redact(mut error: Error) -> Error {
             let tip = "to select a store, use --url <URL>".into();
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
         }
+    }
+    error
+}
+
+/// Names the environment variable that caused `error`, if any. Clap names only the flag.
+fn name_variable(mut error: Error, args: &[OsString]) -> Error {
+    let subject = |error: &Error| {
+        [ContextKind::InvalidArg, ContextKind::InvalidValue].map(|kind| error.get(kind).cloned())
+    };
+    for arg in Cli::command().get_arguments() {
+        let Some(variable) = arg
+            .get_env()
+            .filter(|name| std::env::var_os(name).is_some())
+        else {
+            continue;
+        };
+        let flag = format!("--{} ", arg.get_long().unwrap_or_default());
+        let is_missing = error.kind() == ErrorKind::MissingRequiredArgument;
+        let named = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+        if !is_missing && !named.is_some_and(|named| named.starts_with(&flag)) {
+            continue;
+        }
+        // The variable is the cause if the error changes without it.
+        let without = Cli::command().mut_arg(arg.get_id(), |arg| arg.env(None));
+        if without
+            .try_get_matches_from(args)
+            .is_err_and(|other| subject(&other) == subject(&error))
+        {
+            continue;
+        }
+        let variable = variable.display().to_string();
+        if is_missing {
+            let tip = format!("{variable} is set in the environment").into();
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+        } else {
+            error.insert(ContextKind::InvalidArg, ContextValue::String(variable));
+        }
+        break;
     }
     error
 }

@@ -1,4 +1,4 @@
-//! What can be said to `run` and `acquire`.
+//! Arguments of `run` and `acquire`.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -9,54 +9,44 @@ use super::{Format, time};
 
 pub(crate) const RUN_USAGE: &str = "leasehold run [OPTIONS] <NAME>... -- <CMD>...";
 
-pub(super) const RUN_NOTES: &str = "\
-The command gets LEASEHOLD_NAME and LEASEHOLD_HOLD, the identity of the hold, LEASEHOLD_TOKEN if
-the hold is fenced, and LEASEHOLD_URL without its password if there is a URL; if that came from a
-file, LEASEHOLD_URL_FILE names it. With several names, the first three have a line for each lock, in
-the order of the names. Signals are passed on to it. In a terminal it has the foreground;
-if standard output is a pipe, only when it asks for it, since a pager at the other end needs the
-terminal, too.
-
-When the lease would end within the grace, the command and all its descendants get TERM, and KILL
-before it ends; also when leasehold itself hangs or is killed. Descendants that live on after the
-command has ended by itself are left alone. On this machine they keep the lock until they end, as
-with flock(1), and leasehold is silent about it; on a server they do not.
-
-If the command exits after TERM, INT, HUP or QUIT, or is killed by a signal, leasehold keeps and
-renews the lock until all its descendants have exited. Those that the signal missed get TERM.
-
-Times are written as 500ms, 10s, 5m, 1h30m, or as a number of seconds. Exit codes: see
-leasehold --help.";
-
 #[derive(Debug, Args)]
 pub(crate) struct Run {
-    /// The lock; or several of one kind, which are taken together, all of them or none, whatever
-    /// their order.
+    /// Lock names
+    ///
+    /// Several locks are acquired together, all or none. They must be of the same kind, and their
+    /// order does not matter.
     #[arg(required = true, value_name = "NAME")]
     pub(crate) names: Vec<String>,
 
-    /// The command and its arguments, behind a double hyphen.
+    /// Command and arguments to run, after --
     #[arg(last = true, required = true, value_name = "CMD")]
     pub(crate) command: Vec<OsString>,
 
     #[command(flatten)]
     pub(crate) patience: Patience,
 
-    /// Take the lock for this time and do not renew it. The command is ended before it is over.
+    /// Use a fixed lease instead of renewing
+    ///
+    /// CMD is terminated before the lease expires.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) lease: Option<Duration>,
 
-    /// The time that the lock outlives a crash; renewed every third of it. Default: 30s.
+    /// TTL of the lock [default: 30s]
+    ///
+    /// The lock is renewed every third of the TTL, and expires within one TTL after a crash.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "lease")]
     pub(crate) ttl: Option<Duration>,
 
-    /// Keep the lock until this long after it was taken, even if the command ends sooner: for
-    /// cron on hosts whose clocks differ. A signal cuts it short. Default: 0s.
+    /// Hold the lock for at least TIME
+    ///
+    /// Applies even if CMD exits sooner, so that a cron job runs only once on hosts whose clocks
+    /// differ. A termination signal releases the lock early.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) min_hold: Option<Duration>,
 
-    /// How long the command has to end after TERM, before KILL. Less than half of the lease.
-    /// Default: a third of the lease, at most 5s.
+    /// Time between SIGTERM and SIGKILL for CMD
+    ///
+    /// Must be less than half of --ttl or --lease. Defaults to a third of it, up to 5s.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) grace: Option<Duration>,
 
@@ -69,17 +59,21 @@ pub(crate) struct Run {
 
 #[derive(Debug, Args)]
 pub(crate) struct Acquire {
-    /// The lock.
+    /// Lock name
     pub(crate) name: String,
 
-    /// How long the lock is taken for. It is not renewed, except by `renew`.
+    /// Time until the lock expires (required)
+    ///
+    /// Use `renew` to extend it.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) lease: Duration,
 
     #[command(flatten)]
     pub(crate) patience: Patience,
 
-    /// One line of JSON: name, hold, remaining_ms, and if fenced: token, as a text.
+    /// Print a JSON object
+    ///
+    /// Fields: name, hold, remaining_ms and, with --fenced, token (a string).
     #[arg(long)]
     pub(crate) json: bool,
 
@@ -92,23 +86,28 @@ pub(crate) struct Acquire {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Patience {
-    /// How long to wait. Default: for ever; then a server that does not answer for 30s ends it.
+    /// Maximum time to wait [default: no limit]
+    ///
+    /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
+    /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
+    /// and after 30s if the server becomes unreachable later.
     #[arg(short, long, value_name = "TIME", value_parser = time)]
     pub(crate) wait: Option<Duration>,
 
-    /// Do not wait: exit at once if it cannot be had.
+    /// Fail immediately instead of waiting
     #[arg(short, long, conflicts_with = "wait")]
     pub(crate) no_wait: bool,
 
-    /// The exit code when it could not be had in that time. Default: 75.
+    /// Exit code if busy [default: 75]
     #[arg(short = 'E', long, value_name = "CODE")]
     pub(crate) conflict_exit_code: Option<u8>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Label {
-    /// What this is for, in a few words: shown to others by status, ls and waiting runs. Default
-    /// for run: the name of the command's file.
+    /// Short description of the holder
+    ///
+    /// Shown by `status` and `ls`, and to waiters. For `run`, defaults to the file name of CMD.
     #[arg(long, value_name = "TEXT")]
     pub(crate) label: Option<String>,
 }
@@ -116,20 +115,27 @@ pub(crate) struct Label {
 /// What there is to choose about a lock that is taken.
 #[derive(Debug, Args)]
 pub(crate) struct Form {
-    /// What to take. Default: a mutex, or with --permits a semaphore.
-    #[arg(long, value_enum)]
+    /// Kind: mutex, fair, read, write or semaphore
+    ///
+    /// Defaults to mutex, or to semaphore with --permits. A fair mutex serves waiters in FIFO
+    /// order. `read` and `write` are the shared and exclusive modes of a read-write lock.
+    #[arg(long, value_enum, hide_possible_values = true)]
     pub(crate) kind: Option<Kind>,
 
-    /// How many may have a permit of the semaphore at once. All who use it must say the same.
+    /// Acquire one of COUNT semaphore permits
+    ///
+    /// All clients of the semaphore must use the same COUNT.
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub(crate) permits: Option<u32>,
 
     #[command(flatten)]
     pub(crate) format: Format,
 
-    /// Get a fencing token: a number higher than that of every fenced hold of the lock before.
-    /// run gives it to the command as LEASEHOLD_TOKEN, acquire prints it as a second line. Who
-    /// shares a lock, by --kind read or --permits, gets none.
+    /// Request a fencing token
+    ///
+    /// The token is greater than every earlier token of the lock. `run` passes it to CMD in
+    /// LEASEHOLD_TOKEN; `acquire` prints it on a second line. Not available with --kind read or
+    /// --permits.
     #[arg(long)]
     pub(crate) fenced: bool,
 }
@@ -137,14 +143,14 @@ pub(crate) struct Form {
 /// The kinds of lock that can be taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Kind {
-    /// One hold at a time.
+    /// Exclusive lock
     Mutex,
-    /// One hold at a time, in the order of arrival.
+    /// Exclusive lock that serves waiters in FIFO order
     Fair,
-    /// Beside all who read, and while nobody writes.
+    /// Shared mode of a read-write lock
     Read,
-    /// While nobody reads nor writes.
+    /// Exclusive mode of a read-write lock
     Write,
-    /// As many holds at a time as --permits says.
+    /// One permit of a semaphore; requires --permits
     Semaphore,
 }

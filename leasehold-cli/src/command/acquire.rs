@@ -2,7 +2,7 @@
 
 use leasehold::{Client, Error};
 
-use super::found;
+use super::found::{self, Expected};
 use super::locks::Locks;
 use super::parting::Parting;
 use super::reaching::reach;
@@ -24,7 +24,8 @@ pub(super) async fn acquire(place: &Place, mut task: Acquire) -> Result<Exit, Fa
     };
     let mut parting = Parting::new();
     let exit = take(&client, &task, &mut signals, &mut parting).await;
-    let exit = found::told(&client, &task.locks.names, Some(task.locks.kind), exit).await;
+    let expected = Expected::Lock(task.locks.kind);
+    let exit = found::add_hints(&client, &task.locks.names, expected, exit).await;
     parting.begin(task.lease);
     let _ = parting.bear(&mut signals, client.close()).await;
     exit

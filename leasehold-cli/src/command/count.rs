@@ -56,7 +56,7 @@ async fn show(client: &Client, task: &Count) -> Infallible {
     if matches!(task.number, Number::Acquire(_))
         && let Ok(Some(why)) = unset(client, &task.name).await
     {
-        complain(&format!("{why}; waiting for that"));
+        complain(&format!("still waiting: {why}"));
     }
     let (name, plain) = (task.name.clone(), false);
     waiting::show(client, &[Lock { name, plain }]).await
@@ -67,7 +67,7 @@ async fn unset(client: &Client, name: &str) -> Result<Option<String>, Error> {
     Ok(match client.status(name).await? {
         Some(_) => None,
         None => Some(format!(
-            "{name} has no permits: `leasehold semaphore {name} set N` lets there be some"
+            "semaphore {name:?} does not exist; create it with `leasehold semaphore {name} set N`"
         )),
     })
 }
@@ -88,7 +88,7 @@ async fn step(client: &Client, task: &Count, left: Patience) -> Result<Done, Err
         Number::Acquire(permits) => match acquire(&semaphore(), permits, left).await? {
             true => Ok(Done::Silently),
             false => Ok(Done::Busy(unset(client, &task.name).await?.unwrap_or_else(
-                || format!("{} has too few permits: none acquired", task.name),
+                || format!("semaphore {:?} has too few available permits", task.name),
             ))),
         },
         Number::Release(permits) => silently(semaphore().release_many(permits).await),
@@ -97,12 +97,12 @@ async fn step(client: &Client, task: &Count, left: Patience) -> Result<Done, Err
         Number::Latch => told(latch().count().await),
         Number::SetLatch(count) => Ok(match latch().try_set(count.into()).await? {
             true => Done::Silently,
-            false => Done::Busy(format!("{} is closed already", task.name)),
+            false => Done::Busy(format!("latch {:?} is already set", task.name)),
         }),
         Number::CountDown => silently(latch().count_down().await),
         Number::WaitForLatch => Ok(match wait(&latch(), left).await? {
             true => Done::Silently,
-            false => Done::Busy(format!("{} is still closed", task.name)),
+            false => Done::Busy(format!("latch {:?} has not reached zero", task.name)),
         }),
         Number::DeleteLatch => silently(latch().delete().await),
         Number::Counter => told(counter().load().await),

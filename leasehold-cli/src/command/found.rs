@@ -1,46 +1,88 @@
-//! What stands under a name where a command expected something else.
+//! Explains what a key holds when a command expected another type or format.
 
-use leasehold::{Client, Error, LockKind, Status, Wire};
+use leasehold::{Client, Error, LockKind, Wire};
 
 use super::Failure;
 use crate::config::{Kind, Question};
 
-/// The names of which an error may be told by what stands there. The other questions find by
-/// themselves what it is.
-pub(super) fn asked(question: &Question) -> Vec<String> {
-    match question {
-        Question::Count(count) => vec![count.name.clone()],
-        other => {
-            let plain = other.lock().filter(|lock| lock.plain);
-            plain.map(|lock| lock.name.clone()).into_iter().collect()
-        }
-    }
+/// What a command expects a key to hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Expected {
+    /// The lock that `run` or `acquire` asks for.
+    Lock(Kind),
+    /// A lock whose kind the command detects.
+    AnyLock,
+    /// A lock that is queried with `--plain`.
+    PlainLock,
+    Number,
 }
 
-/// Adds to an error about a key that is of no use what that key is.
-pub(super) async fn told<T>(
+/// Returns the names that `question` reads, and what it expects them to hold.
+pub(super) fn expected_by(question: &Question) -> (Vec<String>, Expected) {
+    let expected = match question {
+        Question::Count(count) => return (vec![count.name.clone()], Expected::Number),
+        Question::Wait(wait) if wait.semaphore => Expected::Number,
+        _ if question.lock().is_some_and(|lock| lock.plain) => Expected::PlainLock,
+        _ => Expected::AnyLock,
+    };
+    let name = question.lock().map(|lock| lock.name.clone());
+    (Vec::from_iter(name), expected)
+}
+
+/// Extends an [`Error::Protocol`] with what each key holds and the options that match it.
+pub(super) async fn add_hints<T>(
     client: &Client,
     names: &[String],
-    wanted: Option<Kind>,
-    done: Result<T, Failure>,
+    expected: Expected,
+    result: Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let mut words = match done {
-        Err(Failure::Lock(Error::Protocol(words))) => words,
+    let mut parts = match result {
+        Err(Failure::Lock(Error::Protocol(message))) => vec![message],
         other => return other,
     };
     for name in names {
-        // What cannot be told is no reason to say less than the error does.
-        let Ok(Some(status)) = client.status(name).await else {
-            continue;
-        };
-        let (what, option) = called(&status);
-        words += &match wanted {
-            None => format!("; {} is {what}", name),
-            Some(wanted) if fits(wanted, status.kind) => String::new(),
-            Some(_) => format!("; {} is {what}{option}", name),
-        };
+        parts.extend(hint(client, name, expected).await);
     }
-    Err(Error::Protocol(words).into())
+    Err(Error::Protocol(parts.join("; ")).into())
+}
+
+async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String> {
+    let status = match client.status(name).await {
+        Ok(status) => status?,
+        Err(Error::Protocol(_)) => return plain_hint(client, name, expected).await,
+        Err(_) => return None,
+    };
+    let (kind, options) = describe(status.kind);
+    let found = match status.number.filter(|_| status.kind == LockKind::Number) {
+        Some(number) => format!("{name:?} is the number {number}"),
+        None => format!("{name:?} is {kind}"),
+    };
+    match expected {
+        Expected::AnyLock => None,
+        Expected::Lock(wanted) if fits(wanted, status.kind) => None,
+        Expected::Lock(Kind::Mutex(Wire::Plain)) => {
+            Some(format!("{found}; omit --plain and use {options}"))
+        }
+        Expected::Lock(_) => Some(format!("{found}; use {options}")),
+        Expected::PlainLock if status.kind != LockKind::Plain => {
+            Some(format!("{found}; omit --plain"))
+        }
+        Expected::PlainLock | Expected::Number => Some(found),
+    }
+}
+
+/// Suggests `--plain` if the key is a string. It may equally be application data.
+async fn plain_hint(client: &Client, name: &str, expected: Expected) -> Option<String> {
+    if !matches!(
+        expected,
+        Expected::AnyLock | Expected::Lock(Kind::Mutex(Wire::Redisson))
+    ) {
+        return None;
+    }
+    client.mutex(name).wire(Wire::Plain).status().await.ok()??;
+    Some(format!(
+        "if {name:?} is another library's lock (SET NX PX), use --plain"
+    ))
 }
 
 fn fits(wanted: Kind, found: LockKind) -> bool {
@@ -52,18 +94,14 @@ fn fits(wanted: Kind, found: LockKind) -> bool {
     }
 }
 
-/// What a person calls it, and the options of `run` that take it.
-fn called(status: &Status) -> (String, &'static str) {
-    let (what, option) = match status.kind {
-        LockKind::Mutex => ("a mutex", " (--kind mutex or fair)"),
-        LockKind::Fair => ("a fair mutex", " (--kind fair)"),
-        LockKind::ReadWrite => ("a read-write lock", " (--kind read or write)"),
-        LockKind::Plain => ("a lock in the plain format", " (--plain)"),
-        LockKind::Permits => ("a semaphore", " (--permits)"),
-        _ => (
-            status.number.as_deref().unwrap_or("something else"),
-            " (--permits if it is a semaphore)",
-        ),
-    };
-    (what.to_owned(), option)
+/// Returns the name of a lock kind, and the options of `run` that select it.
+fn describe(kind: LockKind) -> (&'static str, &'static str) {
+    match kind {
+        LockKind::Mutex => ("a mutex", "--kind mutex or --kind fair"),
+        LockKind::Fair => ("a fair mutex", "--kind fair"),
+        LockKind::ReadWrite => ("a read-write lock", "--kind read or --kind write"),
+        LockKind::Plain => ("a lock in the plain format", "--plain"),
+        LockKind::Permits => ("a semaphore", "--permits"),
+        _ => ("not a lock", "--permits if it is a semaphore"),
+    }
 }

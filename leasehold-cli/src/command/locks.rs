@@ -101,7 +101,7 @@ impl Locks {
         longest: Option<Duration>,
     ) -> Result<Self, Error> {
         let (Kind::Mutex(wire), [name]) = (wanted.kind, wanted.names.as_slice()) else {
-            let why = "several servers give one lock that one holder has: no other kind, no others";
+            let why = "RedLock (several URLs) supports only one lock name and --kind mutex";
             return Err(Error::Config(why.to_owned()));
         };
         let mut lock = RedLock::new(clients, name).wire(wire);
@@ -172,7 +172,8 @@ async fn agree(semaphore: &PermitSemaphore, permits: u32) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Protocol(format!(
-        "{} has {have} permits, not {permits}: `leasehold semaphore` can set them",
+        "semaphore {0:?} has {have} permits, but --permits is {permits}; to resize it, run \
+         `leasehold semaphore {0} set {permits}`",
         semaphore.name()
     )))
 }
@@ -244,7 +245,9 @@ impl Held {
             Self::Write(guard) => guard.extend(lease).await,
             Self::Permit(guard) => guard.extend(lease).await,
             Self::Most(guard) => guard.extend(lease).await,
-            Self::All(_) => Err(Error::Config("each lock is renewed by itself".to_owned())),
+            Self::All(_) => Err(Error::Config(
+                "cannot renew several locks at once".to_owned(),
+            )),
         }
     }
 

@@ -18,12 +18,12 @@ mod wait;
 mod waiting;
 mod warnings;
 
-use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
+use crate::cli::Sources;
 use crate::config::{Config, Lock, Patience, Question, Task};
 use crate::exit::Exit;
 use crate::output;
@@ -33,16 +33,19 @@ use reaching::reach;
 
 /// Runs the command in a runtime of its own.
 pub(crate) fn run(config: Config) -> Exit {
-    warnings::install();
+    let sources = config.place.sources.clone();
+    warnings::install(sources.clone());
     // Renewals must go on while the main thread waits for a slow terminal.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build();
     match runtime {
-        Ok(runtime) => runtime.block_on(perform(config)).unwrap_or_else(explain),
+        Ok(runtime) => runtime
+            .block_on(perform(config))
+            .unwrap_or_else(|failure| explain(failure, &sources)),
         Err(error) => {
-            output::complain(&format!("no runtime: {error}"));
+            output::complain(&format!("cannot start the async runtime: {error}"));
             Exit::Internal
         }
     }
@@ -61,9 +64,9 @@ async fn perform(config: Config) -> Result<Exit, Failure> {
         other => rehearse(&config.place, other.lock()).await?,
     }
     let (client, left) = reach(&config.place, "", question.patience()).await?;
-    let names = found::asked(&question);
+    let (names, expected) = found::expected_by(&question);
     let answer = ask(&client, question, left).await;
-    let answer = found::told(&client, &names, None, answer).await;
+    let answer = found::add_hints(&client, &names, expected, answer).await;
     client.close().await;
     answer
 }
@@ -100,46 +103,44 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Lock(error) => error.fmt(f),
-            Self::System(error) => error.fmt(f),
-        }
-    }
-}
-
 /// How a command ends that only prints.
 pub(crate) fn tell(printed: std::io::Result<()>) -> Exit {
     match printed {
         Ok(()) => Exit::Success,
-        Err(error) => explain(error.into()),
+        Err(error) => explain(error.into(), &Sources::default()),
     }
 }
 
-fn explain(failure: Failure) -> Exit {
+fn explain(failure: Failure, sources: &Sources) -> Exit {
     if let Failure::System(error) = &failure
         && error.kind() == ErrorKind::BrokenPipe
     {
         // Whoever read our output has seen enough. We end as if by the signal, without a word.
         return Exit::Signal(rustix::process::Signal::PIPE.as_raw());
     }
-    // Of several servers each has a line.
-    failure.to_string().lines().for_each(output::complain);
-    match failure {
-        Failure::Lock(error) => Exit::from(&error),
-        Failure::System(_) => Exit::Internal,
-    }
+    let (message, exit) = match failure {
+        Failure::Lock(error) => (sources.describe(&error), Exit::from(&error)),
+        Failure::System(error) => (format!("I/O error: {error}"), Exit::Internal),
+    };
+    // A RedLock error has one line per server.
+    message.lines().for_each(output::complain);
+    exit
 }
 
 /// The settings of a client.
 fn builder(place: &Place, label: &str) -> Result<ClientBuilder, Error> {
+    let read = |file: &Path, option| {
+        std::fs::read(file).map_err(|error| {
+            let source = place.sources.of(option);
+            Error::Config(format!("cannot read {source}: {error}"))
+        })
+    };
     let mut builder = Client::builder().prefix(&place.prefix).label(label);
     if let Some(file) = &place.cacert {
-        builder = builder.ca_certificate(read(file)?);
+        builder = builder.ca_certificate(read(file, "cacert")?);
     }
     if let Some((certificate, key)) = &place.identity {
-        builder = builder.client_certificate(read(certificate)?, read(key)?);
+        builder = builder.client_certificate(read(certificate, "cert")?, read(key, "key")?);
     }
     let addresses = place.addresses.iter().map(|(from, to)| (from, to));
     builder = builder.map_addresses(addresses);
@@ -159,21 +160,20 @@ async fn connect(place: &Place, label: &str) -> Result<Client, Error> {
         let client = builder.connect("local:").await?;
         let directory = client.directory().unwrap_or_else(|| "".as_ref());
         output::complain(&format!(
-            "this user on this machine only: the locks are in {} (--url names a server)",
+            "using the local store in {}, which is not shared with other hosts or users; set \
+             --url or LEASEHOLD_URL to use Redis",
             directory.display()
         ));
         return Ok(client);
     };
     if !others.is_empty() {
-        let why = "only run and doctor go to several servers: name one URL";
-        return Err(Error::Config(why.to_owned()));
+        return Err(Error::Config(format!(
+            "{} supplies {} URLs, but only `run` and `doctor` support more than one",
+            place.sources.of("url"),
+            place.urls.len()
+        )));
     }
     builder.connect(url).await
-}
-
-fn read(file: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(file)
-        .map_err(|error| Error::Config(format!("{} cannot be read: {error}", file.display())))
 }
 
 /// What stands under the name of `lock`, whatever kind it is.

@@ -48,7 +48,10 @@ pub(super) async fn reach(
         match tried {
             Ok(client) => return Ok((client, Patience::For(left))),
             Err(error) if left.is_zero() || !error.is_retryable() => return Err(error),
-            Err(error) if !told => complain(&format!("{error}; trying on for {}", span(left))),
+            Err(error) if !told => {
+                let error = place.sources.describe(&error);
+                complain(&format!("{error}; retrying for {}", span(left)));
+            }
             Err(_) => {}
         }
         told = true;

@@ -10,7 +10,7 @@ use rustix::process::{Signal, kill_current_process_group};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::found;
+use super::found::{self, Expected};
 use super::locks::{Held, Locks};
 use super::parting::Parting;
 use super::reaching::reach_all;
@@ -18,7 +18,7 @@ use super::taking::Wanted;
 use super::{Failure, rehearsal};
 use crate::config::{Patience, Run};
 use crate::exit::Exit;
-use crate::output::{complain, escaped, span};
+use crate::output::{complain, quoted, span};
 use crate::place::Place;
 use crate::signals::{Caught, Signals, asks_to_end};
 use crate::supervise::{Attendant, HOLD_VARIABLE, Job, Order, Report, bury_orphans, terminal};
@@ -40,7 +40,8 @@ pub(super) async fn run(place: &Place, mut task: Run) -> Result<Exit, Failure> {
     };
     let mut parting = Parting::new();
     let exit = under_lock(&clients, place, &task, &mut signals, &mut parting).await;
-    let exit = found::told(&clients[0], &task.locks.names, Some(task.locks.kind), exit).await;
+    let expected = Expected::Lock(task.locks.kind);
+    let exit = found::add_hints(&clients[0], &task.locks.names, expected, exit).await;
     // What is left of a wait that ended may be a hold of the full length.
     parting.begin(task.lease.length());
     let _ = parting.bear(&mut signals, close(clients)).await;
@@ -139,14 +140,14 @@ fn verdict(given_back: Option<Result<bool, Error>>, exit: Exit) -> Exit {
     let why = match given_back {
         Some(Ok(_)) => return exit,
         Some(Err(Error::Lost(reason))) => {
-            complain(&format!("the hold was lost: {reason}"));
+            complain(&format!("lock lost: {reason}"));
             return Exit::Lost;
         }
         Some(Err(error)) => format!(": {error}"),
         None => String::new(),
     };
     complain(&format!(
-        "the lock is not given back yet and may stay for its TTL{why}"
+        "the release was not confirmed, so the lock may remain until its TTL expires{why}"
     ));
     exit
 }
@@ -218,7 +219,7 @@ impl Watch<'_> {
                 self.exit(end)
             }
             None => {
-                complain("the supervisor was killed: ending the command");
+                complain("the supervisor was killed; terminating the command");
                 let left = attendant.clean_up(self.task.grace, &lease).await;
                 if left > 0 {
                     stuck(left);
@@ -270,7 +271,10 @@ impl Watch<'_> {
             Report::Failed(errno) => {
                 let error = io::Error::from_raw_os_error(errno);
                 let program = self.task.command.first().map(|it| it.to_string_lossy());
-                complain(&format!("{}: {error}", program.unwrap_or_default()));
+                complain(&format!(
+                    "cannot run {:?}: {error}",
+                    program.unwrap_or_default()
+                ));
                 match error.kind() {
                     io::ErrorKind::NotFound => Exit::NotFound,
                     _ => Exit::CannotStart,
@@ -285,8 +289,13 @@ impl Watch<'_> {
         }
     }
 
+    /// Returns the lock names for use in a message.
+    fn names(&self) -> String {
+        quoted(&self.task.locks.in_order(), " and ")
+    }
+
     fn report_drain(&self, pid: i32) {
-        let name = self.task.locks.in_order().join(" and ");
+        let name = self.names();
         complain(&format!(
             "the command has exited; holding {name} until its descendants exit, including pid {pid}"
         ));
@@ -295,12 +304,13 @@ impl Watch<'_> {
     /// Says once that the command has to end.
     fn lose(&mut self) {
         if !std::mem::replace(&mut self.lost, true) {
-            let name = self.task.locks.in_order().join(" and ");
+            let name = self.names();
             complain(&match self.guard.lease().state() {
-                LeaseState::Lost => format!("the hold of {name} was lost: ending the command"),
-                _ => format!("the lease of {name} is about to end: ending the command"),
+                LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
+                _ => format!("the lease on {name} is about to expire; terminating the command"),
             });
             if let Some(error) = self.guard.lease().renewal_error() {
+                let error = self.place.sources.describe(&error);
                 complain(&format!("cannot renew {name}: {error}"));
             }
         }
@@ -318,8 +328,8 @@ impl Watch<'_> {
             return;
         }
         complain(&format!(
-            "suspended: the lease of {} is not renewed meanwhile and ends in {}",
-            escaped(&self.task.locks.in_order().join(" and ")),
+            "suspended; the lease on {} expires in {} unless the job is resumed",
+            self.names(),
             span(self.guard.lease().remaining()),
         ));
         let halt = Signal::from_named_raw(signal).filter(|&halt| halt != Signal::STOP);
@@ -334,7 +344,7 @@ impl Watch<'_> {
 
 fn stuck(count: impl fmt::Display) {
     complain(&format!(
-        "{count} processes of the command cannot be ended; they may outlive the lease"
+        "cannot kill {count} of the command's processes; they may outlive the lease"
     ));
 }
 

@@ -9,7 +9,7 @@ use super::parting::Parting;
 use super::waiting;
 use crate::config::{self, Kind, Patience};
 use crate::exit::Exit;
-use crate::output::complain;
+use crate::output::{complain, quoted};
 use crate::signals::Signals;
 
 /// What is to be taken.
@@ -40,10 +40,10 @@ impl Wanted<'_> {
             never = self.show() => match never {},
         };
         Ok(taken.ok_or_else(|| {
-            let names = self.wanted.names.join(" or ");
+            let names = quoted(&self.wanted.names, " or ");
             complain(&match self.wanted.kind {
-                Kind::Permit(_) => format!("no permit of {names} is free: not acquired"),
-                _ => format!("{names} is held by another: not acquired"),
+                Kind::Permit(_) => format!("semaphore {names} has no available permits"),
+                _ => format!("lock {names} is held by another client"),
             });
             self.busy
         }))

@@ -27,8 +27,8 @@ pub(super) async fn wait(client: &Client, task: Wait, left: Patience) -> Result<
         return Ok(Exit::Success);
     }
     complain(&match task.semaphore {
-        true => format!("no permit of {} is free", task.lock.name),
-        false => format!("{} is still held", task.lock.name),
+        true => format!("semaphore {:?} has no available permits", task.lock.name),
+        false => format!("lock {:?} is still held", task.lock.name),
     });
     Ok(task.busy)
 }
@@ -83,8 +83,8 @@ fn is_free(task: &Wait, semaphore: &mut bool, seen: Option<Status>) -> Result<bo
             .number
             .is_some_and(|free| !free.starts_with(['-', '0']))),
         LockKind::Number => Err(Error::Protocol(format!(
-            "{0} is a number, and nothing tells of what: `leasehold semaphore {0} wait` waits for \
-             a permit, `leasehold latch {0} wait` for a latch",
+            "key {0:?} holds a number, not a lock; use `leasehold semaphore {0} wait` or \
+             `leasehold latch {0} wait`",
             task.lock.name
         ))),
         _ => Ok(status.is_free()),

@@ -30,8 +30,8 @@ pub(super) async fn warn(client: &Client, locks: &[Lock]) {
             && status.holders.iter().any(outer)
         {
             output::complain(&format!(
-                "{} is held by the `run` around this one, which waits for its end: this waits for \
-                 ever (-n does not wait, --wait bounds it)",
+                "warning: deadlock: lock {:?} is held by the enclosing `leasehold run`; use \
+                 --no-wait or --wait to avoid waiting forever",
                 lock.name
             ));
         }
@@ -57,7 +57,7 @@ async fn busy(client: &Client, locks: &[Lock]) -> String {
     for lock in locks {
         let (free, state) = match look(client, lock).await {
             Ok(Some(status)) => (status.is_free(), view::in_short(&status)),
-            Ok(None) => (true, "nobody has it".to_owned()),
+            Ok(None) => (true, "free".to_owned()),
             Err(error) => (false, output::escaped(&error.to_string())),
         };
         last = format!("{}: {state}", output::escaped(&lock.name));

@@ -8,16 +8,18 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
+use crate::cli::Sources;
 use crate::output;
 
 /// Starts printing warnings. Each is printed once, however often the command retries connecting.
-pub(super) fn install() {
+pub(super) fn install(sources: Sources) {
+    let printed = Mutex::default();
     // This fails only if a subscriber is already installed.
-    let _ = tracing::subscriber::set_global_default(Printer::default());
+    let _ = tracing::subscriber::set_global_default(Printer { sources, printed });
 }
 
-#[derive(Default)]
 struct Printer {
+    sources: Sources,
     printed: Mutex<BTreeSet<String>>,
 }
 
@@ -28,7 +30,7 @@ impl Subscriber for Printer {
 
     fn event(&self, event: &Event<'_>) {
         event.record(&mut |_: &Field, message: &dyn Debug| {
-            let line = format!("warning: {message:?}");
+            let line = self.sources.translate(&format!("warning: {message:?}"));
             let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
             if printed.insert(line.clone()) {
                 output::complain(&line);

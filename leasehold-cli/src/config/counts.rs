@@ -62,9 +62,9 @@ impl TryFrom<cli::Semaphore> for Count {
 
     fn try_from(semaphore: cli::Semaphore) -> Result<Self, Wrong> {
         let some = |count: Option<i32>| {
-            let count = count.unwrap_or(1).try_into().ok();
-            let count = count.filter(|&count: &u32| count > 0);
-            count.ok_or("take or give back at least one permit")
+            let count = count.unwrap_or(1);
+            let positive = u32::try_from(count).ok().filter(|&count| count > 0);
+            positive.ok_or_else(|| format!("COUNT must be at least 1, got {count}"))
         };
         let count = semaphore.count;
         let number = match semaphore.action {
@@ -72,20 +72,20 @@ impl TryFrom<cli::Semaphore> for Count {
             SemaphoreAction::Drain if count.is_none() => Number::Drain,
             SemaphoreAction::Delete if count.is_none() => Number::DeleteSemaphore,
             SemaphoreAction::Set => {
-                let count = count.ok_or("say how many permits there are to be")?;
+                let count = count.ok_or("`set` requires COUNT, the total number of permits")?;
                 let count = count
                     .try_into()
-                    .map_err(|_| "no fewer than 0 permits can be set");
+                    .map_err(|_| format!("COUNT must not be negative, got {count}"));
                 Number::SetPermits(count?)
             }
-            SemaphoreAction::Add => Number::AddPermits(count.ok_or("say how many permits to add")?),
+            SemaphoreAction::Add => Number::AddPermits(count.ok_or("`add` requires COUNT")?),
             SemaphoreAction::Acquire => Number::Acquire(some(count)?),
             SemaphoreAction::Release => Number::Release(some(count)?),
             SemaphoreAction::Get
             | SemaphoreAction::Drain
             | SemaphoreAction::Delete
             | SemaphoreAction::Wait => {
-                return Err("get, drain, delete and wait take no count".into());
+                return Err("`get`, `drain`, `delete` and `wait` do not accept COUNT".into());
             }
         };
         let waits = matches!(number, Number::Acquire(_));
@@ -105,7 +105,7 @@ impl TryFrom<cli::Semaphore> for Wait {
 
     fn try_from(semaphore: cli::Semaphore) -> Result<Self, Wrong> {
         if semaphore.count.is_some() || semaphore.json {
-            return Err("wait takes no count, and has nothing to print as JSON".into());
+            return Err("`wait` does not accept COUNT or --json".into());
         }
         let (name, plain) = (semaphore.name, false);
         Ok(Self {
@@ -127,9 +127,9 @@ impl TryFrom<cli::Latch> for Count {
         let number = match (latch.action, latch.count) {
             (LatchAction::Set, Some(count)) if count > 0 => Number::SetLatch(count),
             (LatchAction::Set, _) => {
-                return Err("say how often the latch is to be counted down, at least once".into());
+                return Err("`set` requires a COUNT of at least 1".into());
             }
-            (_, Some(_)) => return Err("only set takes a count".into()),
+            (_, Some(_)) => return Err("only `set` accepts COUNT".into()),
             (LatchAction::Get, None) => Number::Latch,
             (LatchAction::CountDown, None) => Number::CountDown,
             (LatchAction::Wait, None) => Number::WaitForLatch,
@@ -147,17 +147,17 @@ impl TryFrom<cli::Counter> for Count {
         let given = counter.number.as_deref();
         let whole = |text: &str| {
             let wrong =
-                |_| format!("{text:?} is no whole number that fits; --float takes a fraction");
+                |_| format!("NUMBER must be a 64-bit integer unless --float is set, got {text:?}");
             text.parse::<i64>().map_err(wrong)
         };
         let float = |text: &str| {
             let number = text.parse().ok().filter(|number: &f64| number.is_finite());
-            number.ok_or_else(|| format!("{text:?} is no number"))
+            number.ok_or_else(|| format!("NUMBER must be a finite number, got {text:?}"))
         };
-        let missing = "say which number to set";
+        let missing = "`set` requires NUMBER";
         let number = match (counter.action, counter.float) {
             (CounterAction::Get | CounterAction::Delete, _) if given.is_some() => {
-                return Err("get and delete take no number".into());
+                return Err("`get` and `delete` do not accept NUMBER".into());
             }
             (CounterAction::Get, false) => Number::Counter,
             (CounterAction::Set, false) => Number::SetCounter(whole(given.ok_or(missing)?)?),
@@ -181,10 +181,10 @@ impl Count {
         patience: &cli::Patience,
     ) -> Result<Self, Wrong> {
         if json && !number.tells() {
-            return Err("there is nothing to print as JSON".into());
+            return Err("--json cannot be used with an action that prints nothing".into());
         }
         if !waits && (patience.no_wait || patience.wait.is_some()) {
-            return Err("this does not wait".into());
+            return Err("--wait and --no-wait apply only to `acquire` and `wait`".into());
         }
         Ok(Self {
             name,

@@ -171,11 +171,11 @@ impl Given {
         let Ok([stdin, stdout, argv_file, liveness_reader, liveness_writer]) =
             <[OwnedFd; 5]>::try_from(fixed)
         else {
-            return Err(io::Error::other("it needs its descriptors"));
+            return Err(io::Error::other("did not receive its file descriptors"));
         };
         let holds: Vec<_> = given.collect();
         if holds.len() != hold_files {
-            return Err(io::Error::other("it needs its hold files"));
+            return Err(io::Error::other("did not receive all hold files"));
         }
         Ok(Self {
             stdin,

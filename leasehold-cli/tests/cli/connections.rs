@@ -77,7 +77,7 @@ fn what_a_holder_does_not_say_is_null() {
     }
     let done = place.done(&["status", "job"]);
     assert!(
-        done.out.contains(&format!("held by {hold}, without")),
+        done.out.contains(&format!("held by {hold}, no expiry")),
         "{done:?}"
     );
 }
@@ -160,13 +160,13 @@ fn a_server_under_tls_is_used_or_refused_with_78() {
     let done = with(&identity);
     assert_eq!(done.code, 78, "{done:?}");
     assert!(
-        done.err.contains("no authority that this client trusts"),
+        done.err.contains("not signed by a trusted CA") && done.err.contains("--cacert"),
         "{done:?}"
     );
     let done = with(&["--cacert", &ca]);
     assert_eq!(done.code, 78, "{done:?}");
     assert!(
-        done.err.contains("asks for a client certificate"),
+        done.err.contains("requires a client certificate (--cert"),
         "{done:?}"
     );
     let done = with(&["--cacert", "/nowhere/ca.pem"]);
@@ -234,7 +234,7 @@ fn a_wait_that_was_given_a_time_covers_a_server_that_starts_late() {
         let words = [&["--url", &url], words].concat();
         let running = Running::spawn(files.leasehold(&words).stderr(log));
         let told = files.read(name);
-        assert!(told.contains("; trying on for"), "{told}");
+        assert!(told.contains("; retrying for"), "{told}");
         running
     };
     let waiters = [
@@ -289,29 +289,35 @@ fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
             &[],
             "job",
             77,
-            "authentication: WRONGPASS",
+            "authentication failed: WRONGPASS",
         ),
-        (&on(&locked), &[], "job", 77, "asks for a password"),
-        (&at("few:hunter2"), &[], "job", 77, "permission: NOPERM"),
+        (&on(&locked), &[], "job", 77, "requires a password"),
+        (
+            &at("few:hunter2"),
+            &[],
+            "job",
+            77,
+            "permission denied: NOPERM",
+        ),
         (
             &at("elsewhere:hunter2"),
             &[],
             "job",
             77,
-            "permission: NOPERM",
+            "permission denied: NOPERM",
         ),
-        (&on(&scriptless), &[], "job", 78, "scripts are disabled"),
+        (&on(&scriptless), &[], "job", 78, "command is disabled"),
         (
             &at("ann:hunter2"),
             &[],
             "text",
             65,
-            "\"text\" is of another type",
+            "\"text\" has the wrong type",
         ),
         (&on(&replica), &[], "job", 69, "read-only"),
         (&on(&full), &[], "job", 69, "out of memory"),
-        (&tls, &[], "job", 78, "no authority that this client trusts"),
-        (&tls, &ca, "job", 78, "for another name"),
+        (&tls, &[], "job", 78, "not signed by a trusted CA"),
+        (&tls, &ca, "job", 78, "not valid for this host"),
         (&at("ann:hun/ter2"), &[], "job", 64, "write / as %2F"),
         (&at("ann:hunter2#"), &[], "job", 64, "# as %23"),
         (

@@ -154,7 +154,7 @@ fn the_status_of_a_foreign_plain_lock_shows_its_value() {
     place.server().command("SET job \"\\x1b[2J\\xff\"");
     let shown = place.done(&["status", "job", "--plain"]);
     assert_eq!(shown.code, 0, "{shown:?}");
-    assert!(shown.out.contains("without an end"), "{shown:?}");
+    assert!(shown.out.contains("no expiry"), "{shown:?}");
     assert!(!shown.out.contains('\u{1b}'), "{shown:?}");
 }
 

@@ -29,24 +29,21 @@ fn status_shows_each_kind_that_redisson_leaves() {
         assert_eq!(done.code, 0, "{done:?}");
         done.out
     };
-    let fair = format!("fair: held by {A}, without an end; 2 wait\n  waits {C}\n  waits {B}\n");
+    let fair = format!("fair: held by {A}, no expiry; 2 waiting\n  waiter {C}\n  waiter {B}\n");
     assert_eq!(shown("fair"), fair);
     let read = shown("read");
+    assert!(read.starts_with("read: 2 holders, no expiry\n"), "{read}");
     assert!(
-        read.starts_with("read: held by 2, without an end\n"),
+        read.contains(&format!("\n  read-locked by {C}\n")),
         "{read}"
     );
-    assert!(read.contains(&format!("\n  read {C}\n")), "{read}");
-    let write = format!("write: written by {A}, without an end\n");
+    let write = format!("write: write-locked by {A}, no expiry\n");
     assert_eq!(shown("write"), write);
     assert_eq!(
         shown("permits"),
-        "permits: 3 free, 1 out\n  held 7369787465656e2d62797465732d3137\n"
+        "permits: 3 available, 1 leased\n  held by 7369787465656e2d62797465732d3137\n"
     );
-    assert_eq!(
-        shown("count"),
-        "count: 7 (a semaphore, a latch or a counter)\n"
-    );
+    assert_eq!(shown("count"), "count: 7 (semaphore, latch or counter)\n");
     let listed = place.done(&["ls", "--json"]);
     let listed: Value = serde_json::from_str(&listed.out).expect("JSON");
     let kinds = listed.as_array().expect("a list").iter();
@@ -69,7 +66,7 @@ fn unlock_breaks_each_kind_and_no_number() {
     ] {
         place.server().command(&state);
         let broken = place.done(&["unlock", "job", "--force"]);
-        assert_eq!(broken.out, "job: was held; it is free now\n", "{broken:?}");
+        assert_eq!(broken.out, "job: force-unlocked\n", "{broken:?}");
         assert!(place.is_free("job"));
     }
     place.server().command("SET job 7");
@@ -115,7 +112,7 @@ fn who_writes_is_alone_and_who_reads_is_not(place: &Place) {
         75
     );
     let status = place.done(&["status", "job"]);
-    assert!(status.out.starts_with("job: held by 2, "), "{status:?}");
+    assert!(status.out.starts_with("job: 2 holders, "), "{status:?}");
     go(place);
     for reader in readers {
         assert_eq!(reader.done().code, 0);
@@ -130,7 +127,10 @@ fn who_writes_is_alone_and_who_reads_is_not(place: &Place) {
         );
     }
     let status = place.done(&["status", "job"]);
-    assert!(status.out.starts_with("job: written by "), "{status:?}");
+    assert!(
+        status.out.starts_with("job: write-locked by "),
+        "{status:?}"
+    );
     go(place);
     assert_eq!(writer.done().code, 0);
     assert_eq!(place.run(&["--kind", "read", "-n"], "true").done().code, 0);
@@ -149,7 +149,7 @@ fn a_fair_lock_goes_in_the_order_of_arrival(place: &Place) {
         });
     }
     let status = place.done(&["status", "job"]);
-    assert!(status.out.contains("; 4 wait\n  waits "), "{status:?}");
+    assert!(status.out.contains("; 4 waiting\n  waiter "), "{status:?}");
     assert!(status.out.contains("(sh, leasehold, pid "), "{status:?}");
     go(place);
     assert_eq!(first.done().code, 0);
@@ -241,12 +241,14 @@ fn no_more_run_at_once_than_there_are_permits(place: &Place) {
     let refused = place.run(&["--permits", "2", "-n"], "true").done();
     assert_eq!(refused.code, 75, "{refused:?}");
     assert!(
-        refused.err.contains("no permit of job is free"),
+        refused.err.contains("\"job\" has no available permits"),
         "{refused:?}"
     );
     let status = place.done(&["status", "job"]);
     assert!(
-        status.out.starts_with("job: 0 free, 2 out\n  held "),
+        status
+            .out
+            .starts_with("job: 0 available, 2 leased\n  held "),
         "{status:?}"
     );
     assert_eq!(
@@ -266,7 +268,9 @@ fn another_number_of_permits_is_refused(place: &Place) {
     let refused = place.run(&["--permits", "3"], "true").done();
     assert_eq!(refused.code, 65, "{refused:?}");
     assert!(
-        refused.err.contains("job has 2 permits, not 3"),
+        refused
+            .err
+            .contains("\"job\" has 2 permits, but --permits is 3"),
         "{refused:?}"
     );
     assert_eq!(place.done(&["semaphore", "job", "set", "3"]).code, 0);
@@ -330,17 +334,17 @@ fn a_killed_run_gives_its_permit_back_by_its_ttl(place: &Place) {
 
 fn another_kind_is_refused_with_what_there_is(place: &Place) {
     place.done(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
-    let there = "; job is a read-write lock";
+    let there = "; \"job\" is a read-write lock";
     for (options, told) in [
         (
             &["run", "job", "-n", "--", "true"][..],
-            " (--kind read or write)\n",
+            "; use --kind read or --kind write\n",
         ),
         (
             &["acquire", "job", "--permits", "2", "--lease", "1h"],
-            " (--kind read or write)\n",
+            "; use --kind read or --kind write\n",
         ),
-        (&["status", "job", "--plain"], "\n"),
+        (&["status", "job", "--plain"], "; omit --plain\n"),
         (&["latch", "job", "count-down"], "\n"),
     ] {
         let refused = place.done(options);

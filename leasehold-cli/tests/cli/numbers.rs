@@ -77,9 +77,9 @@ fn a_counter_counts_across_processes(place: &Place) {
     let refused = counter(&["get"]);
     assert_eq!(refused.code, 65);
     assert!(
-        refused
-            .err
-            .ends_with("64-bit integer: repair the key or use another name; c is 0.75\n"),
+        refused.err.ends_with(
+            "64-bit integer: repair the key or use another name; \"c\" is the number 0.75\n"
+        ),
         "{refused:?}"
     );
     assert_eq!(counter(&["delete"]).code, 0);
@@ -92,7 +92,7 @@ fn who_waits_for_a_permit_does_not_take_it(place: &Place) {
     let refused = semaphore(&["wait", "-n"]);
     assert_eq!(refused.code, 75);
     assert!(
-        refused.err.contains("no permit of s is free"),
+        refused.err.contains("\"s\" has no available permits"),
         "{refused:?}"
     );
     let waiters = [(); 2].map(|()| place.start(&["semaphore", "s", "wait"]));

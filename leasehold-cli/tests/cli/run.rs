@@ -125,11 +125,11 @@ fn the_command_sees_the_lock_and_the_hold(place: &Place) {
 fn a_wait_for_the_run_around_it_is_told(place: &Place) {
     let script = |options| format!("$LEASEHOLD run {options} job -- true 2> log; cat log >&2");
     let mut endless = place.run(&[], &script(""));
-    place.find("log", "waits for ever");
+    place.find("log", "warning: deadlock");
     endless.signal("TERM");
     assert_eq!(endless.done().code, 143);
     let bounded = place.run(&[], &script("--wait 50ms")).done();
-    assert!(!bounded.err.contains("waits for ever"), "{bounded:?}");
+    assert!(!bounded.err.contains("warning: deadlock"), "{bounded:?}");
 }
 
 fn a_waiter_runs_after_the_holder(place: &Place) {
@@ -169,24 +169,24 @@ fn a_broken_lock_ends_the_command_and_gives_76(place: &Place) {
     let run = place.run(SHORT_TTL, "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
     let broken = place.done(&["unlock", "job", "--force"]);
-    assert!(broken.out.contains("was held"), "{broken:?}");
+    assert!(broken.out.contains("force-unlocked"), "{broken:?}");
     let done = run.done();
     assert_eq!(done.code, 76, "{done:?}");
-    // If no renewal had detected the loss, the message would be "about to end".
-    assert!(done.err.contains("the hold of job was lost"), "{done:?}");
+    // If no renewal had detected the loss, the message would be "about to expire".
+    assert!(done.err.contains("lost the lock on \"job\""), "{done:?}");
     assert!(!alive(&command));
     assert!(
         place
             .done(&["unlock", "job", "--force"])
             .out
-            .contains("was free")
+            .contains("already free")
     );
 }
 
 fn a_fixed_lease_ends_the_command_before_it_is_over(place: &Place) {
     let done = place.run(SHORT_LEASE, "sleep 60").done();
     assert_eq!(done.code, 76, "{done:?}");
-    assert!(done.err.contains("about to end"), "{done:?}");
+    assert!(done.err.contains("about to expire"), "{done:?}");
 }
 
 fn an_expiring_lease_kills_processes_that_ignore_term(place: &Place) {

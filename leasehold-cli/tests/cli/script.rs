@@ -38,7 +38,7 @@ fn a_wait_that_is_too_short_gives_75_or_the_code_that_was_asked_for(place: &Plac
     place.read("held");
     let (done, took) = timed(|| place.done(&["wait", "job", "--wait", "300ms"]));
     assert_eq!(done.code, 75, "{done:?}");
-    assert!(done.err.contains("job is still held"), "{done:?}");
+    assert!(done.err.contains("\"job\" is still held"), "{done:?}");
     assert!(took >= Duration::from_millis(300), "{took:?}");
     assert_eq!(
         place.done(&["wait", "job", "--wait", "0s", "-E", "0"]).code,

@@ -7,7 +7,7 @@ use crate::support::{Place, alive, eventually, reaped, timed};
 /// The default call timeout: how long a release, or closing the client, waits for a stopped server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The end of the message when `run` abandons a release. A release that timed out adds its error.
-const RELEASE_ABANDONED: &str = "not given back yet and may stay for its TTL\n";
+const RELEASE_ABANDONED: &str = "not confirmed, so the lock may remain until its TTL expires\n";
 
 #[test]
 fn a_silent_server_ends_the_command_before_the_lease_is_over() {
@@ -20,14 +20,14 @@ fn a_silent_server_ends_the_command_before_the_lease_is_over() {
     place.server().signal("CONT");
     assert_eq!(done.code, 76, "{done:?}");
     // Had the lease expired before the SIGTERM, the message would be "was lost".
-    assert!(done.err.contains("about to end"), "{done:?}");
+    assert!(done.err.contains("about to expire"), "{done:?}");
 }
 
 #[test]
 fn a_deleted_key_ends_the_command_within_a_third_of_the_ttl() {
     let place = Place::redis();
     // The grace period starts before the second renewal is due. So `run` reports "was lost" only
-    // if the first renewal detects the deletion, and "about to end" otherwise.
+    // if the first renewal detects the deletion, and "about to expire" otherwise.
     let options = ["--ttl", "6s", "--grace", "2200ms"];
     let run = place.run(&options, "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
@@ -35,7 +35,7 @@ fn a_deleted_key_ends_the_command_within_a_third_of_the_ttl() {
     eventually("the end of the command", || !alive(&command));
     let done = run.done();
     assert_eq!(done.code, 76, "{done:?}");
-    assert!(done.err.contains("the hold of job was lost"), "{done:?}");
+    assert!(done.err.contains("lost the lock on \"job\""), "{done:?}");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_failed_renewal_is_reported_with_the_servers_reason() {
     let reason = done
         .err
         .lines()
-        .find(|line| line.contains("cannot renew job"));
+        .find(|line| line.contains("cannot renew \"job\""));
     assert!(
         reason.is_some_and(|line| line.contains("NOREPLICAS")),
         "{done:?}"

@@ -193,7 +193,7 @@ fn ctrl_z_suspends_a_job_whose_command_has_exited() {
     terminal.type_in(INTERRUPT);
     job.wait_for_cleanup();
     terminal.type_in(SUSPEND);
-    terminal.shows("is not renewed meanwhile");
+    terminal.shows("unless the job is resumed");
     terminal.type_in("fg; exit $?\n");
     job.finish_under_lock();
     assert_eq!(terminal.done().code, 9);
@@ -208,7 +208,7 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
     terminal.shows("one\r\n");
     terminal.shows("one\r\n");
     terminal.type_in(SUSPEND);
-    terminal.shows("is not renewed meanwhile and ends in");
+    terminal.shows("unless the job is resumed");
     terminal.type_in("echo ag''ain\n");
     terminal.shows("again\r\n");
     assert!(!place.is_free("job"));
@@ -236,7 +236,7 @@ fn a_suspended_command_ends_with_its_lease() {
     terminal.shows("one\r\n");
     terminal.shows("one\r\n");
     terminal.type_in(SUSPEND);
-    terminal.shows("is not renewed meanwhile and ends in");
+    terminal.shows("unless the job is resumed");
     eventually("the end of the command", || {
         !crate::support::alive(&command)
     });
@@ -254,7 +254,7 @@ fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
     terminal.type_in("$LEASEHOLD run job -- cat & echo $! > pid\n");
     eventually("the hold", || !place.is_free("job"));
     // cat wants to read, so the job stops; brought to the front, it reads.
-    terminal.shows("is not renewed meanwhile and ends in");
+    terminal.shows("unless the job is resumed");
     // `run` prints that message before it stops, and `fg` must come after the stop.
     let run = place.read("pid");
     eventually("a stopped job", || stopped(&run));
@@ -321,7 +321,7 @@ fn a_wait_that_saw_permits_ends_with_the_first_that_is_free() {
     let mut holder = place.run(&["--permits", "1"], "echo up > up; exec sleep 60");
     place.read("up");
     let terminal = Terminal::open(&place, "$LEASEHOLD wait job");
-    terminal.shows("waiting for job: 0 free, 1 out");
+    terminal.shows("waiting for job: 0 available, 1 leased");
     // The store then has a number, which could be anything.
     holder.signal("TERM");
     assert_eq!(terminal.done().code, 0);
@@ -332,7 +332,7 @@ fn who_waits_for_permits_that_nobody_set_is_told_how() {
     let place = Place::local();
     let terminal = Terminal::open(&place, "$LEASEHOLD semaphore s acquire");
     terminal.shows("`leasehold semaphore s set N`");
-    terminal.shows("waiting for s: nobody has it");
+    terminal.shows("waiting for s: free");
     assert_eq!(place.done(&["semaphore", "s", "set", "1"]).code, 0);
     assert_eq!(terminal.done().code, 0);
 }

@@ -9,7 +9,7 @@ fn this_machine_only_is_said_once_with_the_directory() {
     let done = place.run(&[], "true").done();
     assert_eq!(done.err.lines().count(), 1, "{done:?}");
     assert!(
-        done.err.contains("this user on this machine only"),
+        done.err.contains("not shared with other hosts or users"),
         "{done:?}"
     );
     assert!(
@@ -168,7 +168,7 @@ fn a_url_may_stand_in_a_file() {
         let done = place.done(&["ls", "--url-file", path]);
         assert_eq!(done.code, 69, "{done:?}");
         assert_eq!(
-            done.err.contains("every user can read it"),
+            done.err.contains("world-readable"),
             told,
             "{mode:o}: {done:?}"
         );

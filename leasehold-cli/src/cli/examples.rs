@@ -1,0 +1,121 @@
+//! The examples at the end of each subcommand's `--help` and man page.
+
+pub(super) const RUN: &str = "Examples:
+  # Run a backup on one host at a time
+  leasehold run --url redis://localhost lock:backup -- ./backup.sh
+
+  # In cron, skip the job if another host has started it
+  leasehold run -n -E 0 --min-hold 30s lock:report -- ./report.sh
+
+  # Run at most three conversions at a time, waiting up to 5 minutes
+  leasehold run --permits 3 --wait 5m lock:convert -- ./convert.sh
+
+  # Hold two locks
+  leasehold run lock:account:3 lock:account:7 -- ./transfer.sh";
+
+pub(super) const ACQUIRE: &str = "Examples:
+  # Acquire a lock for 10 minutes and save its hold ID
+  hold=$(leasehold acquire lock:backup --lease 10m)
+
+  # Try once, and print the hold ID and a fencing token as JSON
+  leasehold acquire lock:report --lease 1m --no-wait --fenced --json";
+
+pub(super) const RENEW: &str = r#"Examples:
+  # Keep the lock for 10 minutes from now
+  leasehold renew lock:backup --hold "$hold" --lease 10m"#;
+
+pub(super) const RELEASE: &str = r#"Examples:
+  # Release a lock, using the hold ID that `acquire` printed
+  leasehold release lock:backup --hold "$hold""#;
+
+pub(super) const STATUS: &str = "Examples:
+  # Show the holder of a lock
+  leasehold status lock:backup
+
+  # Inspect a lock held by redis-py or redsync
+  leasehold status lock:import --plain --json";
+
+pub(super) const LS: &str = "Examples:
+  # List all held locks
+  leasehold ls
+
+  # List matching locks as JSON
+  leasehold ls 'lock:order:*' --json";
+
+pub(super) const WAIT: &str = "Examples:
+  # Wait up to 10 minutes for a deployment to finish
+  leasehold wait lock:deploy --wait 10m";
+
+pub(super) const UNLOCK: &str = "Examples:
+  # Remove a lock that a crashed script left behind
+  leasehold unlock lock:backup --force";
+
+pub(super) const DOCTOR: &str = "Examples:
+  # Check a master and its replicas
+  leasehold doctor --url redis://localhost";
+
+pub(super) const SEMAPHORE: &str = "Examples:
+  # Create a semaphore with five permits
+  leasehold semaphore semaphore:uploads set 5
+
+  # Acquire two permits, waiting up to a minute
+  leasehold semaphore semaphore:uploads acquire 2 --wait 1m
+
+  # Release them
+  leasehold semaphore semaphore:uploads release 2";
+
+pub(super) const LATCH: &str = "Examples:
+  # Expect two workers
+  leasehold latch latch:import set 2
+
+  # In each worker, report completion
+  leasehold latch latch:import count-down
+
+  # Wait for both
+  leasehold latch latch:import wait --wait 1h";
+
+pub(super) const COUNTER: &str = "Examples:
+  # Print the next build number
+  leasehold counter counter:builds add
+
+  # Subtract from a floating-point counter
+  leasehold counter counter:credit add -0.5 --float";
+
+pub(super) const COMPLETIONS: &str = "Examples:
+  # Install completions for bash
+  leasehold completions bash > ~/.local/share/bash-completion/completions/leasehold";
+
+pub(super) const MAN: &str = "Examples:
+  # Read the man page of `run`
+  leasehold man run | man -l -";
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use crate::cli::Cli;
+    use crate::config::tests::config;
+
+    const HOLD: &str = "00000000-0000-4000-8000-000000000000:1";
+
+    #[test]
+    fn every_subcommand_has_valid_examples() {
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            let help = command.get_after_long_help().expect(name).to_string();
+            let examples: Vec<_> = help.split("leasehold ").skip(1).collect();
+            assert!(!examples.is_empty(), "{name}");
+            for example in examples {
+                let line = example.split(['\n', ')', '|', '>']).next().unwrap();
+                let line = line.trim().replace("\"$hold\"", HOLD);
+                assert!(line.starts_with(name), "{line}");
+                if ["completions", "man"].contains(&name) {
+                    let parsed = command.clone().try_get_matches_from(line.split(' '));
+                    parsed.expect(&line);
+                } else {
+                    config(&format!("--url local: {line}")).expect(&line);
+                }
+            }
+        }
+    }
+}

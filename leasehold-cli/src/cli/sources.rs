@@ -1,0 +1,127 @@
+//! Records which flag or environment variable supplied each setting, for use in messages.
+//!
+//! The library's errors are strings, so the tables here match their text. `tests/cli/errors.rs`
+//! checks them against real errors.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+use leasehold::Error;
+
+use super::redacted;
+
+/// How library messages name a setting, and the option that the CLI names instead.
+const SETTINGS: &[(&str, &str)] = &[
+    ("`ca_certificate`", "cacert"),
+    ("`label`", "label"),
+    ("`longest_lease`", "longest-lease"),
+    ("`map_addresses`", "map-address"),
+    ("`prefix`", "prefix"),
+    ("`replicas`", "replicas"),
+    ("`ttl`", "ttl"),
+    ("a fixed lease or expiry", "lease"),
+];
+
+/// Advice in library messages, and its equivalent for the CLI.
+const ADVICE: &[(&str, &str)] = &[
+    (
+        ", or raise `response_timeout` if they lag",
+        " and not lagging",
+    ),
+    (
+        "configure its CA certificate",
+        "pass its CA certificate with --cacert",
+    ),
+    (
+        "requires a client certificate",
+        "requires a client certificate (--cert and --key)",
+    ),
+];
+
+/// Subjects of configuration errors that name no setting, and the options that can supply them.
+/// The first match applies. If none of its options is set, the value came from the URL.
+const SUBJECTS: &[(&str, &[&str])] = &[
+    ("lock directory", &["dir"]),
+    ("the CA certificate", &["cacert"]),
+    ("the client certificate and private key", &["cert", "key"]),
+    ("the client certificate", &["cert"]),
+    ("the client private key", &["key"]),
+    ("a TLS certificate", &["cacert", "cert"]),
+    ("\"ssl_ca_certs\" contradicts", &["url", "cacert"]),
+    ("\"ssl_certfile\" contradicts", &["url", "cert"]),
+    ("is mapped to two", &["map-address"]),
+    ("a RedLock requires", &["url"]),
+    ("the same server", &["url"]),
+    ("database number", &["url"]),
+    ("cluster mode", &["url"]),
+    ("URL parameter", &["url"]),
+    ("the URL", &["url"]),
+];
+
+/// The source of each global option that is set, by its long name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sources(BTreeMap<String, String>);
+
+impl Sources {
+    pub(super) fn new(command: &Command, matches: &ArgMatches) -> Self {
+        let sources = command.get_arguments().filter_map(|arg| {
+            let (id, long) = (arg.get_id().as_str(), arg.get_long()?);
+            let mut source = match matches.value_source(id)? {
+                ValueSource::EnvVariable => arg.get_env()?.display().to_string(),
+                _ => format!("--{long}"),
+            };
+            // The library reports other values itself, but receives only the contents of a file.
+            if let Ok(Some(file)) = matches.try_get_one::<PathBuf>(id) {
+                source = format!("{source} {:?}", redacted(&file.to_string_lossy()));
+            }
+            Some((long.to_owned(), source))
+        });
+        Self(sources.collect())
+    }
+
+    /// Records a source that clap does not resolve: that of `url`, or of the local store's `dir`.
+    pub(crate) fn insert(&mut self, setting: &str, source: String) {
+        self.0.insert(setting.to_owned(), source);
+    }
+
+    /// Returns the flag or variable that set the option `long`, followed by its file, if any.
+    pub(crate) fn of(&self, long: &str) -> String {
+        let source = self.0.get(long).cloned();
+        source.unwrap_or_else(|| format!("--{long}"))
+    }
+
+    /// Rewrites a library message so that it names flags and variables, not builder methods.
+    pub(crate) fn translate(&self, message: &str) -> String {
+        let mut message = message.to_owned();
+        for (setting, long) in SETTINGS {
+            message = message.replace(setting, &self.of(long));
+        }
+        for (library, cli) in ADVICE {
+            message = message.replace(library, cli);
+        }
+        message
+    }
+
+    /// Formats a library error with the source of the offending value.
+    pub(crate) fn describe(&self, error: &Error) -> String {
+        if let Error::Config(message) = error
+            && let Some(source) = self.of_subject(message)
+        {
+            return format!("{source}: {}", self.translate(message));
+        }
+        self.translate(&error.to_string())
+    }
+
+    fn of_subject(&self, message: &str) -> Option<String> {
+        let (_, options) = SUBJECTS.iter().find(|(text, _)| message.contains(text))?;
+        let source = |long: &&str| self.0.get(*long).cloned();
+        let sources: Vec<_> = options.iter().filter_map(source).collect();
+        if sources.is_empty() {
+            source(&"url")
+        } else {
+            Some(sources.join(" and "))
+        }
+    }
+}

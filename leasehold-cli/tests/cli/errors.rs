@@ -1,0 +1,197 @@
+//! Errors name the flag or environment variable that supplied a value, never a builder method.
+
+use leasehold_test::Authority;
+
+use crate::support::{Done, Place, Running};
+
+/// Invalid invocations, and what their error messages must contain.
+const INVALID: &[(&str, &[&str])] = &[
+    ("run k --ttl 5ms -- true", &["--ttl", "5ms"]),
+    ("run k --ttl 200years -- true", &["--ttl"]),
+    ("run k --lease 1ms -- true", &["--lease", "1ms"]),
+    ("run k --permits 2 --ttl 5ms -- true", &["--ttl", "5ms"]),
+    (
+        "run k --grace 20s -- true",
+        &["--grace (20s)", "--ttl (30s)"],
+    ),
+    ("run k --permits 0 -- true", &["--permits", "0"]),
+    ("run k --label a\tb -- true", &["--label"]),
+    ("acquire k --lease 1ms", &["--lease", "1ms"]),
+    ("renew k --hold $HOLD --lease 1ms", &["--lease", "1ms"]),
+    ("release k --hold me", &["--hold", "\"me\""]),
+    ("status {}", &["name", "\"{}\""]),
+    ("ls --prefix {}", &["--prefix", "\"{}\""]),
+    ("status k --prefix {}", &["--prefix", "\"{}\""]),
+    ("LEASEHOLD_PREFIX={} status k", &["LEASEHOLD_PREFIX"]),
+    ("LEASEHOLD_PREFIX=a ls --prefix {}", &["--prefix"]),
+    ("LEASEHOLD_PREFIX=a --prefix {} ls", &["--prefix"]),
+    ("ls --url local: --replicas 1", &["--replicas"]),
+    ("run k --replicas 1 -- true", &["--replicas", "WAIT"]),
+    (
+        "LEASEHOLD_REPLICAS=1 ls --url local:",
+        &["LEASEHOLD_REPLICAS"],
+    ),
+    ("LEASEHOLD_REPLICAS= ls", &["LEASEHOLD_REPLICAS"]),
+    (
+        "LEASEHOLD_REPLICAS=1 ls --replicas x",
+        &["--replicas", "'x'"],
+    ),
+    (
+        "LEASEHOLD_REPLICAS=x ls --replicas 1",
+        &["LEASEHOLD_REPLICAS", "'x'"],
+    ),
+    (
+        "LEASEHOLD_SHARDED_PUBSUB=x ls",
+        &["LEASEHOLD_SHARDED_PUBSUB"],
+    ),
+    ("ls --map-address a:x=b", &["--map-address", "a:x"]),
+    ("ls --map-address a=b,a=c", &["--map-address", "\"a\""]),
+    ("LEASEHOLD_MAP_ADDRESS=a/=b ls", &["LEASEHOLD_MAP_ADDRESS"]),
+    ("LEASEHOLD_CACERT= ls", &["LEASEHOLD_CACERT"]),
+    ("LEASEHOLD_CERT=cert ls", &["LEASEHOLD_CERT", "--key"]),
+    ("ls --cacert ca", &["--cacert \"ca\"", "rediss"]),
+    ("ls --cacert ca --url local:", &["--cacert \"ca\""]),
+    ("ls $TLS --cacert missing", &["--cacert \"missing\""]),
+    ("ls $TLS --cacert junk", &["--cacert \"junk\"", "PEM"]),
+    ("doctor $TLS --cacert junk", &["--cacert \"junk\"", "PEM"]),
+    (
+        "LEASEHOLD_CACERT=junk ls $TLS",
+        &["LEASEHOLD_CACERT \"junk\""],
+    ),
+    ("ls $TLS?ssl_ca_certs=junk", &["--url:", "PEM"]),
+    ("ls $TLS?ssl_ca_certs=missing", &["--url:", "ssl_ca_certs"]),
+    (
+        "ls $TLS?ssl_ca_certs=cert --cacert ca",
+        &["--url and --cacert"],
+    ),
+    (
+        "ls $TLS?ssl_certfile=ca --cert cert --key key",
+        &["--url and --cert"],
+    ),
+    (
+        "LEASEHOLD_URL=redis://$HOST/99 ls",
+        &["LEASEHOLD_URL:", "database"],
+    ),
+    (
+        "ls --url redis-cluster://$HOST",
+        &["--url:", "cluster mode"],
+    ),
+    (
+        "ls --url redis-sentinel://$HOST/m",
+        &["--url:", "not a sentinel"],
+    ),
+    ("ls --url local:junk", &["--url:", "junk"]),
+    ("doctor $REDLOCK $REDLOCK", &["--url:", "same server"]),
+    (
+        "run k $REDLOCK $REDLOCK $REDLOCK $REDLOCK $REDLOCK -- true",
+        &["--url:", "10"],
+    ),
+    (
+        "ls $TLS --cacert ca --cert junk --key key",
+        &["--cert \"junk\""],
+    ),
+    (
+        "ls $TLS --cacert ca --cert cert --key junk",
+        &["--key \"junk\""],
+    ),
+    (
+        "ls $TLS --cacert ca --cert ca --key key",
+        &["--cert \"ca\"", "--key \"key\""],
+    ),
+    ("ls --cert cert --key=-----BEGIN", &["--key \"<PEM data>\""]),
+    ("ls --url nonsense", &["--url:"]),
+    ("LEASEHOLD_URL= ls", &["LEASEHOLD_URL:"]),
+    ("ls --url-file junk", &["--url-file \"junk\""]),
+    (
+        "LEASEHOLD_URL_FILE=missing ls",
+        &["LEASEHOLD_URL_FILE \"missing\""],
+    ),
+    (
+        "LEASEHOLD_DIR=junk ls --url local:",
+        &["LEASEHOLD_DIR", "junk"],
+    ),
+    ("ls $REDLOCK", &["--url supplies 2 URLs"]),
+    ("run k $REDLOCK --kind fair -- true", &["--kind mutex"]),
+    (
+        "run k $REDLOCK --ttl 45s -- true",
+        &["--longest-lease", "45s"],
+    ),
+    (
+        "LEASEHOLD_LONGEST_LEASE=7s run k $REDLOCK -- true",
+        &["LEASEHOLD_LONGEST_LEASE", "7s"],
+    ),
+];
+
+/// Runs a command line that may start with an environment variable.
+fn run(place: &Place, line: &str) -> Done {
+    let url = place.server().url();
+    let line = line
+        .replace("$HOLD", "00000000-0000-4000-8000-000000000000:1")
+        .replace("$HOST", url.trim_start_matches("redis://"))
+        .replace("$TLS", &url.replace("redis:", "--url=rediss:"))
+        .replace("$REDLOCK", &format!("--url {url}/0 --url {url}/1"));
+    let words: Vec<_> = line.split(' ').collect();
+    let variable = words[0].split_once('=');
+    let args = &words[usize::from(variable.is_some())..];
+    Running::spawn(place.leasehold(args).envs(variable)).done()
+}
+
+#[test]
+fn an_invalid_setting_is_reported_with_its_source() {
+    let place = Place::redis_with(&["--rename-command", "WAIT", ""]);
+    let ca = Authority::new();
+    let client = ca.sign(&["client"]);
+    std::fs::write(place.file("ca"), &ca.pem).unwrap();
+    std::fs::write(place.file("cert"), client.certificate).unwrap();
+    std::fs::write(place.file("key"), client.key).unwrap();
+    std::fs::write(place.file("junk"), "text").unwrap();
+    let mut failures = vec![];
+    for (line, expected) in INVALID {
+        let Done { code, err, .. } = run(&place, line);
+        let mut in_backticks = err.split('`').skip(1).step_by(2);
+        let is_subcommand = |code| ["run", "doctor", "leasehold acquire"].contains(&code);
+        println!("{line}: {err}");
+        if code != 64
+            || !expected.iter().all(|part| err.contains(part))
+            || !in_backticks.all(is_subcommand)
+        {
+            failures.push(line);
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn missing_replicas_do_not_suggest_a_library_setting() {
+    let done = run(&Place::redis(), "run -n k --replicas 1 --ttl 3s -- true");
+    assert_eq!(done.code, 69, "{done:?}");
+    assert!(
+        done.err.contains("replica") && !done.err.contains('`'),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn plain_is_suggested_only_where_it_would_work() {
+    let place = Place::redis();
+    place.server().command("SET string token");
+    place.server().command("RPUSH list item");
+    for (line, suggested) in [
+        ("status string", true),
+        ("wait string", true),
+        ("unlock string --force", true),
+        ("run string -- true", true),
+        ("acquire string --lease 1m", true),
+        ("run string --kind read -- true", false),
+        ("semaphore string wait", false),
+        ("counter string", false),
+        ("status list", false),
+        ("run list -- true", false),
+    ] {
+        let done = run(&place, line);
+        println!("{line}: {}", done.err);
+        assert_eq!(done.code, 65, "{line}");
+        assert_eq!(done.err.contains("--plain"), suggested, "{line}");
+        assert!(!done.err.contains("Wire"), "{line}");
+    }
+}

@@ -1,0 +1,117 @@
+//! The help text, and its agreement with the man pages and the manual.
+
+use crate::support::{Place, Running};
+
+const MANUAL: &str = include_str!("../../../leasehold/src/manual/the_command.md");
+
+/// Returns the output for a terminal of 80 columns.
+fn output(args: &[&str]) -> String {
+    let place = Place::local();
+    let done = Running::spawn(place.leasehold(args).env("COLUMNS", "80")).done();
+    assert_eq!(done.code, 0, "{args:?}: {done:?}");
+    done.out
+}
+
+/// Returns the non-empty lines between `heading` and the next heading.
+fn section<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
+    let lines = help.lines().skip_while(|line| *line != heading).skip(1);
+    let lines: Vec<_> = lines
+        .filter(|line| !line.is_empty())
+        .take_while(|line| line.starts_with(' '))
+        .collect();
+    assert!(!lines.is_empty(), "no {heading} in {help}");
+    lines
+}
+
+/// Returns the lines of a section that start an entry. Descriptions are indented further.
+fn entries<'a>(help: &'a str, heading: &str) -> impl Iterator<Item = &'a str> {
+    section(help, heading)
+        .into_iter()
+        .filter(|line| !line.starts_with("       "))
+}
+
+fn flags<'a>(help: &'a str, heading: &str) -> impl Iterator<Item = &'a str> {
+    entries(help, heading)
+        .map(|line| line.split(' ').find(|word| word.starts_with("--")).unwrap())
+        .filter(|flag| *flag != "--help")
+}
+
+fn subcommands() -> Vec<String> {
+    entries(&output(&["-h"]), "Commands:")
+        .map(|line| line.split_whitespace().next().unwrap().to_owned())
+        .filter(|name| name != "help")
+        .collect()
+}
+
+/// Returns the manual's table row whose first cell has `name` in backticks.
+fn manual_row(name: &str) -> Vec<&'static str> {
+    let has_name = |cell: &&str| {
+        cell.split('`')
+            .any(|code| code.split(' ').next() == Some(name))
+    };
+    MANUAL
+        .lines()
+        .map(|line| line.split('|').skip(1).collect::<Vec<_>>())
+        .find(|cells| cells.first().is_some_and(has_name))
+        .unwrap_or_else(|| panic!("the manual has no row for {name}"))
+}
+
+#[test]
+fn short_help_has_one_line_per_option() {
+    for name in subcommands() {
+        let help = output(&[&name, "-h"]);
+        for heading in ["Options:", "Connection options:"] {
+            assert_eq!(
+                section(&help, heading).len(),
+                entries(&help, heading).count(),
+                "{help}"
+            );
+        }
+        assert!(
+            help.lines().count() <= 30 && !help.contains("--cacert"),
+            "{help}"
+        );
+    }
+}
+
+#[test]
+fn long_help_and_man_pages_have_examples_and_connection_options() {
+    for name in subcommands() {
+        let (help, page) = (output(&[&name, "--help"]), output(&["man", &name]));
+        assert!(help.contains("\nExamples:\n"), "{help}");
+        assert!(!help.contains("true, false"), "{help}");
+        assert!(page.contains("\n.SH EXAMPLES\n"), "{page}");
+        for text in [help, page] {
+            assert!(text.contains("CA certificates"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn the_main_man_page_lists_the_environment_variables() {
+    assert!(output(&["man"]).contains("LEASEHOLD_CACERT"));
+}
+
+#[test]
+fn the_manual_lists_every_subcommand_and_option() {
+    for flag in flags(&output(&["--help"]), "Connection options:") {
+        manual_row(flag);
+    }
+    for name in subcommands() {
+        manual_row(&name);
+        for flag in flags(&output(&[&name, "--help"]), "Options:") {
+            assert!(
+                manual_row(flag)[1].contains(&format!("`{name}`")),
+                "{name} {flag}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_manual_lists_every_exit_code() {
+    for line in entries(&output(&["--help"]), "Exit codes:") {
+        let code = line.split_whitespace().next().unwrap();
+        assert!(MANUAL.contains(&format!("\n| {code} |")), "{code}");
+    }
+}
