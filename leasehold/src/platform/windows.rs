@@ -11,7 +11,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::net::TcpStream;
 
-use crate::error::{Error, Result};
+/// tokio does not support them on Windows.
+pub(crate) const HAS_UNIX_SOCKETS: bool = false;
 
 /// The first reading of [`monotonic_time`].
 ///
@@ -33,22 +34,6 @@ pub(crate) fn unix_time() -> Duration {
         .unwrap_or_default()
 }
 
-/// Has no values, because tokio does not support Unix domain sockets on Windows.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) enum UnixSocket {}
-
-impl UnixSocket {
-    pub(crate) fn new(_path: &Path) -> Result<Self> {
-        Err(Error::config(
-            "Unix sockets are not supported on Windows; use a redis://HOST:PORT URL",
-        ))
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        match *self {}
-    }
-
-    pub(crate) async fn connect(&self) -> io::Result<TcpStream> {
-        match *self {}
-    }
+pub(crate) async fn connect_unix(_path: &Path) -> io::Result<TcpStream> {
+    Err(io::ErrorKind::Unsupported.into())
 }

@@ -110,9 +110,9 @@ fn names_get_their_prefix_in_one_place() {
 }
 
 #[test]
-fn clocks_are_read_in_one_file() {
+fn only_the_clock_and_platform_modules_read_clocks() {
     each("leasehold/src", "rs", |path, text| {
-        if path == "store/clock.rs" {
+        if path == "store/clock.rs" || path.starts_with("platform/") {
             return vec![];
         }
         found(
@@ -124,6 +124,16 @@ fn clocks_are_read_in_one_file() {
                 ".elapsed(",
             ],
         )
+    });
+}
+
+#[test]
+fn only_the_platform_module_depends_on_the_operating_system() {
+    each("leasehold/src", "rs", |path, text| {
+        if path.starts_with("platform/") {
+            return vec![];
+        }
+        found(&clean(text), &["target_os", "(unix)", "(windows)"])
     });
 }
 
@@ -173,7 +183,7 @@ fn no_test_is_skipped() {
 
 #[test]
 fn the_check_script_runs_every_test_binary() {
-    let script = read("check");
+    let script = read("check") + &read(".ci/platforms.sh");
     let words: Vec<_> = script.split_whitespace().collect();
     for (path, _) in files(".", "rs") {
         let parts: Vec<_> = path.trim_end_matches(".rs").split('/').collect();

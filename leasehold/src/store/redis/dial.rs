@@ -3,14 +3,13 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, RedisConnectionInfo};
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -22,18 +21,10 @@ use super::tls::{self, Tls};
 use super::{Settings, error};
 use crate::error::{Error, Result};
 use crate::model::Moment;
-use crate::platform::{self, UnixSocket};
+use crate::platform;
 use crate::store::url::{Credentials, Host, StoreUrl};
 use crate::store::{Clock, Introduction};
 
-/// A silent connection is probed after this long.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-/// The pause between two probes.
-const KEEPALIVE_PAUSE: Duration = Duration::from_secs(3);
-/// So many probes without an answer end the connection.
-const KEEPALIVE_PROBES: u32 = 3;
-/// Sent bytes that the other host does not acknowledge for this long end the connection.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(15);
 /// The capacity of the request queue: in effect unbounded. A full queue reserves each freed slot
 /// for the next waiting sender, so futures that are no longer polled would block all renewals.
 const QUEUE: usize = tokio::sync::Semaphore::MAX_PERMITS;
@@ -69,7 +60,7 @@ enum Place {
         port: u16,
         tls: Option<Tls>,
     },
-    Unix(UnixSocket),
+    Unix(PathBuf),
 }
 
 /// One connection. Its task ends with the connection; dropping the task ends the connection.
@@ -93,7 +84,7 @@ impl Endpoint {
     }
 
     pub(super) fn unix(path: &Path, url: &StoreUrl, settings: &Settings) -> Result<Self> {
-        Self::new(Place::Unix(UnixSocket::new(path)?), url, settings)
+        Self::new(Place::Unix(path.to_owned()), url, settings)
     }
 
     fn new(place: Place, url: &StoreUrl, settings: &Settings) -> Result<Self> {
@@ -192,15 +183,15 @@ impl Endpoint {
         let unreachable = |cause| error::unreachable(&self.to_string(), cause);
         let (host, port, tls) = match &self.place {
             Place::Tcp { host, port, tls } => (host.as_str(), *port, tls),
-            Place::Unix(socket) => {
-                let stream = socket.connect().await.map_err(unreachable)?;
+            Place::Unix(path) => {
+                let stream = platform::connect_unix(path).await.map_err(unreachable)?;
                 return self.log_in(stream, pushes).await;
             }
         };
         let found = tokio::net::lookup_host((host, port)).await;
         let addresses: Vec<_> = found.map_err(unreachable)?.collect();
         let stream = connect(&addresses, end).await.map_err(unreachable)?;
-        set_options(&stream).map_err(unreachable)?;
+        platform::configure_tcp(&stream).map_err(unreachable)?;
         let Some(tls) = tls else {
             return self.log_in(stream, pushes).await;
         };
@@ -262,18 +253,6 @@ async fn connect(addresses: &[SocketAddr], end: Moment) -> io::Result<TcpStream>
     Err(last)
 }
 
-fn set_options(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let socket = SockRef::from(stream);
-    socket.set_tcp_keepalive(
-        &TcpKeepalive::new()
-            .with_time(KEEPALIVE_IDLE)
-            .with_interval(KEEPALIVE_PAUSE)
-            .with_retries(KEEPALIVE_PROBES),
-    )?;
-    platform::set_tcp_user_timeout(&socket, UNACKNOWLEDGED)
-}
-
 fn login(credentials: &Credentials) -> RedisConnectionInfo {
     let mut login = RedisConnectionInfo::default()
         .set_protocol(ProtocolVersion::RESP3)
@@ -293,7 +272,7 @@ impl fmt::Display for Endpoint {
         match &self.place {
             Place::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
             Place::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
-            Place::Unix(socket) => write!(f, "{}", socket.path().display()),
+            Place::Unix(path) => write!(f, "{}", path.display()),
         }
     }
 }

@@ -10,6 +10,7 @@ use percent_encoding::percent_decode_str;
 
 use super::{Credentials, Host, Options, StoreUrl, Target, invalid, query};
 use crate::error::{Error, Result};
+use crate::platform;
 
 const SERVER_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
@@ -169,6 +170,11 @@ fn sentinels<'a>(list: &str, path: &'a str) -> Result<(Target, &'a str)> {
 }
 
 fn socket(host: &str, path: &str) -> Result<PathBuf> {
+    if !platform::HAS_UNIX_SOCKETS {
+        return Err(invalid(
+            "Unix sockets are not supported on Windows; use redis://HOST:PORT",
+        ));
+    }
     url::Url::parse(&format!("unix://{host}{path}"))
         .ok()
         .and_then(|parsed| parsed.to_file_path().ok())
