@@ -1,6 +1,5 @@
 //! Error types.
 
-use std::fmt;
 use std::sync::Arc;
 
 /// A `Result` whose error type defaults to [`Error`].
@@ -12,94 +11,60 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// Errors never contain passwords or other secrets. Messages may change between releases, so match
 /// on the variant instead of the text.
 #[doc(alias = "RedisException")]
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The client was closed, or the tokio runtime that created it has shut down.
     #[doc(alias = "RedissonShutdownException")]
+    #[error("the client is closed: {0}")]
     Closed(&'static str),
     /// A setting, name or URL is invalid, or does not match the server's configuration.
+    #[error("invalid configuration: {0}")]
     Config(String),
     /// The application interrupted a blocking wait. The call acquired nothing.
     #[doc(alias = "InterruptedException")]
+    #[error("the wait was interrupted")]
     Interrupted,
     /// The lock is no longer held, for example because its lease expired or its key was deleted.
     ///
     /// Another client may have acquired it since. See [leases and
     /// loss](crate::manual::leases_and_loss).
     #[doc(alias = "IllegalMonitorStateException", alias = "expired")]
+    #[error("lock lost: {0}")]
     Lost(&'static str),
     /// A [`RedLock`](crate::RedLock) did not reach a quorum, for a reason other than contention.
     ///
     /// Contains the result from each server, in the order of the clients. The call acquired
     /// nothing.
+    #[error("no quorum among {} servers{}", .0.len(), each(.0))]
     NoQuorum(Arc<[Answer]>),
     /// A key or lock file contains unexpected data, or the server sent an unexpected reply.
     ///
     /// The usual cause is a name that is already used for application data or for another kind of
     /// lock.
     #[doc(alias = "WRONGTYPE")]
+    #[error("unexpected data or reply: {0}")]
     Protocol(String),
     /// The server rejected the request, or the TLS handshake failed.
     #[doc(alias = "rejected")]
+    #[error("{0}")]
     Refused(Refusal),
     /// No reply arrived within the given timeout. The request may still have been executed.
     #[doc(alias = "RedisTimeoutException")]
+    #[error("timed out after {0:?} without a reply; the request may have been executed")]
     Timeout(std::time::Duration),
     /// The store is unreachable, or is temporarily unable to serve requests.
     #[doc(alias = "RedisConnectionException")]
+    #[error("store unavailable: {message}")]
     Unavailable {
         /// A description of the failure.
         message: String,
         /// The underlying error, if any.
-        ///
-        /// [`source()`](std::error::Error::source) skips a cause whose text is already part of
-        /// `message`, so that error reporters print it once. Use this field to downcast it.
+        #[source]
         source: Option<Arc<dyn std::error::Error + Send + Sync>>,
         /// Whether the request may have been executed before the failure.
         outcome_unknown: bool,
     },
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed(reason) => write!(f, "the client is closed: {reason}"),
-            Self::Config(message) => write!(f, "invalid configuration: {message}"),
-            Self::Interrupted => f.write_str("the wait was interrupted"),
-            Self::Lost(reason) => write!(f, "lock lost: {reason}"),
-            Self::NoQuorum(answers) => write!(
-                f,
-                "no quorum among {} servers{}",
-                answers.len(),
-                each(answers)
-            ),
-            Self::Protocol(message) => write!(f, "unexpected data or reply: {message}"),
-            Self::Refused(refusal) => write!(f, "{refusal}"),
-            Self::Timeout(timeout) => write!(
-                f,
-                "timed out after {timeout:?} without a reply; the request may have been executed"
-            ),
-            Self::Unavailable { message, .. } => write!(f, "store unavailable: {message}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    /// Returns the first underlying error that the message does not already include.
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        let Self::Unavailable {
-            message, source, ..
-        } = self
-        else {
-            return None;
-        };
-        let mut cause: &(dyn std::error::Error + 'static) = source.as_ref()?;
-        while message.contains(&cause.to_string()) {
-            cause = cause.source()?;
-        }
-        Some(cause)
-    }
 }
 
 /// The result of a [`RedLock`](crate::RedLock) request on one server.

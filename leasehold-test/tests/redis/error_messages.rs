@@ -2,7 +2,6 @@
 
 use std::error::Error as _;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Backoff, Client, Error, StoreUrl, Wait};
@@ -117,27 +116,17 @@ async fn an_out_of_range_setting_reports_its_limit_and_value() {
 }
 
 #[tokio::test]
-async fn the_error_chain_omits_a_cause_that_the_message_includes() {
+async fn a_connection_error_reports_its_cause_in_the_message_and_as_its_source() {
     let mut server = Server::start().await;
     server.kill();
     let error = Client::connect(&server.url()).await.unwrap_err();
     assert_mentions(&error, &["Connection refused"]);
-    assert!(error.source().is_none(), "{error:?}");
+    assert!(error.source().is_some(), "{error:?}");
 
     let Error::Unavailable { source, .. } = error else {
         panic!("{error:?}");
     };
     assert!(source.unwrap().is::<io::Error>());
-}
-
-#[test]
-fn the_error_chain_keeps_a_cause_that_the_message_omits() {
-    let error = Error::Unavailable {
-        message: "cannot start a thread".to_owned(),
-        source: Some(Arc::new(io::Error::other("out of memory"))),
-        outcome_unknown: false,
-    };
-    assert_eq!(error.source().unwrap().to_string(), "out of memory");
 }
 
 #[test]
