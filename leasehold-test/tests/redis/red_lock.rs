@@ -186,6 +186,17 @@ async fn a_lock_that_stays_busy_is_no_outage() {
 }
 
 #[tokio::test]
+async fn is_locked_does_not_count_an_unreachable_server_as_free() {
+    let mut servers = servers(3, &DURABLE).await;
+    let clients = clients(&servers).await;
+    let _first = clients[0].mutex("held").lock().await.unwrap();
+    let _second = clients[1].mutex("held").lock().await.unwrap();
+    servers[0].kill();
+    assert!(RedLock::new(&clients, "held").is_locked().await.unwrap());
+    assert!(!RedLock::new(&clients, "free").is_locked().await.unwrap());
+}
+
+#[tokio::test]
 async fn two_clients_of_one_server_are_refused() {
     let servers = servers(2, &DURABLE).await;
     let mut clients = clients(&servers).await;

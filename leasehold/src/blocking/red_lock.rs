@@ -218,8 +218,7 @@ impl RedLock {
         }
     }
 
-    /// Returns `true` if so many servers report the lock as held that the rest cannot form a
-    /// majority.
+    /// Returns `true` unless a majority of the servers report the lock as free.
     ///
     /// # Errors
     ///

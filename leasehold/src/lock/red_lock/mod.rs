@@ -307,8 +307,9 @@ impl RedLock {
         }
     }
 
-    /// Returns `true` if so many servers report the lock as held that the rest cannot form a
-    /// majority.
+    /// Returns `true` unless a majority of the servers report the lock as free.
+    ///
+    /// A server that does not reply may hold the lock, so it does not count as free.
     ///
     /// # Errors
     ///
@@ -320,9 +321,8 @@ impl RedLock {
     #[doc(alias = "isLocked")]
     pub async fn is_locked(&self) -> Result<bool> {
         let said = self.ask(|member| async move { member.is_locked().await });
-        let held = said.await?.iter().filter(|held| **held).count();
-        // So many that the others are no majority.
-        Ok(held > self.members.len() - majority(self.members.len()))
+        let free = said.await?.iter().filter(|held| !**held).count();
+        Ok(free < majority(self.members.len()))
     }
 
     /// Force-unlocks the lock on every server, regardless of who holds it.
