@@ -80,6 +80,11 @@ impl Trust {
 
     fn config(&self) -> Result<ClientConfig> {
         // Named, so that nothing depends on what else the program has made the default.
+        #[allow(
+            deprecated,
+            reason = "rustls 0.23.48 deprecates ring for lacking post-quantum key exchange; \
+                      aws-lc-rs would add a large C library to every user's build"
+        )]
         let provider = Arc::new(crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
