@@ -1,0 +1,202 @@
+//! Runs the programs in `leasehold/examples`, without a server and with `LEASEHOLD_URL`.
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+use std::collections::BTreeMap;
+use std::process::Stdio;
+use std::sync::LazyLock;
+
+use leasehold::Client;
+use leasehold_test::{DURABLE, Port, Server, within};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::TcpStream;
+use tokio::process::{Child, ChildStdout, Command};
+
+/// The executables by name. `cargo test --test examples` does not build them.
+static EXAMPLES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    // Some build scripts run again when they see the variables that cargo sets for a test.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
+    cargo.args(["build", "--workspace", "--locked", "--examples"]);
+    cargo.arg("--message-format=json-render-diagnostics");
+    let output = cargo.stderr(Stdio::inherit()).output().unwrap();
+    assert!(output.status.success());
+    serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter::<serde_json::Value>()
+        .map(Result::unwrap)
+        .filter_map(|message| {
+            let name = message["target"]["name"].as_str()?;
+            Some((name.to_owned(), message["executable"].as_str()?.to_owned()))
+        })
+        .collect()
+});
+
+fn command(name: &str, url: Option<&str>) -> Command {
+    let mut command = Command::new(&EXAMPLES[name]);
+    command.kill_on_drop(true).env_remove("LEASEHOLD_URL");
+    command.envs(url.map(|url| ("LEASEHOLD_URL", url)));
+    command
+}
+
+async fn run(name: &str, url: Option<&str>) -> String {
+    let output = within(name, command(name, url).output()).await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns the output of a run without a server and of a run with one.
+async fn run_on_both_stores(name: &str) -> [String; 2] {
+    let server = Server::start_with(&DURABLE).await;
+    let outputs = [run(name, None).await, run(name, Some(&server.url())).await];
+    assert!(server.calls("evalsha").await > 0, "the server was unused");
+    outputs
+}
+
+/// Returns the highest number of jobs that ran at once.
+fn peak_concurrency(output: &str) -> i32 {
+    let running = output.lines().scan(0, |running, line| {
+        *running += i32::from(line.starts_with("started"));
+        *running -= i32::from(line.starts_with("finished"));
+        Some(*running)
+    });
+    running.max().unwrap()
+}
+
+#[test]
+fn every_example_has_a_test() {
+    for name in EXAMPLES.keys() {
+        let test = format!("fn {name}_");
+        assert!(include_str!("examples.rs").contains(&test), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn fenced_write_rejects_the_stale_writer() {
+    for output in run_on_both_stores("fenced_write").await {
+        assert!(output.contains("rejected \"canceled\""), "{output}");
+        assert!(output.ends_with("final state: paid\n"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn concurrency_limit_runs_at_most_three_exports() {
+    for output in run_on_both_stores("concurrency_limit").await {
+        assert_eq!(output.matches("finished").count(), 8, "{output}");
+        assert!((1..=3).contains(&peak_concurrency(&output)), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn blocking_writes_one_report_at_a_time() {
+    for output in run_on_both_stores("blocking").await {
+        assert_eq!(output.matches("page 2").count(), 3, "{output}");
+        assert_eq!(peak_concurrency(&output), 1, "{output}");
+    }
+}
+
+#[tokio::test]
+async fn redlock_acquires_and_releases() {
+    for output in run_on_both_stores("redlock").await {
+        assert!(output.ends_with("released\n"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn redlock_tolerates_one_server_down() {
+    let (a, b) = tokio::join!(Server::start_with(&DURABLE), Server::start_with(&DURABLE));
+    let down = Port::reserve();
+    let urls = format!(
+        "{} {} redis://127.0.0.1:{}",
+        a.url(),
+        b.url(),
+        down.number()
+    );
+    let output = run("redlock", Some(&urls)).await;
+    assert_eq!(output, "acquired on a majority of 3 servers\nreleased\n");
+}
+
+/// A running `axum_orders`.
+struct Service {
+    child: Child,
+    stdout: Lines<BufReader<ChildStdout>>,
+    port: Port,
+}
+
+impl Service {
+    async fn start(url: Option<&str>) -> Self {
+        let port = Port::reserve();
+        let address = format!("127.0.0.1:{}", port.number());
+        let mut command = command("axum_orders", url);
+        let mut child = command
+            .arg(&address)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let stdout = BufReader::new(child.stdout.take().unwrap()).lines();
+        let mut service = Self {
+            child,
+            stdout,
+            port,
+        };
+        service
+            .expect_line(&format!("listening on {address}"))
+            .await;
+        service
+    }
+
+    async fn expect_line(&mut self, expected: &str) {
+        let line = within(expected, self.stdout.next_line()).await.unwrap();
+        assert_eq!(line.as_deref(), Some(expected));
+    }
+
+    /// Sends a request, and returns a future of its status code.
+    async fn pay(&self, order: u64) -> impl Future<Output = u16> + use<> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port.number()))
+            .await
+            .unwrap();
+        let request = format!("POST /orders/{order}/pay HTTP/1.0\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        within("the response", async move {
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            response.split(' ').nth(1).unwrap().parse().unwrap()
+        })
+    }
+}
+
+#[tokio::test]
+async fn axum_orders_finishes_its_request_before_shutting_down() {
+    let server = Server::start().await;
+    for url in [None, Some(server.url())] {
+        let mut service = Service::start(url.as_deref()).await;
+        let status = service.pay(42).await;
+        service.expect_line("charging order 42").await;
+        let pid = Pid::from_raw(service.child.id().unwrap().cast_signed());
+        kill(pid, Signal::SIGTERM).unwrap();
+        assert_eq!(status.await, 200);
+        service.expect_line("charged order 42").await;
+        service.expect_line("shut down").await;
+        assert!(
+            within("the exit", service.child.wait())
+                .await
+                .unwrap()
+                .success()
+        );
+    }
+    assert_eq!(server.query::<u64>(&["DBSIZE"]).await, 0);
+}
+
+#[tokio::test]
+async fn axum_orders_rejects_only_the_locked_order() {
+    let server = Server::start().await;
+    let service = Service::start(Some(&server.url())).await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let _guard = client.mutex("lock:orders:42").lock().await.unwrap();
+    let (locked, free) = (service.pay(42).await, service.pay(43).await);
+    assert_eq!((locked.await, free.await), (409, 200));
+}

@@ -1,0 +1,98 @@
+//! An HTTP service that takes one lock per order and shuts down gracefully.
+//!
+//! ```sh
+//! cargo run -p leasehold --example axum_orders -- 127.0.0.1:3000
+//! curl -X POST http://127.0.0.1:3000/orders/42/pay
+//! ```
+//!
+//! Set `LEASEHOLD_URL=redis://127.0.0.1/` to share the locks between several instances.
+#![allow(clippy::print_stdout, reason = "an example")]
+
+use std::time::Duration;
+use std::{env, io};
+
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::routing::post;
+use leasehold::Client;
+use tokio::net::TcpListener;
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let client = match env::var("LEASEHOLD_URL") {
+        Ok(url) => Client::connect(&url).await?,
+        Err(_) => Client::memory(),
+    };
+    let app = Router::new()
+        .route("/orders/{id}/pay", post(pay))
+        .with_state(client.clone());
+
+    let address = env::args().nth(1);
+    let listener = TcpListener::bind(address.as_deref().unwrap_or("127.0.0.1:3000")).await?;
+    let shutdown = shutdown_signal()?;
+    println!("listening on {}", listener.local_addr()?);
+    let served = axum::serve(listener, app)
+        .with_graceful_shutdown(shutdown)
+        .await;
+
+    // All handlers have returned. A handler that was canceled because its caller disconnected
+    // has dropped its guard, and `close` waits for those releases.
+    client.close().await;
+    println!("shut down");
+    Ok(served?)
+}
+
+async fn pay(State(client): State<Client>, Path(id): Path<u64>) -> (StatusCode, &'static str) {
+    let mutex = client.mutex(&format!("lock:orders:{id}"));
+    let guard = match mutex.try_lock_for(Duration::from_secs(2)).await {
+        Ok(Some(guard)) => guard,
+        Ok(None) => return (StatusCode::CONFLICT, "the order is being processed\n"),
+        Err(error) => {
+            eprintln!("cannot lock order {id}: {error}");
+            return (StatusCode::SERVICE_UNAVAILABLE, "try again later\n");
+        }
+    };
+
+    // `while_held` cancels the work if the lock is lost.
+    let charged = guard.while_held(charge(id)).await;
+    // A failed release does not undo the payment, so it does not fail the request.
+    if let Err(error) = guard.release().await {
+        eprintln!("cannot release the lock of order {id}: {error}");
+    }
+    match charged {
+        Ok(()) => (StatusCode::OK, "paid\n"),
+        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "payment status unknown\n"),
+    }
+}
+
+/// Simulates a call to a payment provider. A real call should also send an idempotency key.
+async fn charge(id: u64) {
+    println!("charging order {id}");
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    println!("charged order {id}");
+}
+
+/// Returns a future that completes on Ctrl-C or SIGTERM.
+#[cfg(unix)]
+fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+/// Returns a future that completes on Ctrl-C.
+#[cfg(windows)]
+fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut ctrl_c = tokio::signal::windows::ctrl_c()?;
+    Ok(async move {
+        ctrl_c.recv().await;
+    })
+}
