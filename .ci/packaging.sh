@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# The parts of ./check for packaging and installation.
+
+# Packages both crates and unpacks them into DIR/leasehold and DIR/leasehold-cli.
+unpack_crates() {
+    local dir=$1 crate output
+    output=$(cargo package --locked --allow-dirty --no-verify --exclude-lockfile --color never \
+        --target-dir "$dir" -p leasehold -p leasehold-cli 2>&1) || die "$output"
+    [[ $output != *warning:* ]] || die "$output"
+    for crate in leasehold leasehold-cli; do
+        mkdir "$dir/$crate"
+        tar -xmf "$dir/package/$crate"-[0-9]*.crate --strip-components=1 -C "$dir/$crate"
+    done
+}
+
+part_package() (
+    dir=$(mktemp -d)
+    trap 'rm -rf "$dir"' EXIT
+    unpack_crates "$dir"
+    for crate in leasehold leasehold-cli; do
+        cmp LICENSE-MIT "$dir/$crate/LICENSE-MIT"
+        cmp LICENSE-APACHE "$dir/$crate/LICENSE-APACHE"
+        [ -s "$dir/$crate/README.md" ] || die "the $crate package has no README"
+    done
+)
+
+# Checks that the CLI installed under ROOT holds its lock while a job runs.
+assert_runs_a_job() {
+    local cli=$1/bin/leasehold held
+    held=$("$cli" run lock:install -- redis-cli -u "$LEASEHOLD_URL" exists lock:install)
+    [ "$held" = 1 ] || die "$cli ran a job without holding the lock"
+    echo "check: $cli ran a job under a lock"
+}
+
+# Installs as a user does: outside the checkout, and without the lock file. The result depends on
+# the latest releases of the dependencies, so this part is not in `full`.
+part_install() (
+    use_temporary_server
+    repository=$PWD
+    dir=${scratch:?}
+    unpack_crates "$dir"
+    cd "$dir" || exit
+    export CARGO_TARGET_DIR=$repository/target/install CARGO_PROFILE_DEV_DEBUG=false
+    export RUSTFLAGS=-Dwarnings
+
+    cargo install --debug --root from-package --path leasehold-cli \
+        --config "patch.crates-io.leasehold.path='$dir/leasehold'"
+    assert_runs_a_job from-package
+    cargo install --debug --root from-git --git "file://$repository" leasehold-cli
+    assert_runs_a_job from-git
+
+    cargo new --vcs none readme
+    cd readme || exit
+    cargo add leasehold --git "file://$repository"
+    cargo add tokio --features macros,rt-multi-thread
+    awk '/^```/ { in_rust = /rust/; next } in_rust' "$repository/README.md" |
+        sed "s|redis://127.0.0.1/|$LEASEHOLD_URL|" >src/main.rs
+    cargo run
+)

@@ -1,0 +1,55 @@
+# shellcheck shell=bash
+# The parts of ./check for macOS and Windows.
+
+# conda-forge has the standard libraries of both systems for this version.
+cross_version=1.96.0
+cross_dir=$PWD/target/cross
+
+# Switches the current shell to a toolchain for cross-compiling. Call it in a subshell.
+use_cross_toolchain() {
+    local prefix=$cross_dir/rust-$cross_version host
+    host=$(rustc --print host-tuple)
+    need_conda "$prefix" --no-deps {rust,rust-src}"=$cross_version" \
+        rust-std-{"$host",aarch64-apple-darwin,x86_64-pc-windows-msvc}"=$cross_version"
+    # Cargo prefers the subcommands in its home directory unless that is on PATH.
+    export PATH=$prefix/bin:$PATH:${CARGO_HOME:-$HOME/.cargo}/bin CARGO_TARGET_DIR=$cross_dir
+}
+
+part_platforms() (
+    use_temporary_server
+    cargo_test --test platform
+
+    use_cross_toolchain
+    # ring's C code needs each system's SDK. Type-checking links nothing, so override ring's build
+    # script, which cargo identifies by a name that contains the version.
+    ring=$(cargo pkgid --locked ring)
+    ring=${ring##*@}
+    for target in aarch64-apple-darwin x86_64-pc-windows-msvc; do
+        echo "check: type-checking for $target"
+        cargo clippy -p leasehold --locked --all-features --lib --examples --test platform \
+            --target "$target" --config "target.$target.ring_core_${ring//./_}_.rustc-link-lib=[]" \
+            -- -D warnings
+    done
+)
+
+part_wine() (
+    need wine wine
+    need x86_64-w64-mingw32-gcc gcc-mingw-w64-x86-64-win32
+    use_cross_toolchain
+    use_temporary_server
+    export WINEPREFIX=$cross_dir/wine WINEDEBUG=-all,err+module WINEDLLOVERRIDES=mscoree,mshtml=
+    wineboot --init
+
+    # Rust's standard library imports ProcessPrng, which Wine 8.0 does not have.
+    dll=$WINEPREFIX/drive_c/windows/system32/bcryptprimitives.dll
+    [ -e "$dll" ] || x86_64-w64-mingw32-gcc -Wall -Werror -shared -x c - -ladvapi32 -o "$dll" <<'C'
+#include <windows.h>
+#include <ntsecapi.h>
+__declspec(dllexport) BOOL WINAPI ProcessPrng(PBYTE buffer, SIZE_T length) {
+    return RtlGenRandom(buffer, (ULONG)length);
+}
+C
+    # conda-forge has no standard library for the GNU target, so cargo builds it from source.
+    RUSTC_BOOTSTRAP=1 CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER=wine \
+        cargo test -p leasehold --locked --test platform -Zbuild-std --target x86_64-pc-windows-gnu
+)
