@@ -52,11 +52,11 @@ async fn refused<L: Clone>(
     refused
 }
 
-/// The rows of the manual on what does not go together.
+/// Returns the rows of the manual's table of incompatible settings.
 fn manual() -> impl Iterator<Item = &'static str> {
     let manual = include_str!("../../../leasehold/src/manual/choosing.md");
-    let rows = manual.split("## What does not go together").nth(1).unwrap();
-    let rows = rows.split("And these are not").next().unwrap();
+    let rows = manual.split("## Incompatible settings").nth(1).unwrap();
+    let rows = rows.split("## Compatible settings").next().unwrap();
     rows.lines().filter(|line| line.starts_with("| "))
 }
 

@@ -28,7 +28,7 @@ impl Pair {
     async fn start() -> Self {
         let master = Server::start_with(&NO_SYNC_DELAY).await;
         let replica = replica_of(master.port()).await;
-        let manual = include_str!("../../../leasehold/src/manual/connecting.md");
+        let manual = include_str!("../../../leasehold/src/manual/operations.md");
         let acl = manual.lines().find(|line| line.starts_with("ACL SETUSER "));
         let mut acl: Vec<_> = acl.unwrap().split(' ').chain(["+wait"]).collect();
         acl.retain(|word| !["~leasehold:client:*", "+client|setinfo"].contains(word));

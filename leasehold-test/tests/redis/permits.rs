@@ -606,7 +606,7 @@ async fn everything(url: &str) -> leasehold::Result<bool> {
 
 #[tokio::test]
 async fn the_user_of_the_manual_takes_permits_and_misses_each_right() {
-    let page = include_str!("../../../leasehold/src/manual/connecting.md");
+    let page = include_str!("../../../leasehold/src/manual/operations.md");
     let mut lines = page.lines();
     let user = lines.find_map(|line| line.strip_prefix("ACL SETUSER locks "));
     let user: Vec<_> = user.unwrap().split(' ').collect();

@@ -132,18 +132,12 @@ async fn each_thing_that_is_wrong_with_a_server_has_its_words() {
     let good = authority.sign(&["127.0.0.1"]);
     let tls = Tls::start(&good, None, &[]).await;
     let unknown = refused(trusting(&other).connect(&tls.url("127.0.0.1")).await);
-    assert!(
-        unknown.contains("no authority that this client trusts"),
-        "{unknown}"
-    );
+    assert!(unknown.contains("not signed by a trusted CA"), "{unknown}");
     // The system's own authorities do not know it either.
     let unknown = refused(Client::connect(&tls.url("127.0.0.1")).await);
-    assert!(
-        unknown.contains("no authority that this client trusts"),
-        "{unknown}"
-    );
+    assert!(unknown.contains("not signed by a trusted CA"), "{unknown}");
     let name = refused(trusting(&authority).connect(&tls.url("localhost")).await);
-    assert!(name.contains("for another name"), "{name}");
+    assert!(name.contains("not valid for this host"), "{name}");
 
     let tls = Tls::start(&authority.sign_expired(&["127.0.0.1"]), None, &[]).await;
     let expired = refused(trusting(&authority).connect(&tls.url("127.0.0.1")).await);
@@ -176,7 +170,7 @@ async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_told_apart() 
 
         let none = refused(trusting(&authority).connect(&url).await);
         assert!(
-            none.contains("asks for a client certificate"),
+            none.contains("requires a client certificate"),
             "{version}: {none}"
         );
         let foreign = refused(shows(&authority.sign(&["me"])).connect(&url).await);
@@ -246,7 +240,7 @@ async fn a_server_without_tls_is_told_in_time() {
         let error = result.unwrap_err();
         let words = error.to_string();
         let told =
-            words.contains("it does not speak TLS") || words.contains("does not answer in TLS");
+            words.contains("did not reply with TLS") || words.contains("does not answer in TLS");
         assert!(told, "{error:?}");
     }
     // Somebody who never says a word.
@@ -271,7 +265,7 @@ async fn a_server_that_answers_in_plain_text_does_not_speak_tls() {
         stream
     });
     let words = refused(trusting(&Authority::new()).connect(&url).await);
-    assert!(words.contains("it does not speak TLS"), "{words}");
+    assert!(words.contains("did not reply with TLS"), "{words}");
     drop(plain.await.unwrap());
 }
 
@@ -284,7 +278,7 @@ async fn without_tls_a_server_with_tls_is_unavailable_at_once() {
     let error = error.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(
-        error.to_string().contains("does it want rediss:"),
+        error.to_string().contains("requires TLS (rediss://)"),
         "{error}"
     );
 }
@@ -315,7 +309,10 @@ async fn certificates_that_cannot_be_read_or_used_are_bad_settings() {
     for url in &[url.replace("rediss:", "redis:"), unix, local] {
         // Who sets certificates must not get a connection without TLS.
         let words = bad(trusting(&authority), url).await;
-        assert!(words.contains("certificates are set"), "{url}: {words}");
+        assert!(
+            words.contains("certificate is configured"),
+            "{url}: {words}"
+        );
     }
 }
 
@@ -354,10 +351,13 @@ async fn hands_on(builder: impl Fn() -> ClientBuilder, url: &str) {
 /// Whoever does not fit is refused, also by servers that the URL does not name.
 async fn each_must_fit(authority: &Authority, url: &str) {
     let unknown = refused(trusting(&Authority::new()).connect(url).await);
-    assert!(unknown.contains("no authority"), "{url}: {unknown}");
+    assert!(
+        unknown.contains("not signed by a trusted CA"),
+        "{url}: {unknown}"
+    );
     let other = url.replace("127.0.0.1", "localhost");
     let name = refused(trusting(authority).connect(&other).await);
-    assert!(name.contains("for another name"), "{url}: {name}");
+    assert!(name.contains("not valid for this host"), "{url}: {name}");
     let plain = url.replace("rediss", "redis");
     let error = trusting(authority).connect(&plain).await.unwrap_err();
     assert!(matches!(error, Error::Config(_)), "{url}: {error:?}");
@@ -385,7 +385,7 @@ async fn replicas_and_sentinels_speak_tls() {
     // Where the sentinels send clients, the name counts as well.
     let elsewhere = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);
     let name = refused(elsewhere.connect(&group.url()).await);
-    assert!(name.contains("for another name"), "{name}");
+    assert!(name.contains("not valid for this host"), "{name}");
 
     ask_clients(&group.servers).await;
     let pair = authority.sign(&["me"]);
@@ -394,7 +394,7 @@ async fn replicas_and_sentinels_speak_tls() {
     for url in &urls {
         hands_on(shows, url).await;
         let none = refused(trusting(&authority).connect(url).await);
-        assert!(none.contains("asks for a client certificate"), "{none}");
+        assert!(none.contains("requires a client certificate"), "{none}");
     }
 
     // Last, since for ten seconds the old master says that it still is one.
@@ -429,7 +429,10 @@ async fn a_cluster_speaks_tls_with_clients_and_within() {
     let elsewhere = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);
     let error = elsewhere.connect(&url).await.unwrap();
     let error = error.mutex("m").lock().await.unwrap_err();
-    assert!(error.to_string().contains("for another name"), "{error}");
+    assert!(
+        error.to_string().contains("not valid for this host"),
+        "{error}"
+    );
 
     ask_clients(&cluster.servers).await;
     let pair = authority.sign(&["me"]);
@@ -437,5 +440,5 @@ async fn a_cluster_speaks_tls_with_clients_and_within() {
         || trusting(&authority).client_certificate(pair.certificate.as_str(), pair.key.as_str());
     hands_on(shows, &url).await;
     let none = refused(trusting(&authority).connect(&url).await);
-    assert!(none.contains("asks for a client certificate"), "{none}");
+    assert!(none.contains("requires a client certificate"), "{none}");
 }

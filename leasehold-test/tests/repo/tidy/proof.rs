@@ -120,7 +120,7 @@ fn strange_words_are_found() {
 
 #[test]
 fn names_of_tests_and_links_are_found() {
-    let page = "`not_a_test_yet`\n## Proof\n| x | `a_b_c`, `appendonly` `Mutex::lock_for_ever` |";
+    let page = "`not_a_test`\n## Test index\n| x | `a_b_c`, `appendonly` `Mutex::lock_for_ever` |";
     assert_eq!(named_tests(page), ["a_b_c"]);
     assert_eq!(
         tests_of_suites("| X | `a: b_c`, `d`, `e: f` |"),

@@ -305,9 +305,9 @@ pub(crate) fn strange_words(text: &str) -> Vec<String> {
     found(text, &words)
 }
 
-/// The names of tests in a page's section on proof: names in backticks, of three words or more.
+/// The names of tests in a page's test index: names in backticks, of three words or more.
 pub(crate) fn named_tests(page: &str) -> Vec<String> {
-    let section = page.split("## Proof").nth(1).unwrap_or_default();
+    let section = page.split("## Test index").nth(1).unwrap_or_default();
     let quoted = section.split('`').skip(1).step_by(2);
     let names = quoted.filter(|name| word(name) == *name && name.matches('_').count() > 1);
     names.map(str::to_owned).collect()
