@@ -42,10 +42,6 @@ use crate::error::{Error, Result};
 /// times out, it leaves the queue before returning, which can add up to 250 ms if the store is
 /// slow.
 ///
-/// # Limits
-///
-/// On the local store, each waiter keeps a file open.
-///
 /// # Examples
 ///
 /// ```
