@@ -127,7 +127,9 @@ pub(crate) struct Global {
         value_name = "HOST[:PORT]=HOST[:PORT]",
         env = "LEASEHOLD_MAP_ADDRESS",
         value_delimiter = ',',
-        value_parser = pair, hide_short_help = true)]
+        value_parser = pair,
+        hide_short_help = true
+    )]
     pub(crate) map_address: Vec<(String, String)>,
 
     /// Use sharded pub/sub (SPUBLISH) for release notifications in a cluster
@@ -139,7 +141,10 @@ pub(crate) struct Global {
         global = true,
         value_name = "yes|no",
         env = "LEASEHOLD_SHARDED_PUBSUB",
-        value_parser = BoolishValueParser::new(), hide_short_help = true, hide_possible_values = true)]
+        value_parser = BoolishValueParser::new(),
+        hide_short_help = true,
+        hide_possible_values = true
+    )]
     pub(crate) sharded_pubsub: Option<bool>,
 
     /// Maximum TTL that any client of a RedLock uses [default: 30s]
@@ -151,7 +156,9 @@ pub(crate) struct Global {
         global = true,
         value_name = "TIME",
         env = "LEASEHOLD_LONGEST_LEASE",
-        value_parser = time, hide_short_help = true)]
+        value_parser = time,
+        hide_short_help = true
+    )]
     pub(crate) longest_lease: Option<Duration>,
 
     /// Number of replicas that must acknowledge a lock [default: 0]
