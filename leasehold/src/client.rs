@@ -85,7 +85,8 @@ impl Client {
     /// | `local:` or `local:/path` | The local store: lock files in a directory on this host (not on Windows) |
     ///
     /// `valkey` and `valkeys` are aliases for `redis` and `rediss`, including in the `-sentinel`
-    /// and `-cluster` schemes. The manual lists the [query parameters](crate::manual::connecting).
+    /// and `-cluster` schemes. The manual lists the
+    /// [query parameters](crate::manual::connecting#parameters).
     ///
     /// # Errors
     ///
@@ -304,7 +305,8 @@ pub struct CloseReport {
     pub released: usize,
     /// The number of unconfirmed releases. Those locks may stay held until their TTL expires.
     pub unreleased: usize,
-    /// The number of locks that still had a guard. Their leases are no longer renewed.
+    /// The number of locks that were left held because they still had a guard. Their leases are no
+    /// longer renewed. Locks released by [`Client::close_and_release`] are not counted.
     pub outstanding: usize,
 }
 

@@ -206,7 +206,8 @@ impl<S: Side> Guard<S> {
 
     /// Transfers the lock to a process that inherited its file, or releases it if there is none.
     ///
-    /// See the async [`hand_over`](crate::guard::Guard::hand_over).
+    /// Returns `true` if the lock stays held. See the async
+    /// [`hand_over`](crate::guard::Guard::hand_over).
     ///
     /// # Errors
     ///

@@ -59,7 +59,7 @@ pub struct Mutex<O: Order = Unfair> {
 /// # Ok(())
 /// # }
 /// ```
-#[doc(alias = "RFairLock")]
+#[doc(alias = "RedissonFairLock")]
 pub type FairMutex = Mutex<Fair>;
 
 impl Mutex {
@@ -145,7 +145,7 @@ impl<O: Order> Mutex<O> {
 
     /// Sets whether waiters subscribe to release notifications (the default) or poll.
     #[doc(alias = "getSpinLock")]
-    #[doc(alias = "RSpinLock")]
+    #[doc(alias = "RedissonSpinLock")]
     #[doc(alias = "spin_lock")]
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {

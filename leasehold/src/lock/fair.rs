@@ -62,7 +62,6 @@ use crate::error::{Error, Result};
 ///
 /// [`try_lock`]: Mutex::try_lock
 /// [`try_lock_for`]: Mutex::try_lock_for
-#[doc(alias = "RFairLock")]
 #[doc(alias = "RedissonFairLock")]
 #[doc(alias = "FairLock")]
 #[doc(alias = "fifo")]

@@ -187,7 +187,7 @@ impl<O: Order> Mutex<O> {
 
     /// Sets whether waiters subscribe to release notifications (the default) or poll.
     #[doc(alias = "getSpinLock")]
-    #[doc(alias = "RSpinLock")]
+    #[doc(alias = "RedissonSpinLock")]
     #[doc(alias = "spin_lock")]
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
@@ -257,6 +257,7 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// - [`Error::Config`] if the name or a setting is invalid.
+    /// - [`Error::Protocol`] if the key contains application data or another kind of lock.
     /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store is unavailable for longer than
     ///   the [outage timeout](Self::outage).
     /// - [`Error::Refused`] if the server rejects the request, for example because an ACL

@@ -96,10 +96,12 @@ impl Client {
 
     /// Checks whether the store is configured safely for locking.
     ///
-    /// The [checks](crate::manual::operations) cover eviction, persistence, ACL permissions,
-    /// failover and clock skew. The result has one report per server, plus one for the sentinels or
-    /// the cluster as a whole. A check that the Redis user is not permitted to run is also reported
-    /// as a [finding](crate::Finding). If a client cannot connect to the store, use
+    /// The [checks](crate::manual::operations#checking-a-deployment-with-doctor) cover eviction,
+    /// persistence, ACL permissions, failover and clock skew.
+    ///
+    /// The result has one report per server, plus one for the sentinels or the cluster as a whole.
+    /// A check that the Redis user is not permitted to run is also reported as a
+    /// [finding](crate::Finding). If a client cannot connect to the store, use
     /// [`ClientBuilder::examine`](crate::ClientBuilder::examine).
     ///
     /// No existing data is changed: the checks create a uniquely named key and delete it

@@ -59,8 +59,9 @@ type Held = Guard<Any>;
 ///
 /// A `MultiLock` is not fair. It normally succeeds when all its locks are free at the same time. If
 /// contention prevents that, later attempts keep the locks acquired so far while waiting up to 2 s
-/// for each remaining lock. It joins the queue of a [`FairMutex`](crate::FairMutex) only while
-/// waiting for that member, and rejoins at the back on each attempt.
+/// for each lock that comes later in name order. It joins the queue of a
+/// [`FairMutex`](crate::FairMutex) only while waiting for that member, and rejoins at the back on
+/// each attempt.
 ///
 /// # Reentrancy
 ///

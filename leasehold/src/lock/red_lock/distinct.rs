@@ -97,7 +97,7 @@ impl DistinctServers {
         let members = format!("RedLock members {} and {}", first + 1, second + 1);
         if a.map(StoreUrl::database) == b.map(StoreUrl::database) {
             return Err(Error::config(format!(
-                "{members} are the same server; name each server once"
+                "{members} are the same server; list each server once"
             )));
         }
         let warned = &self.clients[second].identity().warned;

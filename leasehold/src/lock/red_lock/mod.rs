@@ -54,9 +54,9 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// must use the same set of servers.
 ///
 /// Two clients of the same server and database are an error. Two databases of one server are
-/// accepted with a [warning](crate::manual::connecting), because they fail together. To recognize
-/// one server under two addresses, a client's first acquisition waits up to 250 ms for a server
-/// that replies later than the others.
+/// accepted with a [warning](crate::manual::connecting#warnings), because they fail together. To
+/// recognize one server under two addresses, a client's first acquisition waits up to 250 ms for a
+/// server that replies later than the others.
 ///
 /// # Restarts
 ///

@@ -46,7 +46,7 @@ impl Expected {
             Self::Integer => "a 64-bit integer",
             Self::Float => "a finite decimal number",
             Self::PermitCount => "a permit count",
-            Self::RequestResult => "the result of a request",
+            Self::RequestResult => "a deduplication record",
         };
         Error::protocol(format!(
             "the key {key:?} does not contain {expected}: repair the key or use another name"

@@ -17,7 +17,7 @@ impl Trust {
         Ok(self.clone())
     }
 
-    #[expect(clippy::unused_self, reason = "the one with TLS looks")]
+    #[expect(clippy::unused_self, reason = "matches the TLS implementation")]
     pub(crate) fn is_set(&self) -> bool {
         false
     }

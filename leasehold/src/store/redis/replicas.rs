@@ -152,10 +152,10 @@ async fn write_and_wait(line: &Line, pending: &mut [Pending], loaded: &mut bool)
 fn write_failed(line: &Line, reply: &Value) -> Error {
     let reason = match reply {
         Value::ServerError(refused) => error::words(refused),
-        _ => "the user needs HSET and HDEL".to_owned(),
+        _ => "the ACL user needs HSET and HDEL".to_owned(),
     };
     Error::unavailable(format!(
-        "{} refused the write that precedes WAIT: {reason}",
+        "{} rejected the write that precedes WAIT: {reason}",
         line.server
     ))
 }
