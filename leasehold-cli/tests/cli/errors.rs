@@ -150,12 +150,11 @@ fn an_invalid_setting_is_reported_with_its_source() {
         let Done { code, err, .. } = run(&place, line);
         let mut in_backticks = err.split('`').skip(1).step_by(2);
         let is_subcommand = |code| ["run", "doctor", "leasehold acquire"].contains(&code);
-        println!("{line}: {err}");
         if code != 64
             || !expected.iter().all(|part| err.contains(part))
             || !in_backticks.all(is_subcommand)
         {
-            failures.push(line);
+            failures.push((line, code, err));
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
@@ -189,9 +188,8 @@ fn plain_is_suggested_only_where_it_would_work() {
         ("run list -- true", false),
     ] {
         let done = run(&place, line);
-        println!("{line}: {}", done.err);
-        assert_eq!(done.code, 65, "{line}");
-        assert_eq!(done.err.contains("--plain"), suggested, "{line}");
-        assert!(!done.err.contains("Wire"), "{line}");
+        assert_eq!(done.code, 65, "{line}: {done:?}");
+        assert_eq!(done.err.contains("--plain"), suggested, "{line}: {done:?}");
+        assert!(!done.err.contains("Wire"), "{line}: {done:?}");
     }
 }

@@ -19,14 +19,14 @@ fn a_silent_server_ends_the_command_before_the_lease_is_over() {
     let done = run.done();
     place.server().signal("CONT");
     assert_eq!(done.code, 76, "{done:?}");
-    // Had the lease expired before the SIGTERM, the message would be "was lost".
+    // Had the lease expired before the SIGTERM, the message would be "lost".
     assert!(done.err.contains("about to expire"), "{done:?}");
 }
 
 #[test]
 fn a_deleted_key_ends_the_command_within_a_third_of_the_ttl() {
     let place = Place::redis();
-    // The grace period starts before the second renewal is due. So `run` reports "was lost" only
+    // The grace period starts before the second renewal is due. So `run` reports "lost" only
     // if the first renewal detects the deletion, and "about to expire" otherwise.
     let options = ["--ttl", "6s", "--grace", "2200ms"];
     let run = place.run(&options, "echo $$ > pid; exec sleep 60");

@@ -146,7 +146,7 @@ async fn a_directory_that_cannot_be_trusted_is_refused() {
     assert!(refused(&link).await.contains("link"));
     let file = dir.path().join("file");
     fs::File::create(&file).unwrap().write_all(b"x").unwrap();
-    assert!(refused(&file).await.contains("no directory"));
+    assert!(refused(&file).await.contains("not a directory"));
     let long = dir.path().join("x".repeat(80));
     assert!(refused(&long).await.contains("longer"));
     assert!(!long.exists());
@@ -159,7 +159,7 @@ async fn a_directory_of_another_user_is_refused() {
     let given = chown(dir.path(), Some(STRANGERS[0]), None).is_ok();
     let theirs = if given { dir.path() } else { Path::new("/") };
     let told = refused(theirs).await;
-    assert!(told.contains("belongs to user"), "{told}");
+    assert!(told.contains("is owned by UID"), "{told}");
     assert!(!theirs.join("holds").exists());
 }
 
@@ -223,5 +223,5 @@ fn enter_as_another(taker: &str, dir: &str) {
     other.args(["--reuid=64003", "--regid=64003", "--clear-groups", taker]);
     let output = other.args([&format!("local:{dir}"), "m"]).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains("not to user 64003"), "{told}");
+    assert!(told.contains("runs as UID 64003"), "{told}");
 }

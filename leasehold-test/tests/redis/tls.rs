@@ -239,8 +239,8 @@ async fn a_server_without_tls_is_told_in_time() {
     for result in join_all(attempts).await {
         let error = result.unwrap_err();
         let words = error.to_string();
-        let told =
-            words.contains("did not reply with TLS") || words.contains("does not answer in TLS");
+        let told = words.contains("did not reply with TLS")
+            || words.contains("TLS handshake did not complete");
         assert!(told, "{error:?}");
     }
     // Somebody who never says a word.
@@ -249,7 +249,7 @@ async fn a_server_without_tls_is_told_in_time() {
     let error = quick().connect(&url).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(
-        error.to_string().contains("does not answer in TLS"),
+        error.to_string().contains("TLS handshake did not complete"),
         "{error}"
     );
 }

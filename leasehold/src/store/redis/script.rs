@@ -194,7 +194,7 @@ mod tests {
             ("NOPERM No permissions to access a key", "a key: n"),
             (
                 "ERR The user executing the script can't run this command or subcommand",
-                "commands hdel, hgetall, hlen, pttl",
+                "commands: hdel, hgetall, hlen, pttl",
             ),
         ] {
             let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
