@@ -126,7 +126,7 @@ pub enum Refusal {
     #[error("the server is out of memory: {0}")]
     OutOfMemory(String),
     /// Lua scripting or another required command is disabled or unsupported on the server.
-    #[error("a required command is disabled on the server: {0}")]
+    #[error("unsupported or disabled command: {0}")]
     ScriptsDisabled(String),
     /// The TLS handshake failed.
     ///

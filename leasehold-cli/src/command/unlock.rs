@@ -15,9 +15,9 @@ pub(super) async fn unlock(client: &Client, lock: &Lock) -> Result<Exit, Failure
         client.force_unlock(&lock.name).await?
     };
     let found = if held {
-        "force-unlocked"
+        "was held; it is free now"
     } else {
-        "already free"
+        "was free"
     };
     output::say(&format!("{}: {found}", output::escaped(&lock.name)))?;
     Ok(Exit::Success)

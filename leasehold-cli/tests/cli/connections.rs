@@ -306,7 +306,7 @@ fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
             77,
             "permission denied: NOPERM",
         ),
-        (&on(&scriptless), &[], "job", 78, "command is disabled"),
+        (&on(&scriptless), &[], "job", 78, "disabled command"),
         (
             &at("ann:hunter2"),
             &[],

@@ -76,10 +76,6 @@ const INVALID: &[(&str, &[&str])] = &[
         "ls --url redis-cluster://$HOST",
         &["--url:", "cluster mode"],
     ),
-    (
-        "ls --url redis-sentinel://$HOST/m",
-        &["--url:", "not a sentinel"],
-    ),
     ("ls --url local:junk", &["--url:", "junk"]),
     ("doctor $REDLOCK $REDLOCK", &["--url:", "same server"]),
     (
@@ -158,6 +154,13 @@ fn an_invalid_setting_is_reported_with_its_source() {
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn a_sentinel_url_for_an_ordinary_server_keeps_its_released_exit_code() {
+    let done = run(&Place::redis(), "ls --url redis-sentinel://$HOST/m");
+    assert_eq!(done.code, 78, "{done:?}");
+    assert!(done.err.contains("not a sentinel"), "{done:?}");
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn unlock_breaks_each_kind_and_no_number() {
     ] {
         place.server().command(&state);
         let broken = place.done(&["unlock", "job", "--force"]);
-        assert_eq!(broken.out, "job: force-unlocked\n", "{broken:?}");
+        assert_eq!(broken.out, "job: was held; it is free now\n", "{broken:?}");
         assert!(place.is_free("job"));
     }
     place.server().command("SET job 7");

@@ -169,7 +169,7 @@ fn a_broken_lock_ends_the_command_and_gives_76(place: &Place) {
     let run = place.run(SHORT_TTL, "echo $$ > pid; exec sleep 60");
     let command = place.read("pid");
     let broken = place.done(&["unlock", "job", "--force"]);
-    assert!(broken.out.contains("force-unlocked"), "{broken:?}");
+    assert!(broken.out.contains("was held"), "{broken:?}");
     let done = run.done();
     assert_eq!(done.code, 76, "{done:?}");
     // If no renewal had detected the loss, the message would be "about to expire".
@@ -179,7 +179,7 @@ fn a_broken_lock_ends_the_command_and_gives_76(place: &Place) {
         place
             .done(&["unlock", "job", "--force"])
             .out
-            .contains("already free")
+            .contains("was free")
     );
 }
 

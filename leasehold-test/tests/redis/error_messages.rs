@@ -30,7 +30,7 @@ async fn a_sentinel_or_cluster_url_for_a_standalone_server_suggests_the_right_sc
         ),
     ] {
         let error = Client::connect(&url).await.unwrap_err();
-        assert!(matches!(error, Error::Config(_)), "{error:?}");
+        assert!(!error.is_retryable(), "{error:?}");
         assert_mentions(&error, &[cause, "redis://"]);
     }
 }

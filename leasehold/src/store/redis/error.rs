@@ -98,10 +98,9 @@ pub(super) fn judge(error: &ServerError, key: &str) -> Verdict {
     let words = words(error);
     let lower = words.to_ascii_lowercase();
     if lower.contains("unknown command") && lower.contains("sentinel") {
-        return Verdict::untouched(Error::config(
-            "the server is not a sentinel; list the sentinels in the URL (default port 26379), or \
-             use a redis:// URL",
-        ));
+        let cause = "the server is not a sentinel; list the sentinels in the URL (default port \
+                     26379), or use a redis:// URL";
+        return Verdict::untouched(Error::Refused(Refusal::ScriptsDisabled(cause.to_owned())));
     }
     if lower.contains("unknown command") || lower.contains("unknown subcommand") {
         return Verdict::untouched(Error::Refused(Refusal::ScriptsDisabled(words)));
@@ -263,7 +262,7 @@ mod tests {
             ("OOM command not allowed", "out of memory"),
             (
                 "ERR unknown command 'EVALSHA', with args beginning with: 'a'",
-                "a required command is disabled",
+                "unsupported or disabled command",
             ),
             ("WRONGTYPE Operation against a key", "wrong type"),
             (
