@@ -49,8 +49,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
     ("the client certificate", &["cert"]),
     ("the client private key", &["key"]),
     ("a TLS certificate", &["cacert", "cert"]),
-    ("\"ssl_ca_certs\" contradicts", &["url", "cacert"]),
-    ("\"ssl_certfile\" contradicts", &["url", "cert"]),
+    ("contradicts the certificate", &["url", "cacert", "cert"]),
     ("is mapped to two", &["map-address"]),
     ("a RedLock requires", &["url"]),
     ("the same server", &["url"]),
@@ -94,14 +93,17 @@ impl Sources {
 
     /// Rewrites a library message so that it names flags and variables, not builder methods.
     pub(crate) fn translate(&self, message: &str) -> String {
-        let mut message = message.to_owned();
-        for (setting, long) in SETTINGS {
-            message = message.replace(setting, &self.of(long));
-        }
-        for (library, cli) in ADVICE {
-            message = message.replace(library, cli);
-        }
-        message
+        let translate = |(text, quoted): (&str, &str)| {
+            let mut text = text.to_owned();
+            for (setting, long) in SETTINGS {
+                text = text.replace(setting, &self.of(long));
+            }
+            for (library, cli) in ADVICE {
+                text = text.replace(library, cli);
+            }
+            text + quoted
+        };
+        split_quoted(message).map(translate).collect()
     }
 
     /// Formats a library error with the source of the offending value.
@@ -115,7 +117,8 @@ impl Sources {
     }
 
     fn of_subject(&self, message: &str) -> Option<String> {
-        let (_, options) = SUBJECTS.iter().find(|(text, _)| message.contains(text))?;
+        let mentions = |subject| split_quoted(message).any(|(text, _)| text.contains(subject));
+        let (_, options) = SUBJECTS.iter().find(|(subject, _)| mentions(*subject))?;
         let source = |long: &&str| self.0.get(*long).cloned();
         let sources: Vec<_> = options.iter().filter_map(source).collect();
         if sources.is_empty() {
@@ -124,4 +127,23 @@ impl Sources {
             Some(sources.join(" and "))
         }
     }
+}
+
+/// Splits a message into pairs of the library's own text and the quoted value that follows it.
+fn split_quoted(mut message: &str) -> impl Iterator<Item = (&str, &str)> {
+    std::iter::from_fn(move || {
+        if message.is_empty() {
+            return None;
+        }
+        let (text, rest) = message.split_at(message.find('"').unwrap_or(message.len()));
+        let mut escaped = false;
+        let closing = rest.bytes().enumerate().skip(1).find(|&(_, byte)| {
+            let closes = byte == b'"' && !escaped;
+            escaped = byte == b'\\' && !escaped;
+            closes
+        });
+        let (quoted, rest) = rest.split_at(closing.map_or(rest.len(), |(at, _)| at + 1));
+        message = rest;
+        Some((text, quoted))
+    })
 }

@@ -67,7 +67,7 @@ async fn unset(client: &Client, name: &str) -> Result<Option<String>, Error> {
     Ok(match client.status(name).await? {
         Some(_) => None,
         None => Some(format!(
-            "semaphore {name:?} does not exist; create it with `leasehold semaphore {name} set N`"
+            "semaphore {name:?} does not exist; create it with `leasehold semaphore NAME set N`"
         )),
     })
 }

@@ -173,7 +173,7 @@ async fn agree(semaphore: &PermitSemaphore, permits: u32) -> Result<(), Error> {
     }
     Err(Error::Protocol(format!(
         "semaphore {0:?} has {have} permits, but --permits is {permits}; to resize it, run \
-         `leasehold semaphore {0} set {permits}`",
+         `leasehold semaphore NAME set {permits}`",
         semaphore.name()
     )))
 }

@@ -83,8 +83,8 @@ fn is_free(task: &Wait, semaphore: &mut bool, seen: Option<Status>) -> Result<bo
             .number
             .is_some_and(|free| !free.starts_with(['-', '0']))),
         LockKind::Number => Err(Error::Protocol(format!(
-            "key {0:?} holds a number, not a lock; use `leasehold semaphore {0} wait` or \
-             `leasehold latch {0} wait`",
+            "key {0:?} holds a number, not a lock; use `leasehold semaphore NAME wait` or \
+             `leasehold latch NAME wait`",
             task.lock.name
         ))),
         _ => Ok(status.is_free()),

@@ -164,6 +164,16 @@ fn a_sentinel_url_for_an_ordinary_server_keeps_its_released_exit_code() {
 }
 
 #[test]
+fn a_lock_name_is_never_mistaken_for_a_setting() {
+    let place = Place::redis();
+    for name in ["the URL{}", "`ttl`{}", "é\"`ttl`{}", "\\\"the URL{}\\"] {
+        let done = Running::spawn(&mut place.leasehold(&["status", name])).done();
+        assert!(done.err.contains(&format!("{name:?}")), "{done:?}");
+        assert!(!done.err.contains("LEASEHOLD_URL"), "{done:?}");
+    }
+}
+
+#[test]
 fn missing_replicas_do_not_suggest_a_library_setting() {
     let done = run(&Place::redis(), "run -n k --replicas 1 --ttl 3s -- true");
     assert_eq!(done.code, 69, "{done:?}");

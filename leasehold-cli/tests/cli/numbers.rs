@@ -14,7 +14,7 @@ fn permits_are_counted_by_hand(place: &Place) {
     assert_eq!(semaphore(&[]).out, "0\n");
     let refused = semaphore(&["acquire", "-n"]);
     assert!(
-        refused.err.contains("`leasehold semaphore s set N`"),
+        refused.err.contains("`leasehold semaphore NAME set N`"),
         "{refused:?}"
     );
     assert_eq!(semaphore(&["set", "3"]).code, 0);
@@ -105,7 +105,7 @@ fn who_waits_for_a_permit_does_not_take_it(place: &Place) {
     let refused = place.done(&["wait", "s"]);
     assert_eq!(refused.code, 65);
     assert!(
-        refused.err.contains("`leasehold semaphore s wait`"),
+        refused.err.contains("`leasehold semaphore NAME wait`"),
         "{refused:?}"
     );
 }

@@ -331,7 +331,7 @@ fn a_wait_that_saw_permits_ends_with_the_first_that_is_free() {
 fn who_waits_for_permits_that_nobody_set_is_told_how() {
     let place = Place::local();
     let terminal = Terminal::open(&place, "$LEASEHOLD semaphore s acquire");
-    terminal.shows("`leasehold semaphore s set N`");
+    terminal.shows("`leasehold semaphore NAME set N`");
     terminal.shows("waiting for s: free");
     assert_eq!(place.done(&["semaphore", "s", "set", "1"]).code, 0);
     assert_eq!(terminal.done().code, 0);
