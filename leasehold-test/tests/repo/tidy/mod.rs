@@ -130,10 +130,13 @@ fn only_the_clock_and_platform_modules_read_clocks() {
 #[test]
 fn only_the_platform_module_depends_on_the_operating_system() {
     each("leasehold/src", "rs", |path, text| {
+        let mut conditions = found(&clean(text), &["target_os", "(unix", "(windows"]);
+        // Windows has no local store, so one attribute selects its replacement.
+        conditions.retain(|line| !line.contains("cfg_attr(windows, path"));
         if path.starts_with("platform/") {
-            return vec![];
+            conditions.clear();
         }
-        found(&clean(text), &["target_os", "(unix)", "(windows)"])
+        conditions
     });
 }
 
