@@ -1,5 +1,8 @@
 //! `leasehold`: flock(1) across hosts.
 
+#[cfg(any(target_os = "macos", windows))]
+compile_error!("the leasehold CLI requires Linux; build the library with `-p leasehold`");
+
 mod cli;
 mod command;
 mod config;
