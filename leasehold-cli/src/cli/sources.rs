@@ -26,6 +26,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 /// Advice in library messages, and its equivalent for the CLI.
 const ADVICE: &[(&str, &str)] = &[
+    ("`client_certificate`", "--cert and --key"),
     (
         ", or raise `response_timeout` if they lag",
         " and not lagging",

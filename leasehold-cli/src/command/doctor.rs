@@ -20,6 +20,11 @@ pub(super) async fn doctor(place: &Place, as_json: bool) -> Result<Exit, Failure
         client.close().await;
         examined = found?;
     }
+    for finding in examined.iter_mut().flat_map(|server| &mut server.findings) {
+        for text in finding.cure.iter_mut().chain([&mut finding.seen]) {
+            *text = place.sources.translate(text);
+        }
+    }
     if as_json {
         let servers: Value = examined.iter().map(server).collect();
         say(&servers.to_string())?;

@@ -174,6 +174,16 @@ fn a_lock_name_is_never_mistaken_for_a_setting() {
 }
 
 #[test]
+fn doctor_suggests_flags_instead_of_library_settings() {
+    let place = Place::redis();
+    place
+        .server()
+        .command("ACL SETUSER app on nopass +@all ~app:* &*");
+    let done = run(&place, "doctor --url redis://app@$HOST");
+    assert!(done.out.contains("set --prefix to"), "{done:?}");
+}
+
+#[test]
 fn missing_replicas_do_not_suggest_a_library_setting() {
     let done = run(&Place::redis(), "run -n k --replicas 1 --ttl 3s -- true");
     assert_eq!(done.code, 69, "{done:?}");

@@ -154,7 +154,7 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
         Some(Severity::Note)
     );
     let finding = found(&all, &master, Topic::Failover).unwrap();
-    assert_fix(finding, "--replicas 1 (ClientBuilder::replicas)");
+    assert_fix(finding, "`replicas` to 1");
     assert_eq!(all[1].findings, vec![], "it follows, and keeps all");
 
     let alone = replica.url();
@@ -172,7 +172,7 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
     let all = both.examine(&master.url()).await.unwrap();
     assert_eq!(severity(&all, &replica, Topic::Reach), Some(Severity::Note));
     let finding = found(&all, &replica, Topic::Reach).unwrap();
-    assert_fix(finding, "--map-address (ClientBuilder::map_addresses)");
+    assert_fix(finding, "`map_addresses`");
     replica.resume();
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     let both = format!("redis://127.0.0.1:{},127.0.0.1:{port}", replica.port());
@@ -255,7 +255,7 @@ async fn a_user_restricted_to_a_prefix_is_advised_to_set_it() {
     let all = examine(&format!("redis://app:secret@127.0.0.1:{}", server.port())).await;
     let finding = found(&all, &server, Topic::Rights).unwrap();
     assert_eq!(finding.seen, r#"ACL user "app" lacks ~*"#);
-    assert_fix(finding, "--prefix (ClientBuilder::prefix)");
+    assert_fix(finding, "`prefix`");
 }
 
 #[tokio::test]

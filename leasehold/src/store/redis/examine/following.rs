@@ -57,7 +57,7 @@ fn role(visit: &Visit, others: &[Visit], way: Way) -> Option<Finding> {
             "new clients refuse to connect, and running clients may acquire the same lock on \
              different masters",
             "list only one master and its replicas; for independent masters, use a RedLock with \
-             one --url per server (RedLock::new)"
+             one URL per server"
                 .to_owned(),
         ),
         _ => None,
@@ -98,7 +98,7 @@ fn of_master(visit: &Visit, replicas: usize, way: Way) -> Vec<Finding> {
              clients wait for every replica",
         )
         .cured_by(format!(
-            "use --replicas {replicas} (ClientBuilder::replicas) if you accept that locks are \
+            "set `replicas` to {replicas} if you accept that locks are \
              unavailable while any replica is down"
         )),
     };

@@ -252,13 +252,12 @@ fn connection_fix(error: &Error) -> &'static str {
             "configure the URL's user and password on this server; ACLs are not replicated"
         }
         Error::Refused(Refusal::Tls(_)) => {
-            "check this server's certificate; set a private CA with --cacert \
-             (ClientBuilder::ca_certificate), and a client certificate with --cert and --key \
-             (ClientBuilder::client_certificate)"
+            "check this server's certificate; set a private CA with `ca_certificate`, and a \
+             client certificate with `client_certificate`"
         }
         _ => {
             "check that the server is running and reachable from this host; if it announces an \
-             address behind NAT, use --map-address (ClientBuilder::map_addresses)"
+             address behind NAT, use `map_addresses`"
         }
     }
 }

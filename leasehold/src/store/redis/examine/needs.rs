@@ -61,7 +61,7 @@ pub(super) const NEEDS: [Need; 12] = [
     },
     Need {
         severity: Severity::Warning,
-        what: "release notifications (waiters fall back to polling)",
+        what: "release notifications (waiters may wake up to one TTL late)",
         commands: "publish, subscribe, unsubscribe",
         places: |name| {
             let channels = [

@@ -197,10 +197,7 @@ impl Access {
         let mut fix = format!("ACL SETUSER {user} {list}");
         // Without a prefix, the probe key is outside the key patterns of any restricted user.
         if rules.iter().any(|rule| rule == "~*") {
-            fix.push_str(
-                ", or set the key prefix that the user may access with --prefix \
-                 (ClientBuilder::prefix)",
-            );
+            fix.push_str(", or set `prefix` to a key prefix that the user may access");
         }
         Finding::new(severity, Topic::Rights, seen, impact).cured_by(fix)
     }
