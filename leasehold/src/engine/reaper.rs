@@ -281,7 +281,7 @@ async fn step(shared: &Shared, tenure: &Tenure, ttl: Duration) -> bool {
     if let Err(error) = &paid {
         let lock = tenure.hold.claim.name.as_str();
         tracing::warn!(lock, %error,
-            "cannot decrement the reentrancy count; the final release will clear it");
+            "cannot decrement the hold count; the final release will clear it");
     }
     paid.is_ok()
 }

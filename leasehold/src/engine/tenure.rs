@@ -431,5 +431,5 @@ fn unanswered() -> Error {
 }
 
 fn unsteady() -> Error {
-    Error::protocol("another client is changing the reentrancy count of this lock")
+    Error::protocol("another client is changing the hold count of this lock")
 }

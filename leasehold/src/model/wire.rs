@@ -8,7 +8,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub enum Wire {
-    /// A hash that maps the hold ID to its reentrancy count, as in Redisson. This is the default.
+    /// A hash that maps the hold ID to its hold count, as in Redisson. This is the default.
     #[doc(alias = "hash")]
     #[default]
     Redisson,
