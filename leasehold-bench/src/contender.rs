@@ -1,21 +1,27 @@
-//! What is measured: ways to hold a lock once.
+//! The lock implementations under test.
+
+use std::time::Duration;
 
 use leasehold::{Client, FairMutex, Mutex};
 use redis::aio::MultiplexedConnection;
+use tokio::time::Instant;
 
 use crate::run::Failure;
 use crate::server::Server;
 
-/// One way to take a lock and to give it back.
+/// A lock implementation, bound to one lock name.
 #[derive(Debug)]
 pub(crate) enum Contender {
-    /// Two EVALSHA of the library's scripts, and nothing else.
+    /// Leasehold's acquire and release scripts, called directly with `EVALSHA`.
     Raw(Raw),
-    /// `lock` and `release` of the library.
+    /// Leasehold's mutex.
     Mutex(Mutex),
-    /// The same of a fair lock.
+    /// Leasehold's fair mutex.
     Fair(FairMutex),
-    /// Another library.
+    /// Leasehold's quorum lock.
+    #[cfg(feature = "masters")]
+    RedLock(leasehold::RedLock),
+    /// An rslock manager and the lock name.
     #[cfg(feature = "rivals")]
     Rslock(rslock::LockManager, String),
 }
@@ -25,7 +31,24 @@ impl Contender {
         Self::Mutex(client.mutex(name))
     }
 
-    /// Holds the lock for as long as `work` takes.
+    /// Runs ops until `duration` has passed since `start`. Returns each op's latency in µs.
+    pub(crate) async fn run(
+        &mut self,
+        start: Instant,
+        duration: Duration,
+    ) -> Result<Vec<f64>, Failure> {
+        let mut latencies = vec![];
+        let mut before = Instant::now();
+        while before - start < duration {
+            self.hold(async || ()).await?;
+            let after = Instant::now();
+            latencies.push((after - before).as_secs_f64() * 1e6);
+            before = after;
+        }
+        Ok(latencies)
+    }
+
+    /// Acquires the lock, runs `work` and releases the lock.
     pub(crate) async fn hold(&mut self, work: impl AsyncFnOnce()) -> Result<(), Failure> {
         match self {
             Self::Raw(raw) => raw.hold(work).await,
@@ -39,9 +62,15 @@ impl Contender {
                 work().await;
                 Ok(guard.release().await?)
             }
+            #[cfg(feature = "masters")]
+            Self::RedLock(lock) => {
+                let guard = lock.lock().await?;
+                work().await;
+                Ok(guard.release().await?)
+            }
             #[cfg(feature = "rivals")]
             Self::Rslock(manager, name) => {
-                let lease = std::time::Duration::from_secs(30);
+                let lease = Duration::from_secs(30);
                 let guard = manager.acquire(name.as_str(), lease).await?;
                 work().await;
                 guard.release().await;
@@ -51,7 +80,7 @@ impl Contender {
     }
 }
 
-/// The bare commands, by the client crate that the library uses.
+/// The baseline: script calls through the `redis` crate, which Leasehold also uses.
 #[derive(Clone)]
 pub(crate) struct Raw {
     connection: MultiplexedConnection,
@@ -59,7 +88,7 @@ pub(crate) struct Raw {
     release: String,
     name: String,
     channel: String,
-    /// By which command a release is announced.
+    /// The command that publishes the release notification.
     publish: &'static str,
     serial: u64,
 }
@@ -88,7 +117,7 @@ impl Raw {
         })
     }
 
-    /// The same connection for the lock called `name`.
+    /// Returns a baseline for the lock `name` that shares this connection.
     pub(crate) fn of(&self, name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -97,7 +126,7 @@ impl Raw {
         }
     }
 
-    /// The same for a server of a cluster, which others need not hear.
+    /// Switches to sharded pub/sub, so that notifications are not broadcast to the cluster.
     #[cfg(feature = "masters")]
     pub(crate) fn in_a_cluster(self) -> Self {
         Self {
@@ -106,13 +135,13 @@ impl Raw {
         }
     }
 
-    /// The call that takes the lock.
+    /// Returns the command that acquires the lock.
     pub(crate) fn acquire<'a>(&'a self, hold: &'a str) -> [&'a str; 7] {
         let Self { acquire, name, .. } = self;
         ["EVALSHA", acquire, "1", name, hold, "1", "30000"]
     }
 
-    /// The call that leaves a hold count; 0 frees the lock.
+    /// Returns the command that lowers the hold count to `leave`. Zero releases the lock.
     pub(crate) fn release<'a>(&'a self, hold: &'a str, leave: &'a str) -> [&'a str; 9] {
         let Self { release, name, .. } = self;
         let (channel, publish) = (&self.channel, self.publish);
@@ -127,13 +156,13 @@ impl Raw {
         let acquire = command(&self.acquire(&hold));
         let held: Option<i64> = acquire.query_async(&mut self.connection).await?;
         if held.is_some() {
-            return Err("somebody holds the lock".into());
+            return Err(format!("lock {:?} is already held", self.name).into());
         }
         work().await;
         let release = command(&self.release(&hold, "0"));
         let freed: i64 = release.query_async(&mut self.connection).await?;
         if freed != 1 {
-            return Err(format!("the release replied {freed}").into());
+            return Err(format!("release script returned {freed}, expected 1").into());
         }
         Ok(())
     }

@@ -1,8 +1,101 @@
-//! Medians and spreads.
+//! Statistics and number formatting.
 
 use std::fmt;
+use std::time::Duration;
 
-/// A median over rounds, with the least and the most of them.
+/// The table cell for a value that was not measured.
+const MISSING: &str = "–";
+/// With fewer samples, the 99th percentile would just be the maximum.
+const MIN_P99_SAMPLES: usize = 100;
+
+/// Nearest-rank latency percentiles, in the unit of the samples.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Latency {
+    pub(crate) p50: Option<f64>,
+    pub(crate) p99: Option<f64>,
+}
+
+impl Latency {
+    /// Computes the percentiles for which there are enough samples.
+    pub(crate) fn of(mut samples: Vec<f64>) -> Self {
+        samples.sort_unstable_by(f64::total_cmp);
+        let percentile = |percent: usize| {
+            let rank = (samples.len() * percent).div_ceil(100);
+            Some(samples[rank.checked_sub(1)?])
+        };
+        Self {
+            p50: percentile(50),
+            p99: percentile(99).filter(|_| samples.len() >= MIN_P99_SAMPLES),
+        }
+    }
+}
+
+/// The throughput and latency of one variant in one round.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timing {
+    pub(crate) ops_per_second: f64,
+    /// In microseconds.
+    pub(crate) latency: Latency,
+}
+
+impl Timing {
+    pub(crate) const COLUMNS: [&str; 3] = ["ops/s (min–max)", "p50 (µs)", "p99 (µs)"];
+
+    /// Summarizes the latencies of all ops that completed in `elapsed`.
+    pub(crate) fn of(latencies: Vec<f64>, elapsed: Duration) -> Self {
+        Self {
+            ops_per_second: latencies.len() as f64 / elapsed.as_secs_f64(),
+            latency: Latency::of(latencies),
+        }
+    }
+
+    /// Formats the medians over `rounds` as the cells for [`Self::COLUMNS`].
+    pub(crate) fn cells(rounds: &[Self]) -> Vec<String> {
+        vec![
+            spread_cell(&throughputs(rounds)),
+            median_cell(rounds.iter().filter_map(|round| round.latency.p50)),
+            median_cell(rounds.iter().filter_map(|round| round.latency.p99)),
+        ]
+    }
+}
+
+/// Returns the ops/s of each round.
+pub(crate) fn throughputs(rounds: &[Timing]) -> Vec<f64> {
+    rounds.iter().map(|round| round.ops_per_second).collect()
+}
+
+/// Returns the p50 of each round's samples.
+pub(crate) fn p50s(rounds: &[Vec<f64>]) -> Vec<f64> {
+    rounds
+        .iter()
+        .filter_map(|samples| Latency::of(samples.clone()).p50)
+        .collect()
+}
+
+/// Pools the samples of all rounds and formats their p50, p99 and count as table cells.
+pub(crate) fn pooled_cells(rounds: &[Vec<f64>]) -> [String; 3] {
+    let samples = rounds.concat();
+    let count = figure(samples.len() as f64);
+    let Latency { p50, p99 } = Latency::of(samples);
+    [cell(p50), cell(p99), count]
+}
+
+/// Formats the median of `values` as a table cell.
+pub(crate) fn median_cell(values: impl Iterator<Item = f64>) -> String {
+    let values: Vec<_> = values.collect();
+    cell(Spread::of(&values).map(|spread| spread.median))
+}
+
+/// Formats the median and range of `values` as a table cell.
+pub(crate) fn spread_cell(values: &[f64]) -> String {
+    Spread::of(values).map_or_else(|| MISSING.to_owned(), |spread| spread.to_string())
+}
+
+fn cell(value: Option<f64>) -> String {
+    value.map_or_else(|| MISSING.to_owned(), figure)
+}
+
+/// The median, minimum and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
     pub(crate) median: f64,
@@ -11,7 +104,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// None without values.
+    /// Returns `None` if `values` is empty.
     pub(crate) fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -30,23 +123,29 @@ impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", figure(self.median))?;
         if self.least < self.most {
-            write!(f, " ({} to {})", figure(self.least), figure(self.most))?;
+            write!(f, " ({}–{})", figure(self.least), figure(self.most))?;
         }
         Ok(())
     }
 }
 
-/// A number with as many digits as say something.
+/// Formats a number with thousands separators and up to two decimals.
 pub(crate) fn figure(number: f64) -> String {
-    let digits = match number.abs() {
-        ..10.0 => 2,
-        ..1_000.0 => 1,
-        _ => 0,
-    };
-    format!("{number:.digits$}")
+    match number {
+        ..10.0 if number.fract() != 0.0 => format!("{number:.2}"),
+        ..100.0 if number.fract() != 0.0 => format!("{number:.1}"),
+        ..100.0 => format!("{number:.0}"),
+        _ => {
+            let mut text = format!("{number:.0}");
+            for at in (1..text.len().saturating_sub(2)).rev().step_by(3) {
+                text.insert(at, ',');
+            }
+            text
+        }
+    }
 }
 
-/// Each of `above` divided by what `below` had in the same round.
+/// Divides each value in `above` by the value from the same round in `below`.
 pub(crate) fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
     let pairs = above.iter().zip(below);
     pairs.map(|(above, below)| above / below).collect()
@@ -54,7 +153,25 @@ pub(crate) fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use super::Spread;
+    use super::{Latency, Spread, figure};
+
+    #[test]
+    fn percentiles_use_the_nearest_rank_and_need_enough_samples() {
+        let percentiles = |count: u32| {
+            let latency = Latency::of((1..=count).rev().map(f64::from).collect());
+            (latency.p50, latency.p99)
+        };
+        assert_eq!(percentiles(0), (None, None));
+        assert_eq!(percentiles(99), (Some(50.0), None));
+        assert_eq!(percentiles(100), (Some(50.0), Some(99.0)));
+        assert_eq!(percentiles(1_001), (Some(501.0), Some(991.0)));
+    }
+
+    #[test]
+    fn numbers_are_rounded_and_grouped() {
+        let formatted = [0.851, 123.4, 999.9, 123_456.0, 1_234_567.0].map(figure);
+        assert_eq!(formatted, ["0.85", "123", "1,000", "123,456", "1,234,567"]);
+    }
 
     #[test]
     fn the_median_is_in_the_middle() {
@@ -67,7 +184,7 @@ mod tests {
     #[test]
     fn a_spread_shows_what_differs() {
         let shown = |values: &[f64]| Spread::of(values).unwrap().to_string();
-        assert_eq!(shown(&[1.0, 1.0]), "1.00");
-        assert_eq!(shown(&[12.25, 1.0, 12345.6]), "12.2 (1.00 to 12346)");
+        assert_eq!(shown(&[1.0, 1.0]), "1");
+        assert_eq!(shown(&[12.25, 1.0, 12345.6]), "12.2 (1–12,346)");
     }
 }

@@ -1,4 +1,4 @@
-//! One name that two processes want all the time.
+//! Hand-off latency between two processes that contend for one lock.
 
 use std::process::Command;
 use std::time::Duration;
@@ -10,28 +10,27 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::contender::{Contender, Raw};
-use crate::figures::{Spread, ratios};
+use crate::figures::{p50s, pooled_cells, ratios};
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
-use crate::uncontended::pair;
 
 const NAME: &str = "leasehold-bench:hand-over";
-/// Tasks of each process where several of them wait. The process that has the lock then mostly
-/// keeps it, so a hand-over between two processes is measured with one task in each.
+/// Tasks per process when counting wakeups. With several tasks, the lock rarely leaves the process
+/// that holds it, so latency is measured with one task per process.
 const CROWD: usize = 4;
-/// How long each holds the lock, and leaves it to others: time enough for those to be asleep.
+/// The hold time, and the pause after a release. Long enough for the waiter to go idle.
 const WORK: Duration = Duration::from_millis(2);
 
-/// What one process saw of its holds, on the clock that all processes of a machine share.
+/// The measurements of one process, on the system-wide clock.
 #[derive(Debug, Default)]
 struct Account {
-    /// When each began, and when its release was sent, in microseconds.
+    /// The time of each acquisition and of the start of its release, in microseconds.
     holds: Vec<(f64, f64)>,
     /// How many waiters were woken.
     woken: f64,
 }
 
-/// What is measured with two processes.
+/// A variant of the scenario.
 struct Course {
     what: &'static str,
     url: String,
@@ -39,13 +38,13 @@ struct Course {
     tasks: usize,
 }
 
-/// By what two processes contend.
+/// The lock implementation to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum By {
     Mutex,
-    /// A mutex that goes to who has waited longest.
+    /// A FIFO mutex.
     Fair,
-    /// Another library.
+    /// The rslock crate.
     Rslock,
 }
 
@@ -56,7 +55,7 @@ impl By {
     }
 }
 
-/// From a release to the `lock` of the other process that returns.
+/// Measures the time from the start of a release until `lock` returns in the other process.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let mut raw = Contender::Raw(Raw::new(&run.server).await?.of(NAME));
     let course = |what, url: &str, by| Course {
@@ -67,15 +66,15 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     };
     let crowd = |by| Course {
         tasks: CROWD,
-        ..course("server", run.server.url(), by)
+        ..course("`Mutex`, Redis", run.server.url(), by)
     };
     let mut courses = vec![
-        course("server", run.server.url(), By::Mutex),
-        course("server, fair", run.server.url(), By::Fair),
-        course("local", &run.local(), By::Mutex),
+        course("`Mutex`, Redis", run.server.url(), By::Mutex),
+        course("`FairMutex`, Redis", run.server.url(), By::Fair),
+        course("`Mutex`, local store", &run.local(), By::Mutex),
     ];
     if cfg!(feature = "rivals") {
-        courses.push(course("server, by rslock", run.server.url(), By::Rslock));
+        courses.push(course("rslock (polling)", run.server.url(), By::Rslock));
     }
     let (mut trips, mut rested, mut woken) = (vec![], vec![], vec![]);
     let (mut woken_fairly, mut commands) = (vec![], [vec![], vec![]]);
@@ -83,52 +82,64 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
         .in_turns(&mut courses, async |course| {
             let before = run.server.calls(|command| command == "evalsha").await?;
             let (holds, _) = round(course, run.turn).await?;
-            if course.by != By::Rslock && course.what != "local" {
+            if course.by != By::Rslock && course.url == run.server.url() {
                 let calls = run.server.calls(|command| command == "evalsha").await? - before;
                 let each = calls as f64 / holds.len() as f64;
                 commands[usize::from(course.by == By::Fair)].push(each);
             }
-            let time = Spread::of(&hand_overs(&holds)?)
-                .ok_or("the two processes did not meet: give them more seconds")?;
-            if course.what == "server" {
-                trips.push(pair(&mut raw, run.turn / 4).await? / 2.0);
-                rested.push(rested_pair(&mut raw, run.turn / 4).await? / 2.0);
+            let times = hand_overs(&holds)?;
+            // A polling waiter can sleep through a whole round.
+            if times.is_empty() && course.by != By::Rslock {
+                return Err("no hand-off between the processes; increase --seconds".into());
+            }
+            if course.by == By::Mutex && course.url == run.server.url() {
+                trips.push(raw.run(Instant::now(), run.turn / 4).await?);
+                rested.push(latencies_after_idle(&mut raw, run.turn / 4).await?);
                 let (holds, wakes) = round(&crowd(By::Mutex), run.turn).await?;
                 woken.push(wakes / 2.0 / holds.len() as f64);
                 let (holds, wakes) = round(&crowd(By::Fair), run.turn).await?;
                 woken_fairly.push(wakes / holds.len() as f64);
             }
-            Ok(time.median)
+            Ok(times)
         })
         .await?;
-    for (course, figures) in courses.iter().zip(&figures) {
-        let what = format!("hand-over between two processes, {}: µs", course.what);
-        report.add(what, Target::None, figures);
-    }
-    // Without those of the round that warmed up.
-    let (trips, rested, woken) = (&trips[1..], &rested[1..], &woken[1..]);
-    report.add("a round trip (one bare `EVALSHA`): µs", Target::None, trips);
-    let what = "a round trip after a rest as long as a hold: µs";
-    report.add(what, Target::None, rested);
-    let what = "hand-over on a server / a round trip";
-    report.add(what, Target::AtMost(2.5), &ratios(&figures[0], trips));
-    let what = "hand-over on a server / a round trip after a rest";
-    report.add(what, Target::None, &ratios(&figures[0], rested));
-    let what = "waiters woken in each process by one release";
-    report.add(what, Target::AtMost(1.0), woken);
-    let what = "a fair hand-over / a plain one: time";
-    report.add(what, Target::None, &ratios(&figures[1], &figures[0]));
-    let what = "a fair hand-over / a plain one: `EVALSHA`";
+    // Index 0 is the warm-up round.
+    add_table(report, &courses, &figures, &rested[1..]);
+    let round_trips: Vec<_> = p50s(&trips[1..]).iter().map(|op| op / 2.0).collect();
+    let what = "Hand-off: p50, `Mutex` / one raw round trip";
+    let ratio = ratios(&p50s(&figures[0]), &round_trips);
+    report.target(what, Target::AtMost(2.5), &ratio);
+    let what = "Hand-off: `Mutex` wakeups per release and process";
+    report.target(what, Target::AtMost(1.0), &woken[1..]);
+    let what = "Hand-off: `EVALSHA` calls per op, `FairMutex` / `Mutex`";
     let more = ratios(&commands[1][1..], &commands[0][1..]);
-    report.add(what, Target::AtMost(1.0), &more);
-    let what = "waiters woken in both processes by one fair release";
-    report.add(what, Target::AtMost(1.0), &woken_fairly[1..]);
+    report.target(what, Target::AtMost(1.0), &more);
+    let what = "Hand-off: `FairMutex` wakeups per release";
+    report.target(what, Target::AtMost(1.0), &woken_fairly[1..]);
     Ok(())
 }
 
-/// As [`pair`], but before each everybody rests for as long as a lock is held here. Who wakes a
-/// process that sleeps waits longer than who talks to one all the time.
-async fn rested_pair(raw: &mut Contender, turn: Duration) -> Result<f64, Failure> {
+fn add_table(
+    report: &mut Report,
+    courses: &[Course],
+    latencies: &[Vec<Vec<f64>>],
+    baseline: &[Vec<f64>],
+) {
+    let caption = "Time from the start of a release until `lock` returns in another process.\n\
+                   Two processes, with one spawned task each, hold the lock for 2 ms at a time.";
+    let columns = ["p50 (µs)", "p99 (µs)", "Samples"];
+    report.table("Hand-off", caption, "Lock", &columns);
+    let label = "Baseline: two raw round trips after 2 ms idle";
+    report.row(label, &pooled_cells(baseline));
+    for (course, rounds) in courses.iter().zip(latencies) {
+        report.row(course.what, &pooled_cells(rounds));
+    }
+}
+
+/// Returns the latencies of ops that each follow a pause, in microseconds.
+///
+/// Like a hand-off, these include the time that the OS needs to wake idle processes.
+async fn latencies_after_idle(raw: &mut Contender, turn: Duration) -> Result<Vec<f64>, Failure> {
     let mut times = vec![];
     let begun = Instant::now();
     while begun.elapsed() < turn {
@@ -137,11 +148,11 @@ async fn rested_pair(raw: &mut Contender, turn: Duration) -> Result<f64, Failure
         raw.hold(async || ()).await?;
         times.push(before.elapsed().as_secs_f64() * 1e6);
     }
-    Ok(Spread::of(&times).map_or(0.0, |spread| spread.median))
+    Ok(times)
 }
 
-/// The second process: contends, and prints its account.
-#[expect(clippy::print_stdout, reason = "the first process reads it")]
+/// Runs the child process: contends for the lock and prints the measurements.
+#[expect(clippy::print_stdout, reason = "the parent process reads it")]
 pub(crate) async fn contend_and_tell(
     url: &str,
     by: By,
@@ -156,10 +167,10 @@ pub(crate) async fn contend_and_tell(
     Ok(())
 }
 
-/// A hold: when it began, when its release was sent, and whether it was the second process's.
+/// The acquisition time, the release time, and whether the child process was the holder.
 type Hold = (f64, f64, bool);
 
-/// Two processes contend. Every hold in its order, and how many waiters were woken.
+/// Runs both processes. Returns all holds in time order, and the number of wakeups.
 async fn round(course: &Course, turn: Duration) -> Result<(Vec<Hold>, f64), Failure> {
     let mut second = Command::new(std::env::current_exe()?);
     second.args(["contend", "--url", &course.url]);
@@ -194,13 +205,13 @@ fn read(told: &str) -> Option<Account> {
     })
 }
 
-/// From each release to the next hold, where that is the other process's.
+/// Returns the latency of each hand-off in which the lock moved to the other process.
 fn hand_overs(holds: &[Hold]) -> Result<Vec<f64>, Failure> {
     let mut times = vec![];
     for pair in holds.windows(2) {
         let [(_, sent, from), (taken, _, to)] = [pair[0], pair[1]];
         if taken < sent {
-            return Err("two held the lock at once".into());
+            return Err("mutual exclusion violated: two holds overlap".into());
         }
         if from != to {
             times.push(taken - sent);
@@ -209,7 +220,7 @@ fn hand_overs(holds: &[Hold]) -> Result<Vec<f64>, Failure> {
     Ok(times)
 }
 
-/// Tasks take the lock again and again, and leave it to others in between.
+/// Spawns tasks that repeatedly acquire the lock, hold it, release it and pause.
 async fn contend(url: &str, by: By, tasks: usize, turn: Duration) -> Result<Account, Failure> {
     let client = match by {
         By::Mutex | By::Fair => Client::connect(url).await?,
@@ -244,7 +255,7 @@ async fn contend(url: &str, by: By, tasks: usize, turn: Duration) -> Result<Acco
 
 #[cfg_attr(
     not(feature = "rivals"),
-    expect(unused_variables, reason = "for rivals")
+    expect(unused_variables, reason = "only rslock needs the URL")
 )]
 fn contenders(client: &Client, url: &str, by: By, tasks: usize) -> Result<Vec<Contender>, Failure> {
     #[cfg(feature = "rivals")]
@@ -256,12 +267,12 @@ fn contenders(client: &Client, url: &str, by: By, tasks: usize) -> Result<Vec<Co
     let one = |_| match by {
         By::Mutex => Ok(Contender::mutex(client, NAME)),
         By::Fair => Ok(Contender::Fair(client.fair_mutex(NAME))),
-        By::Rslock => Err("built without the feature rivals".into()),
+        By::Rslock => Err("rslock requires building with --features rivals".into()),
     };
     (0..tasks).map(one).collect()
 }
 
-/// Microseconds since the machine was started.
+/// Returns the microseconds since boot.
 fn now() -> f64 {
     let time = clock_gettime(ClockId::Boottime);
     time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3

@@ -1,6 +1,4 @@
-//! A closed-loop load program: what locks cost beside the bare commands, in one run.
-//!
-//! Contenders have their turns in rounds, so that whatever else the machine does hits all of them.
+//! Closed-loop benchmarks for Leasehold. See this crate's README for the method.
 
 mod beside;
 mod ceiling;
@@ -30,85 +28,85 @@ use clap::{Parser, Subcommand};
 use report::Report;
 use run::{Failure, Run};
 
-/// Measures locks against the bare commands that they send.
+/// Benchmark Leasehold against raw Redis commands and other lock libraries.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Cli {
     #[command(subcommand)]
     what: What,
-    /// The server to measure; without it, a redis-server is started for the run.
+    /// Redis server to use. Defaults to a temporary redis-server.
     #[arg(long, global = true)]
     url: Option<String>,
-    /// How many rounds; in each round every contender has its turn.
+    /// Number of rounds. Each round runs every variant of a scenario once.
     #[arg(long, global = true, default_value_t = 10)]
     rounds: u32,
-    /// How long one turn lasts.
+    /// Duration of each variant's run in a round.
     #[arg(long, global = true, default_value_t = 0.5)]
     seconds: f64,
 }
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// All that follow, but not other libraries.
+    /// Run waiters, uncontended, many, hand-over, queue, renewals and readers.
     All {
-        /// A page in Markdown whose section "Figures" is to be replaced.
+        /// Replace the "Single server" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
     },
-    /// This library beside those of other languages.
+    /// Compare Leasehold with Java, Go, Python, Node.js and Rust lock libraries.
     Beside {
-        /// A page in Markdown whose section "Beside other libraries" is to be replaced.
+        /// Replace the "Other libraries" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
-        /// Where `./check interop` has built their drivers.
+        /// Directory of the drivers built by `./check interop`.
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
-    /// 10,000 tasks wait for one name.
+    /// Measure the cost of 10,000 tasks waiting for one lock.
     Waiters,
-    /// One task takes and gives back a lock that nobody else wants.
+    /// Measure one task acquiring and releasing an uncontended lock.
     Uncontended,
-    /// 256 tasks take and give back locks of 256 names.
+    /// Measure 256 concurrent tasks, each with its own lock.
     Many,
-    /// Two processes contend for one name.
+    /// Measure lock hand-off latency between two processes.
     HandOver,
-    /// 1,000 tasks stand in the queue of a fair lock.
+    /// Measure a fair mutex with 10 and with 1,000 waiters.
     Queue,
-    /// 10,000 holds are renewed.
+    /// Measure the cost of renewing 10,000 leases.
     Renewals,
-    /// 64 tasks of four processes read under one lock.
+    /// Measure 64 readers of one read-write lock in four processes.
     Readers,
-    /// Masters fail, and a cluster is asked.
+    /// Measure recovery after a failover, and Redis Cluster throughput.
     #[cfg(feature = "masters")]
     Masters {
-        /// A page in Markdown whose section "Several servers" is to be replaced.
+        /// Replace the "Sentinel and Cluster" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
     },
-    /// A lock that most of five servers give.
+    /// Measure RedLock on five servers.
     #[cfg(feature = "masters")]
     Majority {
-        /// A page in Markdown whose section "Five servers" is to be replaced.
+        /// Replace the "RedLock" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
     },
-    /// One process of the readers.
+    /// Child process of `readers`.
     #[command(hide = true)]
     Read {
-        /// With mutexes instead, which no other process has.
+        /// Use one mutex per task instead, with this process number in its name.
         #[arg(long)]
         apart: Option<usize>,
     },
-    /// One process of this library beside others.
+    /// Child process of `beside`: the driver for Leasehold and rslock.
     #[command(hide = true)]
     Drive,
-    /// The second process of a hand-over.
+    /// Child process of `hand-over`.
     #[command(hide = true)]
     Contend {
-        /// By what.
+        /// Lock implementation.
         #[arg(long)]
         by: hand_over::By,
-        /// How many want the lock.
+        /// Number of contending tasks.
         #[arg(long)]
         tasks: usize,
     },
@@ -120,7 +118,7 @@ async fn main() -> ExitCode {
     let turn = match Duration::try_from_secs_f64(cli.seconds) {
         Ok(turn) if !turn.is_zero() && cli.rounds > 0 => turn,
         _ => {
-            eprintln!("leasehold-bench: rounds and seconds must be more than zero");
+            eprintln!("leasehold-bench: --rounds and --seconds must be greater than zero");
             return ExitCode::from(64);
         }
     };
@@ -150,9 +148,10 @@ async fn measure(
     let run = Run::begin(url, rounds, turn).await?;
     let mut report = Report::begin(&run).await?;
     let all = matches!(what, What::All { .. });
-    // First, while no memory was freed that its tasks could use.
+    // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
     if all || matches!(what, What::Waiters) {
         waiters::measure(&run, &mut report).await?;
+        report.move_tables_to_end();
     }
     if all || matches!(what, What::Uncontended) {
         uncontended::measure(&run, &mut report).await?;
@@ -186,13 +185,13 @@ async fn measure(
     report.print();
     match what {
         #[cfg(feature = "masters")]
-        What::Masters { page: Some(page) } => report.put_into(&page, "Several servers"),
+        What::Masters { page: Some(page) } => report.put_into(&page, "Sentinel and Cluster"),
         #[cfg(feature = "masters")]
-        What::Majority { page: Some(page) } => report.put_into(&page, "Five servers"),
-        What::All { page: Some(page) } => report.put_into(&page, "Figures"),
+        What::Majority { page: Some(page) } => report.put_into(&page, "RedLock"),
+        What::All { page: Some(page) } => report.put_into(&page, "Single server"),
         What::Beside {
             page: Some(page), ..
-        } => report.put_into(&page, "Beside other libraries"),
+        } => report.put_into(&page, "Other libraries"),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! A lock that most of five servers give, beside a lock of one, and beside rslock.
+//! `RedLock` on five servers, compared with one server and with rslock.
 
 use std::time::Duration;
 
@@ -6,86 +6,37 @@ use leasehold::{Client, RedLock, Wire};
 use leasehold_test::proxy::{Lane, Pace};
 use leasehold_test::{Proxy, Server};
 use rustix::time::{ClockId, clock_gettime};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::figures::ratios;
+use crate::contender::Contender;
+use crate::figures::{Timing, median_cell, p50s, pooled_cells, ratios, throughputs};
+use crate::many;
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 
 const SERVERS: usize = 5;
-/// How long each answer takes on its way, as in a network.
-const WAY: Duration = Duration::from_millis(5);
+/// The simulated network delay of each reply.
+const REPLY_DELAY: Duration = Duration::from_millis(5);
 const TASKS: usize = 64;
-/// They count at once, and write to no slow disk on the way.
+/// Durable servers count toward the quorum right after they start. Their data is on tmpfs.
 const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
-/// One way to take a lock and to give it back.
-#[derive(Clone)]
-enum By {
-    Ours(RedLock),
-    #[cfg(feature = "rivals")]
-    Rslock(rslock::LockManager, String),
-}
-
-impl By {
-    async fn hold(&self) -> Result<(), Failure> {
-        match self {
-            Self::Ours(lock) => Ok(lock.lock().await?.release().await?),
-            #[cfg(feature = "rivals")]
-            Self::Rslock(manager, name) => {
-                let guard = manager
-                    .acquire(name.as_str(), Duration::from_secs(30))
-                    .await?;
-                guard.release().await;
-                Ok(())
-            }
-        }
-    }
-}
-
-/// What a turn of many tasks came to.
-struct Turn {
-    pairs: f64,
-    /// Of this process, in µs for a pair.
-    processor: f64,
-    /// The time that 99 of 100 pairs take at most, in ms.
-    slow: f64,
-}
-
-fn processor() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
 }
 
-async fn turn(crowd: &[By], length: Duration) -> Result<Turn, Failure> {
-    let (begun, before) = (Instant::now(), processor());
-    let mut tasks = JoinSet::new();
-    for one in crowd {
-        let one = one.clone();
-        tasks.spawn(async move {
-            let mut times = vec![];
-            while begun.elapsed() < length {
-                let asked = Instant::now();
-                one.hold().await?;
-                times.push(asked.elapsed().as_secs_f64() * 1e3);
-            }
-            Ok::<_, Failure>(times)
-        });
-    }
-    let mut times = vec![];
-    while let Some(done) = tasks.join_next().await {
-        times.extend(done??);
-    }
-    let (took, used) = (begun.elapsed(), processor().saturating_sub(before));
-    times.sort_by(f64::total_cmp);
-    let count = times.len() as f64;
-    Ok(Turn {
-        pairs: count / took.as_secs_f64(),
-        processor: used.as_secs_f64() * 1e6 / count,
-        slow: times[times.len() * 99 / 100],
-    })
+/// Runs one round. Returns its timing and this process's CPU time per op in microseconds.
+async fn round(
+    contenders: &mut Vec<Contender>,
+    duration: Duration,
+) -> Result<(Timing, f64), Failure> {
+    let (start, cpu_before) = (Instant::now(), cpu_time());
+    let latencies = many::latencies(contenders, duration).await?;
+    let (elapsed, cpu) = (start.elapsed(), cpu_time().saturating_sub(cpu_before));
+    let cpu_per_op = cpu.as_secs_f64() * 1e6 / latencies.len() as f64;
+    Ok((Timing::of(latencies, elapsed), cpu_per_op))
 }
 
 async fn clients(urls: &[String]) -> Result<Vec<Client>, Failure> {
@@ -101,7 +52,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     for _ in 0..SERVERS {
         let server = Server::start_with(&DURABLE).await;
         let proxy = Proxy::start(server.port()).await;
-        proxy.pace(Lane::Replies, Pace::Delayed(WAY));
+        proxy.pace(Lane::Replies, Pace::Delayed(REPLY_DELAY));
         proxies.push(proxy);
         servers.push(server);
     }
@@ -110,7 +61,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     near(run, report, &urls).await
 }
 
-/// How long one takes to get the lock where each answer has a way to go.
+/// Measures acquire latency with delayed replies.
 async fn far(
     run: &Run,
     report: &mut Report,
@@ -128,79 +79,73 @@ async fn far(
             times.push(begun.elapsed().as_secs_f64() * 1e3);
             guard.release().await?;
         }
-        times.sort_by(f64::total_cmp);
-        Ok::<_, Failure>(times[times.len() / 2])
+        Ok::<_, Failure>(times)
     };
     let mut locks = [of(&clients[..1]), of(&clients)];
-    let figures = run.in_turns(&mut locks, async |lock| acquire(lock).await);
-    let [one, five] = <[Vec<f64>; 2]>::try_from(figures.await?).unwrap_or_default();
-    report.add(
-        "5 ms away, one server: ms to get the lock",
-        Target::None,
-        &one,
-    );
-    report.add(
-        "5 ms away, five servers: ms to get the lock",
-        Target::None,
-        &five,
-    );
-    let ratio = ratios(&five, &one);
-    report.add("the same: five servers / one", Target::AtMost(1.2), &ratio);
+    let healthy = run
+        .in_turns(&mut locks, async |lock| acquire(lock).await)
+        .await?;
     servers[1].pause();
-    let figures = run.in_turns(&mut locks, async |lock| acquire(lock).await);
-    let figures = figures.await;
+    let degraded = run
+        .in_turns(&mut locks, async |lock| acquire(lock).await)
+        .await;
     servers[1].resume();
-    let [one, four] = <[Vec<f64>; 2]>::try_from(figures?).unwrap_or_default();
-    let ratio = ratios(&four, &one);
-    report.add(
-        "the same while one of five is silent",
-        Target::AtMost(1.2),
-        &ratio,
-    );
+    let degraded = degraded?;
+
+    let caption = "Time to acquire an uncontended `RedLock` from the main thread (`block_on`).\n\
+                   A proxy delays every reply by 5 ms. The release is not timed.";
+    let columns = ["p50 (ms)", "p99 (ms)", "Samples"];
+    report.table("Acquire latency", caption, "Servers", &columns);
+    report.row("1", &pooled_cells(&healthy[0]));
+    for (label, results) in [("5", healthy), ("5 (1 unresponsive)", degraded)] {
+        report.row(label, &pooled_cells(&results[1]));
+        let what = format!("RedLock: acquire p50 by server count, {label} / 1");
+        let ratio = ratios(&p50s(&results[1]), &p50s(&results[0]));
+        report.target(&what, Target::AtMost(1.2), &ratio);
+    }
     Ok(())
 }
 
-/// What many tasks come to on names of their own.
+/// Measures concurrent tasks, each with its own lock, without added delay.
 async fn near(run: &Run, report: &mut Report, urls: &[String]) -> Result<(), Failure> {
     let clients = clients(urls).await?;
     let name = |task| format!("leasehold-bench:majority:{task}");
-    let ours = |task| By::Ours(RedLock::new(&clients, &name(task)).wire(Wire::Plain));
+    let ours = |task| Contender::RedLock(RedLock::new(&clients, &name(task)).wire(Wire::Plain));
     let mut crowds = vec![(0..TASKS).map(ours).collect::<Vec<_>>()];
     #[cfg(feature = "rivals")]
     {
         let manager = rslock::LockManager::new(urls.to_vec());
-        let theirs = |task| By::Rslock(manager.clone(), format!("{}:rslock", name(task)));
+        let theirs = |task| Contender::Rslock(manager.clone(), format!("{}:rslock", name(task)));
         crowds.push((0..TASKS).map(theirs).collect());
     }
     let figures = run
-        .in_turns(&mut crowds, async |crowd| turn(crowd, run.turn).await)
+        .in_turns(&mut crowds, async |crowd| round(crowd, run.turn).await)
         .await?;
-    type Figure = (&'static str, fn(&Turn) -> f64, Target);
-    let all: [Figure; 3] = [
-        ("pairs a second", |turn| turn.pairs, Target::AtLeast(1.0)),
-        (
-            "µs of the client's processor time for a pair",
-            |turn| turn.processor,
-            Target::AtMost(0.7),
-        ),
-        (
-            "ms that 99 of 100 pairs take at most",
-            |turn| turn.slow,
-            Target::AtMost(1.0),
-        ),
-    ];
-    for (what, of, target) in all {
-        let values: Vec<Vec<f64>> = figures
+    let results: Vec<(Vec<Timing>, Vec<f64>)> = figures
+        .into_iter()
+        .map(|rounds| rounds.into_iter().unzip())
+        .collect();
+
+    let caption = format!("{TASKS} spawned tasks, each with its own lock. No added delay.");
+    let columns = [&Timing::COLUMNS[..], &["Client CPU (µs/op)"]].concat();
+    report.table("Throughput on five servers", &caption, "Lock", &columns);
+    for (label, (timings, cpu)) in ["`RedLock`, plain format", "rslock"].iter().zip(&results) {
+        let mut cells = Timing::cells(timings);
+        cells.push(median_cell(cpu.iter().copied()));
+        report.row(label, &cells);
+    }
+    if let [(ours, our_cpu), (theirs, their_cpu)] = &results[..] {
+        let what = |metric| format!("RedLock: {metric}, `RedLock` / rslock");
+        let ratio = ratios(&throughputs(ours), &throughputs(theirs));
+        report.target(&what("ops/s"), Target::AtLeast(1.0), &ratio);
+        let ratio = ratios(our_cpu, their_cpu);
+        report.target(&what("client CPU per op"), Target::AtMost(0.7), &ratio);
+        let ratio: Vec<_> = ours
             .iter()
-            .map(|turns| turns.iter().map(of).collect())
+            .zip(theirs)
+            .filter_map(|(ours, theirs)| Some(ours.latency.p99? / theirs.latency.p99?))
             .collect();
-        let row = |by: &str| format!("64 tasks, five servers, {by}: {what}");
-        report.add(row("`RedLock`"), Target::None, &values[0]);
-        if let Some(theirs) = values.get(1) {
-            report.add(row("rslock"), Target::None, theirs);
-            let ratio = ratios(&values[0], theirs);
-            report.add(row("`RedLock` / rslock"), target, &ratio);
-        }
+        report.target(&what("p99"), Target::AtMost(1.0), &ratio);
     }
     Ok(())
 }

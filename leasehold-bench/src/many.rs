@@ -1,4 +1,4 @@
-//! Many tasks with a lock each, over one client.
+//! Concurrent tasks that share a client, each with its own lock.
 
 use std::time::Duration;
 
@@ -7,94 +7,97 @@ use tokio::time::Instant;
 
 use crate::ceiling;
 use crate::contender::{Contender, Raw};
-use crate::figures::ratios;
+use crate::figures::{Latency, Timing, ratios, throughputs};
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 
 const TASKS: usize = 256;
 
-/// What has its turn.
+/// A variant of the scenario.
 enum Load {
     Crowd(Vec<Contender>),
     /// `redis-benchmark`.
     Ceiling,
 }
 
-/// Pairs a second of 256 tasks on 256 names.
+/// Measures 256 tasks on every store and on the baselines.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let clients = run.clients().await?;
     let raw = Raw::new(&run.server).await?;
-    let mut names = vec!["bare `EVALSHA` over one connection".to_owned()];
+    let mut names = vec!["Raw `EVALSHA`".to_owned()];
     let mut loads = vec![crowd(|name| Contender::Raw(raw.of(name)))];
     for (store, client) in &clients {
-        names.push(format!("`lock` and `release`, {store}"));
+        names.push(format!("`Mutex`, {store}"));
         loads.push(crowd(|name| Contender::mutex(client, name)));
     }
-    names.push("`redis-benchmark` over one connection".to_owned());
+    names.push("`redis-benchmark` (server limit)".to_owned());
     loads.push(Load::Ceiling);
     #[cfg(feature = "rivals")]
     {
         let manager = rslock::LockManager::new(vec![run.server.url()]);
-        names.push("the same by rslock, server".to_owned());
+        names.push("rslock".to_owned());
         loads.push(crowd(|name| {
             Contender::Rslock(manager.clone(), format!("{name}:rslock"))
         }));
     }
     let figures = run
         .in_turns(&mut loads, async |load| match load {
-            Load::Crowd(crowd) => pairs(crowd, run.turn).await,
-            Load::Ceiling => ceiling::pairs(run, &raw, TASKS).await,
+            Load::Crowd(crowd) => timing(crowd, run.turn).await,
+            Load::Ceiling => Ok(Timing {
+                ops_per_second: ceiling::throughput(run, &raw, TASKS).await?,
+                latency: Latency::default(),
+            }),
         })
         .await?;
 
-    for (name, figures) in names.iter().zip(&figures) {
-        let what = format!("{TASKS} tasks, {name}: pairs a second");
-        report.add(what, Target::None, figures);
+    let caption = format!("{TASKS} spawned tasks share one client. Each task has its own lock.");
+    report.table("Concurrent", &caption, "Lock", &Timing::COLUMNS);
+    for (name, rounds) in names.iter().zip(&figures) {
+        report.row(name, &Timing::cells(rounds));
     }
-    let what = format!("{TASKS} tasks on a server / bare `EVALSHA`: throughput");
-    report.add(
-        what,
-        Target::AtLeast(0.85),
-        &ratios(&figures[1], &figures[0]),
-    );
+    let what = "Concurrent: ops/s, `Mutex` / raw `EVALSHA`";
+    let ratio = ratios(&throughputs(&figures[1]), &throughputs(&figures[0]));
+    report.target(what, Target::AtLeast(0.85), &ratio);
     for (_, client) in clients {
         client.close().await;
     }
     Ok(())
 }
 
-/// One contender for each name.
+/// Creates one contender per task, each with its own lock name.
 fn crowd(contender: impl Fn(&str) -> Contender) -> Load {
     let one = |task| contender(&format!("leasehold-bench:many:{task}"));
     Load::Crowd((0..TASKS).map(one).collect())
 }
 
-/// Pairs a second of all together.
-pub(crate) async fn pairs(crowd: &mut Vec<Contender>, turn: Duration) -> Result<f64, Failure> {
-    let begun = Instant::now();
-    let pairs = count(crowd, turn).await?;
-    Ok(f64::from(pairs) / begun.elapsed().as_secs_f64())
+/// Runs all contenders concurrently and returns their combined throughput and latency.
+pub(crate) async fn timing(
+    contenders: &mut Vec<Contender>,
+    duration: Duration,
+) -> Result<Timing, Failure> {
+    let start = Instant::now();
+    let latencies = latencies(contenders, duration).await?;
+    Ok(Timing::of(latencies, start.elapsed()))
 }
 
-/// How many pairs all do together while a turn lasts.
-pub(crate) async fn count(crowd: &mut Vec<Contender>, turn: Duration) -> Result<u32, Failure> {
-    let begun = Instant::now();
+/// Runs each contender in a spawned task for `duration`. Returns every op's latency in µs.
+pub(crate) async fn latencies(
+    contenders: &mut Vec<Contender>,
+    duration: Duration,
+) -> Result<Vec<f64>, Failure> {
+    let start = Instant::now();
     let mut tasks = JoinSet::new();
-    for mut contender in crowd.drain(..) {
+    for mut contender in contenders.drain(..) {
         tasks.spawn(async move {
-            let mut pairs = 0_u32;
-            while begun.elapsed() < turn {
-                contender.hold(async || ()).await?;
-                pairs += 1;
-            }
-            Ok::<_, Failure>((contender, pairs))
+            let latencies = contender.run(start, duration).await?;
+            Ok::<_, Failure>((contender, latencies))
         });
     }
-    let mut sum = 0;
+    let mut all = vec![];
     while let Some(done) = tasks.join_next().await {
-        let (contender, pairs) = done??;
-        crowd.push(contender);
-        sum += pairs;
+        let (contender, latencies) = done??;
+        contenders.push(contender);
+        all.extend(latencies);
     }
-    Ok(sum)
+    Ok(all)
 }

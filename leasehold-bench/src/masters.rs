@@ -1,7 +1,7 @@
-//! How long nobody gets a lock when a master fails, and what a cluster gives.
+//! Recovery time after a failover, and Redis Cluster throughput.
 //!
-//! Each time is counted from the moment at which the servers themselves have another master: what
-//! comes before that is theirs.
+//! Recovery is timed from the promotion of the new master, because the time until then depends on
+//! the server configuration.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,19 +12,19 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::contender::{Contender, Raw};
-use crate::figures::ratios;
+use crate::figures::{Timing, ratios, spread_cell, throughputs};
 use crate::many;
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 use crate::server;
 
-/// Between two looks, and between two locks.
+/// The poll interval, and the pause between ops.
 const PAUSE: Duration = Duration::from_millis(1);
-/// How long everybody works before and after a fault.
+/// How long the workload runs before and after a fault.
 const CALM: Duration = Duration::from_millis(300);
 const TASKS: usize = 256;
 
-/// One task that takes and gives back locks of one slot, and when it got them.
+/// A task that acquires and releases locks in one hash slot and records each acquisition time.
 struct Work {
     grants: Arc<Mutex<Vec<Instant>>>,
     _task: JoinSet<()>,
@@ -37,7 +37,7 @@ impl Work {
         let mut task = JoinSet::new();
         task.spawn(async move {
             for number in 0.. {
-                // A fresh name each time: one that a dead master has not freed may still be held.
+                // Use a new name each time, because a release may be lost in the failover.
                 let name = format!("{{{tag}}}:leasehold-bench:{number}");
                 if let Ok(guard) = client.mutex(&name).lock().await {
                     let now = Instant::now();
@@ -58,7 +58,7 @@ impl Work {
         grants.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// How long after that moment the next lock was there, in ms.
+    /// Returns the milliseconds from `moment` to the next acquisition.
     async fn next_after(&self, moment: Instant) -> f64 {
         loop {
             if let Some(next) = self.grants().into_iter().find(|grant| *grant > moment) {
@@ -68,7 +68,7 @@ impl Work {
         }
     }
 
-    /// The longest time without a lock since then, in ms.
+    /// Returns the longest interval between acquisitions after `since`, in milliseconds.
     fn longest_gap(&self, since: Instant) -> f64 {
         let grants = self.grants();
         let pairs = grants.windows(2).filter(|pair| pair[0] > since);
@@ -77,7 +77,7 @@ impl Work {
     }
 }
 
-/// What befalls a master.
+/// The cause of a failover.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Killed,
@@ -85,25 +85,25 @@ enum Fault {
     ByHand,
 }
 
-/// All of it. Each round has servers of its own.
+/// Measures recovery and throughput. Every failover uses a new deployment.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
+    let mut rows = vec![];
     for (fault, words, most) in [
-        (Fault::Killed, "killed", 300.0),
-        (Fault::Hangs, "stopped", 1_000.0),
-        (Fault::ByHand, "changed by hand", 1_500.0),
+        (Fault::Killed, "master killed", 300.0),
+        (Fault::Hangs, "master paused", 1_000.0),
+        (Fault::ByHand, "manual failover", 1_500.0),
     ] {
         let mut times = vec![];
         for _ in 0..run.rounds {
             times.push(with_sentinels(fault).await?);
         }
-        let what = format!("sentinels, a master is {words}: ms from `+switch-master` to a lock");
-        report.add(what, Target::AtMost(most), &times);
+        rows.push((format!("Sentinel, {words}"), most, times));
     }
     let mut gaps = vec![];
     for (fault, words, most) in [
-        (Fault::Killed, "killed", 500.0),
-        (Fault::Hangs, "stopped", 1_000.0),
-        (Fault::ByHand, "changed by hand", 1_500.0),
+        (Fault::Killed, "master killed", 500.0),
+        (Fault::Hangs, "master paused", 1_000.0),
+        (Fault::ByHand, "manual failover", 1_500.0),
     ] {
         let mut times = vec![];
         for _ in 0..run.rounds {
@@ -111,17 +111,26 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
             times.push(time);
             gaps.push(gap);
         }
-        let what = format!("cluster, a master is {words}: ms from the promotion to a lock");
-        report.add(what, Target::AtMost(most), &times);
+        rows.push((format!("Cluster, {words}"), most, times));
     }
-    let what = "cluster, meanwhile on the other masters: ms without a lock at most";
-    report.add(what, Target::None, &gaps);
     let mut times = vec![];
     for _ in 0..run.rounds {
         times.push(cut(run).await?);
     }
-    let what = "one server, all connections are killed: ms to a lock";
-    report.add(what, Target::AtMost(50.0), &times);
+    rows.push(("Single server, connections killed".to_owned(), 50.0, times));
+
+    let caption = "Time from the promotion of a new master, or from the disconnect, until a\n\
+                   spawned task next acquires a lock. Failure detection by Redis is not included.";
+    report.table("Recovery", caption, "Fault", &["ms (min–max)"]);
+    for (label, limit, times) in rows {
+        report.row(&label, &[spread_cell(&times)]);
+        let what = format!("Recovery: {label} (ms)");
+        report.target(&what, Target::AtMost(limit), &times);
+    }
+    report.note(&format!(
+        "Longest stall on the other masters during a Cluster failover: {} ms.",
+        spread_cell(&gaps)
+    ));
     throughput(run, report).await
 }
 
@@ -153,7 +162,7 @@ async fn with_sentinels(fault: Fault) -> Result<f64, Failure> {
     Ok(work.next_after(switched).await)
 }
 
-/// Also the longest time that the other masters gave no lock.
+/// Returns the recovery time and the longest stall on the other masters, in milliseconds.
 async fn in_a_cluster(fault: Fault) -> Result<(f64, f64), Failure> {
     let args = ["--cluster-require-full-coverage", "no"];
     let mut cluster = Cluster::start_with(3, &args).await;
@@ -186,7 +195,7 @@ async fn in_a_cluster(fault: Fault) -> Result<(f64, f64), Failure> {
     Ok((time, gaps.fold(0.0, f64::max)))
 }
 
-/// Ends all connections of a client, except that of the program itself.
+/// Kills all normal connections except the benchmark's own. Returns the recovery time in ms.
 async fn cut(run: &Run) -> Result<f64, Failure> {
     let client = Client::connect(run.server.url()).await?;
     let work = Work::begin(&client, "x");
@@ -199,7 +208,7 @@ async fn cut(run: &Run) -> Result<f64, Failure> {
     Ok(time)
 }
 
-/// Pairs a second of many tasks on names of all masters.
+/// Measures concurrent tasks whose locks are spread over all masters.
 async fn throughput(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let cluster = Cluster::start().await;
     let client = Client::connect(&cluster.url()).await?;
@@ -217,17 +226,16 @@ async fn throughput(run: &Run, report: &mut Report) -> Result<(), Failure> {
     }
     let figures = run
         .in_turns(&mut [bare, ours], async |crowd| {
-            many::pairs(crowd, run.turn).await
+            many::timing(crowd, run.turn).await
         })
         .await?;
-    let name =
-        "cluster, 256 tasks, bare `EVALSHA` over a connection to each master: pairs a second";
-    report.add(name, Target::None, &figures[0]);
-    let name = "cluster, 256 tasks, `lock` and `release`: pairs a second";
-    report.add(name, Target::None, &figures[1]);
-    let ratio = ratios(&figures[1], &figures[0]);
-    let name = "cluster, 256 tasks / bare `EVALSHA`: throughput";
-    report.add(name, Target::AtLeast(0.85), &ratio);
+    let caption = format!("{TASKS} spawned tasks, each with its own lock, on three masters.");
+    report.table("Cluster throughput", &caption, "Lock", &Timing::COLUMNS);
+    report.row("Raw `EVALSHA`", &Timing::cells(&figures[0]));
+    report.row("`Mutex`", &Timing::cells(&figures[1]));
+    let ratio = ratios(&throughputs(&figures[1]), &throughputs(&figures[0]));
+    let what = "Cluster: ops/s, `Mutex` / raw `EVALSHA`";
+    report.target(what, Target::AtLeast(0.85), &ratio);
     client.close().await;
     Ok(())
 }

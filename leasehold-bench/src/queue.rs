@@ -1,4 +1,4 @@
-//! A fair lock that few or many wait for.
+//! Fair mutex throughput by queue length.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -8,33 +8,38 @@ use leasehold::Client;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::figures::ratios;
+use crate::figures::{figure, ratios, spread_cell};
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 
 const FEW: usize = 10;
 const MANY: usize = 1_000;
 
-/// What a hold costs while others stand in the queue.
+/// Compares a short queue with a long one.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let client = Client::connect(run.server.url()).await?;
     let figures = run
         .in_turns(&mut [FEW, MANY], async |waiting| {
-            pairs(run, &client, *waiting).await
+            throughput(run, &client, *waiting).await
         })
         .await?;
-    for (waiting, figures) in [FEW, MANY].iter().zip(&figures) {
-        let what = format!("a fair lock with {waiting} in its queue: µs for a hold");
-        report.add(what, Target::None, figures);
+    let caption = "Spawned tasks of one client contend for one `FairMutex` on Redis.";
+    report.table("Fair queue", caption, "Waiters", &["ops/s (min–max)"]);
+    for (waiting, rounds) in [FEW, MANY].into_iter().zip(&figures) {
+        report.row(&figure(waiting as f64), &[spread_cell(rounds)]);
     }
-    let what = format!("a fair lock with {MANY} in its queue / with {FEW}: time for a hold");
-    report.add(what, Target::AtMost(1.2), &ratios(&figures[1], &figures[0]));
+    let what = format!("Fair queue: ops/s, {FEW} waiters / {MANY} waiters");
+    report.target(
+        &what,
+        Target::AtMost(1.2),
+        &ratios(&figures[0], &figures[1]),
+    );
     client.close().await;
     Ok(())
 }
 
-/// Lets tasks take the lock again and again: microseconds from one hold to the next.
-async fn pairs(run: &Run, client: &Client, waiting: usize) -> Result<f64, Failure> {
+/// Returns the combined ops/s of `waiting` tasks that contend for one fair mutex.
+async fn throughput(run: &Run, client: &Client, waiting: usize) -> Result<f64, Failure> {
     let name = format!("leasehold-bench:queue:{waiting}");
     let first = client.fair_mutex(&name).lock().await?;
     let (holds, over) = (
@@ -53,7 +58,7 @@ async fn pairs(run: &Run, client: &Client, waiting: usize) -> Result<f64, Failur
             Ok::<_, Failure>(())
         });
     }
-    // Nobody is let in before all stand in the queue.
+    // Hold the lock until every task is queued.
     let mut length = redis::cmd("LLEN");
     length.arg(format!("redisson_lock_queue:{{{name}}}"));
     while length
@@ -64,7 +69,7 @@ async fn pairs(run: &Run, client: &Client, waiting: usize) -> Result<f64, Failur
         sleep(Duration::from_millis(5)).await;
     }
     first.release().await?;
-    // Those who have just come look once more; that is over by then.
+    // Skip the first ops, during which newly queued waiters recheck the lock.
     while holds.load(Ordering::SeqCst) < FEW {
         sleep(Duration::from_millis(5)).await;
     }
@@ -75,5 +80,5 @@ async fn pairs(run: &Run, client: &Client, waiting: usize) -> Result<f64, Failur
     while let Some(done) = tasks.join_next().await {
         done??;
     }
-    Ok(time.as_secs_f64() * 1e6 / holds as f64)
+    Ok(holds as f64 / time.as_secs_f64())
 }

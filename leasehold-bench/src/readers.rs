@@ -1,4 +1,4 @@
-//! Readers of one lock, in several processes, beside as many locks of their own.
+//! Read lock throughput across processes.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -7,31 +7,33 @@ use leasehold::Client;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::figures::ratios;
+use crate::figures::{ratios, spread_cell};
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 
 const PROCESSES: usize = 4;
-/// Of each process.
+/// Tasks per process.
 const TASKS: usize = 16;
 
-/// Pairs a second of all readers of one name, and of as many mutexes of as many names.
+/// Compares readers of one lock with the same number of independent mutexes.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let figures = run
         .in_turns(&mut [false, true], async |apart| all(run, *apart).await)
         .await?;
-    let readers = PROCESSES * TASKS;
-    for (what, figures) in ["readers of one name", "mutexes"].iter().zip(&figures) {
-        let what = format!("{readers} {what} in {PROCESSES} processes: pairs a second");
-        report.add(what, Target::None, figures);
-    }
-    let what = format!("{readers} readers of one name / as many mutexes: throughput");
+    let caption = format!("{PROCESSES} processes with {TASKS} spawned tasks each, on Redis.");
+    report.table("Readers", &caption, "Lock", &["ops/s (min–max)"]);
+    report.row(
+        "One shared `RwLock`, read mode",
+        &[spread_cell(&figures[0])],
+    );
+    report.row("One `Mutex` per task", &[spread_cell(&figures[1])]);
+    let what = "Readers: ops/s, shared `RwLock` / one `Mutex` per task";
     let ratio = ratios(&figures[0], &figures[1]);
-    report.add(what, Target::AtLeast(0.4), &ratio);
+    report.target(what, Target::AtLeast(0.4), &ratio);
     Ok(())
 }
 
-/// What all processes together do in a second.
+/// Returns the combined ops/s of all child processes.
 async fn all(run: &Run, apart: bool) -> Result<f64, Failure> {
     let process = |number: usize| {
         let mut command = Command::new(std::env::current_exe()?);
@@ -54,8 +56,8 @@ async fn all(run: &Run, apart: bool) -> Result<f64, Failure> {
     tokio::task::spawn_blocking(wait).await?
 }
 
-/// One of the processes: reads one name, or has mutexes `apart` from those of the others.
-#[expect(clippy::print_stdout, reason = "the first process reads it")]
+/// Runs a child process and prints its ops/s. With `apart`, each task uses its own mutex.
+#[expect(clippy::print_stdout, reason = "the parent process reads it")]
 pub(crate) async fn read(url: &str, apart: Option<usize>, turn: Duration) -> Result<(), Failure> {
     let client = Client::connect(url).await?;
     let begun = Instant::now();
@@ -65,20 +67,20 @@ pub(crate) async fn read(url: &str, apart: Option<usize>, turn: Duration) -> Res
         let mutex =
             apart.map(|process| client.mutex(&format!("leasehold-bench:readers:{process}:{task}")));
         tasks.spawn(async move {
-            let mut pairs = 0_u32;
+            let mut ops = 0_u32;
             while begun.elapsed() < turn {
                 match &mutex {
                     Some(mutex) => mutex.lock().await?.release().await?,
                     None => lock.read().await?.release().await?,
                 }
-                pairs += 1;
+                ops += 1;
             }
-            Ok::<_, Failure>(pairs)
+            Ok::<_, Failure>(ops)
         });
     }
     let mut sum = 0.0;
-    while let Some(pairs) = tasks.join_next().await {
-        sum += f64::from(pairs??);
+    while let Some(ops) = tasks.join_next().await {
+        sum += f64::from(ops??);
     }
     println!("{}", sum / begun.elapsed().as_secs_f64());
     client.close().await;

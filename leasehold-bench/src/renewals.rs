@@ -1,4 +1,4 @@
-//! Many holds of one client, renewed on a server.
+//! The cost of renewing many leases from one client.
 
 use std::time::Duration;
 
@@ -7,23 +7,24 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::figures::spread_cell;
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 
 const HOLDS: u32 = 10_000;
-/// How many tasks take them.
+/// The number of tasks that acquire the locks.
 const TAKERS: u32 = 100;
-/// Short, so that a run ends; long beside the time that a busy machine needs to take them all.
+/// Short enough for a quick run, but much longer than it takes to acquire all the locks.
 const TTL: Duration = Duration::from_secs(9);
 
-/// Counts what the server is asked while 10,000 holds are kept.
+/// Counts script calls and tasks while 10,000 locks are held.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let client = Client::connect(run.server.url()).await?;
     let runtime = Handle::current().metrics();
     let tasks = runtime.num_alive_tasks();
     let guards = take(&client).await?;
 
-    // From the middle between two renewals to the next middle.
+    // Sample halfway between renewals, so that each interval covers one renewal of every lock.
     let begun = testing::stats(&client).renewal_batches;
     while testing::stats(&client).renewal_batches == begun {
         sleep(Duration::from_millis(10)).await;
@@ -42,10 +43,14 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
         more.push(runtime.num_alive_tasks() as f64 - tasks as f64);
         before = now;
     }
-    let what = "10,000 holds renewed: `EVALSHA` for 100 holds in a third of the TTL";
-    report.add(what, Target::AtMost(1.0), &calls);
-    let what = "10,000 holds renewed: tasks more than without holds";
-    report.add(what, Target::AtMost(0.0), &more);
+    let caption = "One client holds 10,000 locks on Redis and renews them every third of the TTL.";
+    report.table("Renewal", caption, "Metric", &["Median (min–max)"]);
+    report.row("`EVALSHA` calls per 100 renewals", &[spread_cell(&calls)]);
+    report.row("Additional tokio tasks", &[spread_cell(&more)]);
+    let what = "Renewal: `EVALSHA` calls per 100 renewals";
+    report.target(what, Target::AtMost(1.0), &calls);
+    let what = "Renewal: additional tasks";
+    report.target(what, Target::AtMost(0.0), &more);
     drop(guards);
     client.close().await;
     Ok(())

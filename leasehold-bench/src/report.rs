@@ -1,4 +1,4 @@
-//! The table of a run.
+//! Markdown output: result tables and targets.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -6,13 +6,11 @@ use std::path::Path;
 use crate::figures::{Spread, figure};
 use crate::run::{Failure, Run};
 
-/// What a figure should be.
+/// A bound that the median over all rounds should meet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target {
     AtMost(f64),
     AtLeast(f64),
-    /// It is there to compare with.
-    None,
 }
 
 impl Target {
@@ -20,7 +18,6 @@ impl Target {
         match self {
             Self::AtMost(most) => format!("≤ {}", figure(most)),
             Self::AtLeast(least) => format!("≥ {}", figure(least)),
-            Self::None => String::new(),
         }
     }
 
@@ -28,20 +25,22 @@ impl Target {
         let met = match self {
             Self::AtMost(most) => measured <= most,
             Self::AtLeast(least) => measured >= least,
-            Self::None => return "",
         };
         if met { "yes" } else { "no" }
     }
 }
 
-/// What was measured so far, in Markdown.
+/// The results of a run. Targets are printed to the terminal but not written to the page.
 #[derive(Debug)]
 pub(crate) struct Report {
-    text: String,
+    tables: String,
+    last_tables: String,
+    environment: String,
+    targets: String,
 }
 
 impl Report {
-    /// Begins with the machine and what else it does.
+    /// Creates a report that records the hardware, server version and load average.
     pub(crate) async fn begin(run: &Run) -> Result<Self, Failure> {
         let info = run.server.info("server").await?;
         let version = |name: &str| {
@@ -54,52 +53,77 @@ impl Report {
         };
         let cores = std::thread::available_parallelism()?;
         let (rounds, turn) = (run.rounds, run.turn.as_secs_f64());
-        let text = format!(
-            "{cores} × {}, {server} on the same machine, {rounds} rounds with turns of {turn} s.\n\
-             {} when it began; more than {cores} means that others were at work.\n\n\
-             | what | target | median (least to most) | met |\n|---|---|---|---|\n",
+        let environment = format!(
+            "Measured on {cores} vCPUs ({}) with {server}, `--rounds {rounds} --seconds {turn}`.\n\
+             Load average at the start: {}.\n",
             processor(),
             load(),
         );
-        Ok(Self { text })
+        Ok(Self {
+            tables: String::new(),
+            last_tables: String::new(),
+            environment,
+            targets: String::new(),
+        })
     }
 
-    /// Adds what was measured in each round.
-    pub(crate) fn add(&mut self, what: impl AsRef<str>, target: Target, rounds: &[f64]) {
-        let Some(spread) = Spread::of(rounds) else {
-            return;
-        };
-        let (what, words, met) = (what.as_ref(), target.words(), target.met(spread.median));
-        eprintln!("{what}: {spread} {met}");
-        let _ = writeln!(self.text, "| {what} | {words} | {spread} | {met} |");
+    /// Starts a table. `label` heads the first column and `columns` head the numeric ones.
+    pub(crate) fn table(&mut self, title: &str, caption: &str, label: &str, columns: &[&str]) {
+        eprintln!("finished: {title}");
+        let (header, rule) = (columns.join(" | "), "---:|".repeat(columns.len()));
+        let _ = writeln!(self.tables, "\n### {title}\n\n{caption}\n");
+        let _ = writeln!(self.tables, "| {label} | {header} |\n|---|{rule}");
     }
 
-    /// Prints the table.
-    #[expect(
-        clippy::print_stdout,
-        reason = "the figures are what the program is for"
-    )]
+    /// Adds a row to the current table.
+    pub(crate) fn row(&mut self, label: &str, cells: &[String]) {
+        let _ = writeln!(self.tables, "| {label} | {} |", cells.join(" | "));
+    }
+
+    /// Adds a paragraph after the current table.
+    pub(crate) fn note(&mut self, text: &str) {
+        let _ = writeln!(self.tables, "\n{text}");
+    }
+
+    /// Shows the tables added so far after any that are added later.
+    pub(crate) fn move_tables_to_end(&mut self) {
+        self.last_tables += &std::mem::take(&mut self.tables);
+    }
+
+    /// Compares the median of `rounds` with a target.
+    pub(crate) fn target(&mut self, metric: &str, target: Target, rounds: &[f64]) {
+        if let Some(spread) = Spread::of(rounds) {
+            let (bound, met) = (target.words(), target.met(spread.median));
+            let _ = writeln!(self.targets, "| {metric} | {bound} | {spread} | {met} |");
+        }
+    }
+
+    /// Prints the results and the targets.
+    #[expect(clippy::print_stdout, reason = "the report is the program's output")]
     pub(crate) fn print(&self) {
-        println!("{}", self.text);
+        println!("{}\n### Targets\n", self.results());
+        println!("| Metric | Target | Median (min–max) | Met |\n|---|---:|---:|---|");
+        print!("{}", self.targets);
     }
 
-    /// Adds text after the table.
-    pub(crate) fn append(&mut self, text: &str) {
-        self.text.push_str(text);
-    }
-
-    /// Puts the report in place of a section of a page.
+    /// Replaces a section of a Markdown file with the results.
     pub(crate) fn put_into(&self, page: &Path, section: &str) -> Result<(), Failure> {
-        let text = std::fs::read_to_string(page)?;
-        let replaced = replace(&text, section, &self.text);
-        let replaced = replaced.ok_or_else(|| format!("the page has no section {section}"))?;
+        let text = std::fs::read_to_string(page)
+            .map_err(|error| format!("cannot read {page:?}: {error}"))?;
+        let replaced = replace(&text, section, &self.results())
+            .ok_or_else(|| format!("{page:?} has no \"## {section}\" heading"))?;
         Ok(std::fs::write(page, replaced)?)
+    }
+
+    fn results(&self) -> String {
+        let tables = format!("{}{}", self.tables, self.last_tables);
+        format!("{}\n{}", tables.trim_start(), self.environment)
     }
 }
 
-/// The page with another text under this heading, up to the next one of its level.
+/// Replaces the body of a level-2 section. Returns `None` if the heading is missing.
 fn replace(page: &str, section: &str, text: &str) -> Option<String> {
-    let heading = format!("## {section}\n");
+    let heading = format!("\n## {section}\n");
     let (before, rest) = page.split_once(&heading)?;
     let after = rest.find("\n## ").map_or("", |at| &rest[at..]);
     Some(format!("{before}{heading}\n{text}{after}"))
@@ -109,12 +133,15 @@ fn processor() -> String {
     let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let mut lines = info.lines();
     let model = lines.find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    model.map_or("a processor", |(_, model)| model).to_owned()
+    model.map_or("unknown CPU", |(_, model)| model).to_owned()
 }
 
 fn load() -> String {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    format!("Load {}", load.split(' ').next().unwrap_or("unknown"))
+    load.split_whitespace()
+        .next()
+        .unwrap_or("unknown")
+        .to_owned()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What all measurements of one run share.
+//! State shared by all scenarios.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::server::Server;
 
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// One run of the program: its server, a folder for the local store, and how much is measured.
+/// The server, local store directory and settings of one benchmark run.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) server: Server,
     folder: TempDir,
     pub(crate) rounds: u32,
-    /// How long one contender has its turn.
+    /// How long each variant runs in a round.
     pub(crate) turn: Duration,
 }
 
@@ -38,21 +38,21 @@ impl Run {
         })
     }
 
-    /// The URL of a local store of this run.
+    /// Returns the URL of this run's local store.
     pub(crate) fn local(&self) -> String {
         format!("local:{}", self.folder.path().join("locks").display())
     }
 
-    /// A fresh client on each store, by the store's word. The server's is the first.
+    /// Returns a labeled new client for each store: Redis, in-memory and local, in that order.
     pub(crate) async fn clients(&self) -> Result<Vec<(&'static str, Client)>, Failure> {
         Ok(vec![
-            ("server", Client::connect(self.server.url()).await?),
-            ("memory", Client::memory()),
-            ("local", Client::connect(&self.local()).await?),
+            ("Redis", Client::connect(self.server.url()).await?),
+            ("in-memory store", Client::memory()),
+            ("local store", Client::connect(&self.local()).await?),
         ])
     }
 
-    /// Lets all contenders have their turns, round after round. The figures of each.
+    /// Measures the variants in interleaved rounds. Returns each variant's results by round.
     pub(crate) async fn in_turns<T, F>(
         &self,
         contenders: &mut [T],
@@ -62,7 +62,7 @@ impl Run {
     }
 }
 
-/// As [`Run::in_turns`], with so many rounds.
+/// Like [`Run::in_turns`], with an explicit number of rounds.
 pub(crate) async fn in_turns<T, F>(
     rounds: u32,
     contenders: &mut [T],
@@ -72,7 +72,7 @@ pub(crate) async fn in_turns<T, F>(
     for round in 0..=rounds {
         for (at, contender) in contenders.iter_mut().enumerate() {
             let figure = measure(contender).await?;
-            // The first round warms up.
+            // Discard the warm-up round.
             if round > 0 {
                 figures[at].push(figure);
             }

@@ -1,4 +1,4 @@
-//! The server of one run.
+//! The Redis server used by a run.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Child, Command, Stdio};
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::run::Failure;
 
-/// A server to measure. One that was started here ends when this is dropped.
+/// A Redis server. If the benchmark started it, it is killed on drop.
 pub(crate) struct Server {
     url: String,
     connection: MultiplexedConnection,
@@ -17,7 +17,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// A server that runs already.
+    /// Connects to a running server.
     pub(crate) async fn at(url: String) -> Result<Self, Failure> {
         let connection = connect(&url).await?;
         let child = None;
@@ -38,7 +38,7 @@ impl Server {
             .args(["--save", "", "--appendonly", "no"])
             .stdout(Stdio::null())
             .spawn()
-            .map_err(|error| format!("redis-server does not start: {error}"))?;
+            .map_err(|error| format!("cannot start redis-server: {error}"))?;
         let begun = Instant::now();
         let url = format!("redis://127.0.0.1:{port}/");
         loop {
@@ -48,7 +48,7 @@ impl Server {
             }
             if begun.elapsed() > Duration::from_secs(10) || child.try_wait()?.is_some() {
                 let _ = child.kill();
-                return Err("redis-server does not accept connections".into());
+                return Err("redis-server exited or was not ready within 10s".into());
             }
             sleep(Duration::from_millis(20)).await;
         }
@@ -58,19 +58,19 @@ impl Server {
         &self.url
     }
 
-    /// The connection of the program itself, and of the bare commands.
+    /// Returns the connection used for statistics and for the raw `EVALSHA` baseline.
     pub(crate) fn connection(&self) -> MultiplexedConnection {
         self.connection.clone()
     }
 
-    /// One section of what the server says of itself.
+    /// Returns one section of `INFO`.
     pub(crate) async fn info(&self, section: &str) -> Result<String, Failure> {
         let mut info = redis::cmd("INFO");
         info.arg(section);
         Ok(info.query_async(&mut self.connection()).await?)
     }
 
-    /// The processor time that the server has taken so far, in microseconds.
+    /// Returns the server's total CPU time in microseconds.
     pub(crate) async fn processor_time(&self) -> Result<f64, Failure> {
         let info = self.info("cpu").await?;
         let of = |name: &str| {
@@ -79,11 +79,11 @@ impl Server {
         };
         let (system, user) = (of("used_cpu_sys:"), of("used_cpu_user:"));
         let seconds = system.zip(user).map(|(system, user)| system + user);
-        Ok(seconds.ok_or("the server does not tell its processor time")? * 1e6)
+        Ok(seconds.ok_or("INFO cpu lacks used_cpu_sys or used_cpu_user")? * 1e6)
     }
 
-    /// How often commands were called so far, by programs and by scripts; those that `counted`
-    /// picks by their names.
+    /// Returns the total calls of the commands that `counted` selects, including calls from
+    /// scripts.
     pub(crate) async fn calls(&self, counted: impl Fn(&str) -> bool) -> Result<u64, Failure> {
         let stats = self.info("commandstats").await?;
         let mut sum = 0;
@@ -104,7 +104,7 @@ impl Server {
 
 async fn connect(url: &str) -> Result<MultiplexedConnection, Failure> {
     let client = redis::Client::open(url)?;
-    // A machine that is busy does not end the run.
+    // Use a long timeout so that a load spike does not abort the run.
     let patient =
         redis::AsyncConnectionConfig::new().set_response_timeout(Some(Duration::from_secs(10)));
     let connection = client.get_multiplexed_async_connection_with_config(&patient);

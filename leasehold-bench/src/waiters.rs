@@ -1,4 +1,4 @@
-//! Many tasks of one client that wait for one name.
+//! The cost of many tasks of one client waiting for one lock.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -9,14 +9,15 @@ use std::time::Duration;
 use leasehold::{Client, Mutex, testing};
 use tokio::time::sleep;
 
+use crate::figures::median_cell;
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run};
 
 const WAITERS: usize = 10_000;
-/// Each adds as many tasks to those that are there already, so not too many.
+/// The maximum number of rounds, because the tasks of earlier rounds stay alive.
 const ROUNDS: u32 = 5;
 
-/// What 10,000 tasks cost that wait, and what one release does to them.
+/// Per-round results: bytes per waiter, additional commands, and wakeups per release.
 #[derive(Debug, Default)]
 struct Costs {
     bytes: Vec<f64>,
@@ -24,14 +25,14 @@ struct Costs {
     woken: Vec<f64>,
 }
 
-/// How far the tasks have come.
+/// Counts the tasks that have started waiting and those that have acquired the lock.
 #[derive(Debug, Default)]
 struct Progress {
     waiting: AtomicUsize,
     held: AtomicUsize,
 }
 
-/// Lets tasks wait on every store.
+/// Measures waiters on every store.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
     let clients = run.clients().await?;
     let mut all = vec![];
@@ -43,15 +44,20 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
         }
         all.push(costs);
     }
+    let caption = "10,000 spawned tasks of one client wait for one lock.";
+    let columns = ["Memory per waiter (bytes)", "Wakeups per release"];
+    report.table("Waiters", caption, "Lock", &columns);
     for ((store, _), costs) in clients.iter().zip(&all) {
-        let what = format!("10,000 tasks wait for one name, {store}: bytes each");
-        report.add(what, Target::AtMost(4096.0), &costs.bytes);
+        let cells = [&costs.bytes, &costs.woken].map(|rounds| median_cell(rounds.iter().copied()));
+        report.row(&format!("`Mutex`, {store}"), &cells);
+        let what = format!("Waiters: bytes per waiter, {store}");
+        report.target(&what, Target::AtMost(4096.0), &costs.bytes);
     }
-    let what = "10,000 tasks wait on a server: commands of all but the first";
-    report.add(what, Target::AtMost(0.0), &all[0].commands);
-    let what = "10,000 tasks wait on a server: woken by one release";
-    report.add(what, Target::AtMost(1.0), &all[0].woken);
-    // Only now: what is freed would be used again, and not be seen to be taken.
+    let what = "Waiters: Redis commands beyond the first waiter's";
+    report.target(what, Target::AtMost(0.0), &all[0].commands);
+    let what = "Waiters: wakeups per release on Redis";
+    report.target(what, Target::AtMost(1.0), &all[0].woken);
+    // Close the clients last: reusing freed memory would hide the growth in RSS.
     for (_, client) in clients {
         client.close().await;
     }
@@ -59,7 +65,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
 }
 
 impl Costs {
-    /// One more round, with a lock of its own.
+    /// Measures one round. Each round needs its own lock.
     async fn add(&mut self, run: &Run, client: &Client, mutex: &Mutex) -> Result<(), Failure> {
         let progress = Arc::new(Progress::default());
         let guard = mutex.lock().await?;
@@ -84,12 +90,12 @@ impl Costs {
         self.woken.push((self::woken(client) - woken) as f64);
         match progress.held.load(Ordering::SeqCst) {
             1 => Ok(()),
-            held => Err(format!("{held} hold the lock at once").into()),
+            held => Err(format!("mutual exclusion violated: {held} holders").into()),
         }
     }
 }
 
-/// Starts a task that waits for the lock, and keeps it until the client is closed.
+/// Spawns a task that acquires the lock and holds it until the client is closed.
 fn wait(mutex: Mutex, progress: Arc<Progress>) {
     tokio::spawn(async move {
         let locked = {
@@ -111,13 +117,13 @@ fn wait(mutex: Mutex, progress: Arc<Progress>) {
     });
 }
 
-/// How many waiters were woken so far, by whatever.
+/// Returns the total number of wakeups, whatever their cause.
 fn woken(client: &Client) -> u64 {
     let stats = testing::stats(client);
     stats.woken_by_message + stats.woken_by_gap + stats.woken_by_timer
 }
 
-/// Returns when the server has had nothing to do with locks for a while: how often it had so far.
+/// Waits until the server stops receiving lock commands, then returns their total count.
 async fn quiet(run: &Run) -> Result<u64, Failure> {
     let commands = |command: &str| ["evalsha", "subscribe", "unsubscribe"].contains(&command);
     let mut before = run.server.calls(commands).await?;
@@ -131,11 +137,11 @@ async fn quiet(run: &Run) -> Result<u64, Failure> {
     }
 }
 
-/// The memory that this process has, in bytes.
+/// Returns the resident set size (RSS) of this process in bytes.
 fn resident() -> Result<f64, Failure> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.trim().strip_suffix("kB"));
-    let kib: f64 = kib.ok_or("this system does not tell")?.trim().parse()?;
+    let kib: f64 = kib.ok_or("no VmRSS in /proc/self/status")?.trim().parse()?;
     Ok(kib * 1024.0)
 }

@@ -1,4 +1,4 @@
-//! A process around a lock library, as `leasehold-test/interop/README.md` describes.
+//! Controls a driver process. The protocol is in `leasehold-test/interop/README.md`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -15,23 +15,23 @@ use tokio::time::timeout;
 use super::library::Library;
 use crate::run::Failure;
 
-/// How much longer than it should a request may take. Some libraries hang now and then.
+/// Added to a request's expected duration to get its timeout. Some libraries occasionally hang.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// What came of a request, and when, in nanoseconds of the machine's monotonic clock.
+/// A driver's reply. Timestamps are nanoseconds on the system-wide monotonic clock.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Answer {
     pub(crate) id: u64,
-    /// Before the library was called.
+    /// When the library call started.
     pub(crate) began: u64,
-    /// After it came back.
+    /// When the library call returned.
     pub(crate) ended: u64,
     #[serde(default)]
     pub(crate) value: Value,
     pub(crate) error: Option<String>,
 }
 
-/// A driver that runs. Killed when dropped.
+/// A running driver process, killed on drop.
 #[derive(Debug)]
 pub(crate) struct Driver {
     word: &'static str,
@@ -59,10 +59,10 @@ impl Driver {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.map_err(|error| {
             let program = command.get_program().display();
-            format!("{program} does not start ({error}); ./check interop builds it")
+            format!("cannot start {program}: {error}; build it with ./check interop")
         })?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err("a driver has no pipes".into());
+            return Err("cannot open the driver's stdin and stdout".into());
         };
         let (sender, answers) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
@@ -83,7 +83,7 @@ impl Driver {
         Ok(driver)
     }
 
-    /// Sends a request. One at a time: the next answer is for it.
+    /// Sends a request. Only one may be in flight at a time.
     pub(crate) fn send(&mut self, mut request: Value) -> Result<(), Failure> {
         self.requests += 1;
         request["id"] = self.requests.into();
@@ -94,28 +94,28 @@ impl Driver {
         Ok(writeln!(self.stdin, "{request}")?)
     }
 
-    /// The answer to what was sent last, which should take no longer than this.
+    /// Waits for the reply to the last request, which should take about `expected`.
     pub(crate) async fn answer(&mut self, expected: Duration) -> Result<Answer, Failure> {
         let line = timeout(expected + PATIENCE, self.answers.recv()).await;
-        let line = line.map_err(|_| format!("{} hangs", self.word))?;
-        let line = line.ok_or_else(|| format!("the driver of {} is gone", self.word))?;
+        let line = line.map_err(|_| format!("{} driver timed out", self.word))?;
+        let line = line.ok_or_else(|| format!("{} driver exited", self.word))?;
         let answer: Answer = serde_json::from_str(&line)?;
         if answer.id != self.requests {
-            return Err(format!("{} answers something else: {line}", self.word).into());
+            return Err(format!("{} driver replied with the wrong ID: {line}", self.word).into());
         }
         match answer.error {
-            Some(error) => Err(format!("{} says: {error}", self.word).into()),
+            Some(error) => Err(format!("{} driver failed: {error}", self.word).into()),
             None => Ok(answer),
         }
     }
 
-    /// Asks for what takes no time worth to speak of.
+    /// Sends a request that should complete immediately and returns the reply.
     pub(crate) async fn ask(&mut self, request: Value) -> Result<Answer, Failure> {
         self.send(request)?;
         self.answer(Duration::ZERO).await
     }
 
-    /// The processor time of all its threads so far, in microseconds.
+    /// Returns the total CPU time of all the driver's threads in microseconds.
     pub(crate) fn processor_time(&self) -> Result<f64, Failure> {
         let clock: ClockId = clock_getcpuclockid(Pid::from_raw(self.child.id().try_into()?))?;
         Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)

@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-/// One library of locks.
+/// A lock library.
 #[derive(Debug)]
 pub(crate) struct Library {
-    /// Its word in requests.
+    /// The identifier in driver requests.
     pub(crate) word: &'static str,
-    /// How tables call it.
+    /// The display name.
     name: &'static str,
-    /// Where the drivers' folder has its driver; none for those that this program drives.
+    /// The driver's subdirectory, or `None` if this program is the driver.
     pub(crate) folder: Option<&'static str>,
-    /// What names its version, and the words before it there.
+    /// The manifest that pins the version, and the text that precedes the version in it.
     pinned: (&'static str, &'static str),
-    /// Whether a waiter is woken by a message. Others ask again and again.
+    /// Whether waiters are notified of a release instead of polling.
     pub(crate) wakes: bool,
-    /// Whether it renews leases by itself.
+    /// Whether the library renews leases automatically.
     pub(crate) renews: bool,
-    /// How long it works before it is measured.
+    /// The warm-up time before the first measurement.
     pub(crate) warm_up: Duration,
 }
 
@@ -27,7 +27,7 @@ const PYTHON: &str = include_str!("../../../leasehold-test/interop/python/requir
 const NODE: &str = include_str!("../../../leasehold-test/interop/node/package.json");
 const RUST: &str = include_str!("../../../Cargo.lock");
 
-/// This library is the first, and Redisson the second.
+/// The targets rely on Leasehold being first and Redisson second.
 pub(crate) const LIBRARIES: [Library; 8] = [
     Library {
         word: "leasehold",
@@ -104,7 +104,7 @@ pub(crate) const LIBRARIES: [Library; 8] = [
 ];
 
 impl Library {
-    /// Its name and its version.
+    /// Returns the name and version.
     pub(crate) fn title(&self) -> String {
         let (text, before) = self.pinned;
         let version = text.split_once(before).map_or("", |(_, version)| version);

@@ -1,28 +1,26 @@
-//! This library and others, each in processes of its own, in turns on one server.
+//! Compares lock libraries on one server. Each library runs in its own driver processes.
 
 mod driver;
 mod library;
 mod ours;
 mod peer;
-mod table;
 
 use std::path::Path;
 
-use crate::figures::{Spread, ratios};
+use crate::figures::{Spread, median_cell, p50s, pooled_cells, ratios, spread_cell};
 use crate::report::{Report, Target};
 use crate::run::{Failure, Run, in_turns};
 use library::LIBRARIES;
 use peer::{Bench, Load, Peer};
-use table::{Better, Table};
 
 pub(crate) use ours::drive;
 
-/// Threads or tasks that have a name each.
+/// The number of threads or tasks in the concurrent scenario.
 const MANY: u32 = 64;
-/// Each of these takes longer than a TTL, so not too many.
+/// The maximum number of renewal rounds, because each takes longer than a TTL.
 const ROUNDS_OF_KEEPING: u32 = 3;
 
-/// Lets all libraries do the same work. `folder` has the drivers of the others.
+/// Runs the same workloads on every library. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), Failure> {
     let bench = Bench { run, folder };
     let mut peers = vec![];
@@ -31,28 +29,26 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
             peers.push(Peer::start(&bench, library).await?);
         }
     }
-    let mut table = Table::of(peers.iter().map(|peer| peer.library.title()));
 
     let alone = loads(&bench, &mut peers, 1).await?;
-    let what = "a pair that nobody disturbs: µs";
-    table.add(what, Better::Less, &alone, |load| load.time);
-    let what = "the same: µs of the client's processor time";
-    table.add(what, Better::Less, &alone, |load| load.client);
-    let what = "the same: µs of the server's processor time";
-    table.add(what, Better::Less, &alone, |load| load.server);
+    let caption = "One thread or task. Unlike in [Uncontended](#uncontended), the Rust libraries\n\
+                   run in a spawned task. The drivers count ops but report no percentiles.";
+    add_loads(report, "One worker", caption, &peers, &alone);
 
     let many = loads(&bench, &mut peers, MANY).await?;
-    let what = "64 threads or tasks on 64 names: pairs a second";
-    table.add(what, Better::More, &many, |load| 1e6 / load.time);
-    let what = "the same: pairs for a second of the client's processor time";
-    table.add(what, Better::More, &many, |load| 1e6 / load.client);
-    let what = "the same: µs of the server's processor time for a pair";
-    table.add(what, Better::Less, &many, |load| load.server);
+    let caption = "64 threads or spawned tasks share one client. Each has its own lock.";
+    add_loads(report, "64 workers", caption, &peers, &many);
 
     let turn = async |peer: &mut Peer| peer.turn(&bench, Peer::hand_over).await;
     let hand_overs = run.in_turns(&mut peers, turn).await?;
-    let what = "hand-over between two processes: µs";
-    table.add(what, Better::Less, &hand_overs, |time| *time);
+    let caption = "As in [Hand-off](#hand-off), but the lock is held for 20–220 ms and the holder\n\
+                   does not reacquire it until the waiter has succeeded.";
+    let columns = ["p50 (µs)", "p99 (µs)", "Samples"];
+    report.table("Hand-off after a long wait", caption, "Library", &columns);
+    for (peer, rounds) in peers.iter().zip(&hand_overs) {
+        report.row(&peer.library.title(), &pooled_cells(rounds));
+    }
+    let hand_overs: Vec<_> = hand_overs.iter().map(|rounds| p50s(rounds)).collect();
     add_targets(report, &peers, &many, &hand_overs);
 
     let turn = async |peer: &mut Peer| match peer.library.renews {
@@ -61,23 +57,43 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     };
     let rounds = run.rounds.min(ROUNDS_OF_KEEPING);
     let kept = in_turns(rounds, &mut peers, turn).await?;
-    let kept: Vec<Vec<_>> = kept
-        .into_iter()
-        .map(|kept| kept.into_iter().flatten().collect())
-        .collect();
-    let what = "1,000 leases of 6 s renewed: ms of the client's processor time a second";
-    table.add(what, Better::Less, &kept, |load| load.client / 1e3);
-    let what = "the same: ms of the server's processor time a second";
-    table.add(what, Better::Less, &kept, |load| load.server / 1e3);
+    let caption = "1,000 locks held with a 6 s TTL, for the libraries that renew automatically.";
+    let columns = ["Client CPU (ms/s)", "Server CPU (ms/s)"];
+    report.table("Renewal CPU time", caption, "Library", &columns);
+    for (peer, rounds) in peers.iter().zip(&kept) {
+        if peer.library.renews {
+            let client = median_cell(rounds.iter().flatten().map(|load| load.client / 1e3));
+            let server = median_cell(rounds.iter().flatten().map(|load| load.server / 1e3));
+            report.row(&peer.library.title(), &[client, server]);
+        }
+    }
 
-    report.append(table.text());
     for trouble in peers.iter().flat_map(|peer| &peer.troubles) {
-        report.append(&format!("\nA turn was repeated: {trouble}.\n"));
+        report.note(&format!("A measurement was retried: {trouble}."));
     }
     Ok(())
 }
 
-/// Every library takes and gives back, by so many threads or tasks.
+/// Adds a table of throughput and CPU time with one row per library.
+fn add_loads(report: &mut Report, title: &str, caption: &str, peers: &[Peer], loads: &[Vec<Load>]) {
+    let columns = [
+        "ops/s (min–max)",
+        "Client CPU (µs/op)",
+        "Server CPU (µs/op)",
+    ];
+    report.table(title, caption, "Library", &columns);
+    for (peer, rounds) in peers.iter().zip(loads) {
+        let throughputs: Vec<_> = rounds.iter().map(|load| 1e6 / load.time).collect();
+        let cells = [
+            spread_cell(&throughputs),
+            median_cell(rounds.iter().map(|load| load.client)),
+            median_cell(rounds.iter().map(|load| load.server)),
+        ];
+        report.row(&peer.library.title(), &cells);
+    }
+}
+
+/// Measures each library with `threads` threads or tasks, each with its own lock.
 async fn loads(
     bench: &Bench<'_>,
     peers: &mut [Peer],
@@ -92,14 +108,18 @@ async fn loads(
     bench.run.in_turns(peers, turn).await
 }
 
-/// This library beside Redisson, and beside those that poll.
+/// Checks the targets relative to Redisson and to the fastest polling library.
 fn add_targets(report: &mut Report, peers: &[Peer], many: &[Vec<Load>], hand_overs: &[Vec<f64>]) {
     let per_core = |of: &[Load]| of.iter().map(|load| 1e6 / load.client).collect::<Vec<_>>();
     let ratio = ratios(&per_core(&many[0]), &per_core(&many[1]));
-    let what = "64 names: pairs for a second of the client's processor time / Redisson's";
-    report.add(what, Target::AtLeast(2.0), &ratio);
+    let what = "64 workers: client CPU per op, Redisson / Leasehold";
+    report.target(what, Target::AtLeast(2.0), &ratio);
     let ratio = ratios(&hand_overs[0], &hand_overs[1]);
-    report.add("hand-over / Redisson's", Target::AtMost(0.7), &ratio);
+    report.target(
+        "Hand-off: p50, Leasehold / Redisson",
+        Target::AtMost(0.7),
+        &ratio,
+    );
 
     let polling = peers
         .iter()
@@ -109,9 +129,9 @@ fn add_targets(report: &mut Report, peers: &[Peer], many: &[Vec<Load>], hand_ove
     let quickest = polling.min_by(|(_, one), (_, two)| median(one).total_cmp(&median(two)));
     if let Some((peer, times)) = quickest {
         let what = format!(
-            "hand-over / the quickest by polling ({})",
+            "Hand-off: p50, Leasehold / fastest polling library ({})",
             peer.library.title()
         );
-        report.add(what, Target::AtMost(0.1), &ratios(&hand_overs[0], times));
+        report.target(&what, Target::AtMost(0.1), &ratios(&hand_overs[0], times));
     }
 }

@@ -1,7 +1,7 @@
-//! This program as a driver: does by this library, or by rslock, what the lines of its input say.
+//! The driver for Leasehold and rslock.
 //!
-//! It knows as much of `leasehold-test/interop/README.md` as is measured, and does one thing at a
-//! time.
+//! Implements the part of `leasehold-test/interop/README.md` that the benchmark needs, one request
+//! at a time.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -30,7 +30,7 @@ struct Request {
     name: String,
     #[serde(default)]
     url: String,
-    /// Of renewed leases, in ms.
+    /// The TTL of renewed leases in milliseconds.
     ttl: Option<u64>,
     #[serde(default)]
     threads: usize,
@@ -40,32 +40,32 @@ struct Request {
     seconds: f64,
 }
 
-/// What it has at the moment.
+/// The open connections and the lock currently held.
 #[derive(Default)]
 struct Driver {
     connections: HashMap<u64, Connection>,
     held: Option<Held>,
 }
 
-/// A connected library. This one with the TTL of leases that it renews, if one was asked for.
+/// A library's client. Leasehold's also stores the requested TTL, if any.
 enum Connection {
     Leasehold(Client, Option<Duration>),
     #[cfg(feature = "rivals")]
     Rslock(rslock::LockManager),
 }
 
-/// A lock that a task holds until it is told to give it back.
+/// A lock that a task holds until it is signaled to release it.
 struct Held {
     give_back: oneshot::Sender<()>,
-    /// From the moment before the release to the one after it.
+    /// Returns the start and end time of the release.
     task: JoinHandle<Result<(u64, u64), Failure>>,
 }
 
-/// Serves until the end of the input.
-#[expect(clippy::print_stdout, reason = "answers are for who started it")]
+/// Serves requests until stdin is closed.
+#[expect(clippy::print_stdout, reason = "the parent process reads the replies")]
 pub(crate) async fn drive() -> Result<(), Failure> {
     let mut driver = Driver::default();
-    // This waits on the main thread, which runs none of the tasks.
+    // Blocking is safe here: the main thread runs no spawned tasks.
     for line in std::io::stdin().lines() {
         let request: Request = serde_json::from_str(&line?)?;
         let began = now();
@@ -87,10 +87,10 @@ pub(crate) async fn drive() -> Result<(), Failure> {
     Ok(())
 }
 
-/// What came of a request.
+/// The result of a request.
 enum Done {
     Value(Value),
-    /// When the library was called, and when it came back.
+    /// The start and end time of the library call.
     At(u64, u64),
 }
 
@@ -106,7 +106,7 @@ impl Driver {
             }
             "lock" => return self.lock(request).await,
             "unlock" => {
-                let held = self.held.take().ok_or("nothing is held")?;
+                let held = self.held.take().ok_or("no lock is held")?;
                 let _ = held.give_back.send(());
                 let (began, ended) = held.task.await??;
                 return Ok(Done::At(began, ended));
@@ -117,11 +117,11 @@ impl Driver {
                     .map(one)
                     .collect::<Result<Vec<_>, _>>()?;
                 let turn = Duration::try_from_secs_f64(request.seconds)?;
-                let pairs = many::count(&mut crowd, turn).await?;
+                let pairs = many::latencies(&mut crowd, turn).await?.len();
                 return Ok(Done::Value(json!({ "pairs": pairs })));
             }
             "keep" => return self.keep(request).await,
-            verb => return Err(format!("unsupported: to {verb}").into()),
+            verb => return Err(format!("unsupported: operation {verb:?}").into()),
         }
         Ok(Done::Value(Value::Null))
     }
@@ -155,15 +155,18 @@ impl Driver {
                 self.held = Some(Held { give_back, task });
                 Ok(Done::At(began, ended))
             }
-            // It ended without having had the lock.
-            Err(_) => Err(task.await?.err().unwrap_or_else(|| "no lock".into())),
+            // The task ended without acquiring the lock.
+            Err(_) => Err(task
+                .await?
+                .err()
+                .unwrap_or_else(|| "lock not acquired".into())),
         }
     }
 
     async fn keep(&self, request: &Request) -> Result<Done, Failure> {
         let connection = self.connections.get(&request.client);
         let Some(Connection::Leasehold(client, Some(ttl))) = connection else {
-            return Err("unsupported: to keep without a TTL".into());
+            return Err("unsupported: keep without a TTL".into());
         };
         let mut guards = vec![];
         for hold in 0..request.count {
@@ -197,12 +200,12 @@ impl Connection {
                 let manager = rslock::LockManager::new(vec![request.url.as_str()]);
                 Ok(Self::Rslock(manager))
             }
-            library => Err(format!("unsupported: the library {library}").into()),
+            library => Err(format!("unsupported: library {library:?}").into()),
         }
     }
 }
 
-/// Nanoseconds of the clock that all drivers read.
+/// Returns nanoseconds on the monotonic clock that all drivers share.
 fn now() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
     u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000

@@ -1,4 +1,4 @@
-//! One library at work.
+//! The workloads that each library runs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,41 +8,41 @@ use tokio::time::{Instant, sleep};
 
 use super::driver::Driver;
 use super::library::Library;
-use crate::figures::Spread;
 use crate::run::{Failure, Run};
 
-/// How often a turn is tried that a library does not end.
+/// The maximum number of attempts at a measurement that fails or times out.
 const ATTEMPTS: u32 = 3;
 const HAND_OVERS: u32 = 5;
 const KEPT: u32 = 1_000;
-/// Of the leases that are renewed: short, so that all are renewed in each turn.
+/// The TTL in the renewal scenario, short enough that every lease is renewed in each round.
 const TTL: Duration = Duration::from_secs(6);
 
-/// What all libraries share.
+/// Settings shared by all libraries.
 pub(crate) struct Bench<'a> {
     pub(crate) run: &'a Run,
-    /// Where the drivers are.
+    /// The directory that contains the drivers.
     pub(crate) folder: &'a Path,
 }
 
-/// A library in two processes.
+/// A library and its two driver processes.
 pub(crate) struct Peer {
     pub(crate) library: &'static Library,
-    /// Why turns were repeated.
+    /// The errors that caused retries.
     pub(crate) troubles: Vec<String>,
     drivers: [Driver; 2],
-    /// How many turns it had. Each has names of its own: one that failed may leave locks.
+    /// The number of measurements so far. Part of the lock names, because a failed measurement may
+    /// leave locks held.
     turns: u32,
     hand_overs: u32,
 }
 
-/// What something took, in microseconds: a pair, or a second of keeping.
+/// Mean cost in microseconds, per op or per second of renewal.
 #[derive(Debug)]
 pub(crate) struct Load {
     pub(crate) time: f64,
-    /// Processor time of the client.
+    /// Client CPU time.
     pub(crate) client: f64,
-    /// Processor time of the server.
+    /// Server CPU time.
     pub(crate) server: f64,
 }
 
@@ -60,7 +60,7 @@ impl Peer {
         })
     }
 
-    /// Lets it have its turn. One that fails is repeated with new processes.
+    /// Runs one measurement. After a failure, restarts the drivers and retries.
     pub(crate) async fn turn<F>(
         &mut self,
         bench: &Bench<'_>,
@@ -75,13 +75,13 @@ impl Peer {
                 Err(error) if attempts < ATTEMPTS => error.to_string(),
                 done => return done,
             };
-            eprintln!("a turn is repeated: {error}");
+            eprintln!("retrying the measurement: {error}");
             self.troubles.push(error);
             self.drivers = start(bench, self.library).await?;
         }
     }
 
-    /// Takes and gives back, by so many threads or tasks with a name each.
+    /// Runs ops on `threads` threads or tasks, each with its own lock.
     pub(crate) async fn load(
         &mut self,
         bench: &Bench<'_>,
@@ -97,7 +97,7 @@ impl Peer {
         let client = driver.processor_time()? - client;
         let server = bench.run.server.processor_time().await? - server;
         let pairs = answer.value["pairs"].as_f64().filter(|pairs| *pairs > 0.0);
-        let pairs = pairs.ok_or("no pair was done: give them more seconds")?;
+        let pairs = pairs.ok_or("no op completed; increase --seconds")?;
         Ok(Load {
             time: (answer.ended - answer.began) as f64 / 1e3 / pairs,
             client: client / pairs,
@@ -105,8 +105,12 @@ impl Peer {
         })
     }
 
-    /// From the moment before a release to the `lock` of the other process that returned.
-    pub(crate) async fn hand_over(&mut self, _: &Bench<'_>, name: &str) -> Result<f64, Failure> {
+    /// Returns hand-off latencies in µs, from the start of a release until the waiter acquires.
+    pub(crate) async fn hand_over(
+        &mut self,
+        _: &Bench<'_>,
+        name: &str,
+    ) -> Result<Vec<f64>, Failure> {
         let ask = |verb| json!({ "do": verb, "name": name });
         let [holder, waiter] = &mut self.drivers;
         let (mut holder, mut waiter) = (holder, waiter);
@@ -119,16 +123,16 @@ impl Peer {
             let released = holder.ask(ask("unlock")).await?;
             let locked = waiter.answer(Duration::ZERO).await?;
             if locked.ended < released.began {
-                return Err("two held the lock at once".into());
+                return Err("mutual exclusion violated: two holds overlap".into());
             }
             times.push((locked.ended - released.began) as f64 / 1e3);
             (holder, waiter) = (waiter, holder);
         }
         holder.ask(ask("unlock")).await?;
-        Ok(Spread::of(&times).map_or(0.0, |spread| spread.median))
+        Ok(times)
     }
 
-    /// Keeps many locks for as long as one TTL: what each second of it takes.
+    /// Holds many locks for one TTL and returns the CPU time per second.
     pub(crate) async fn keep(&mut self, bench: &Bench<'_>, name: &str) -> Result<Load, Failure> {
         let [driver, _] = &mut self.drivers;
         let server = &bench.run.server;
@@ -154,7 +158,7 @@ impl Peer {
                 format!("{} lost {} locks", self.library.word, answer.value["lost"]).into(),
             );
         }
-        // Not all can.
+        // Not every driver supports `close`.
         let _ = driver.ask(json!({ "do": "close", "client": 1 })).await;
         Ok(Load {
             time: 1e6,
@@ -165,7 +169,7 @@ impl Peer {
 }
 
 impl Bench<'_> {
-    /// Returns when all locks that are to be kept are there.
+    /// Waits until all locks of the renewal scenario exist.
     async fn all_held(&self, name: &str) -> Result<(), Failure> {
         let mut exists = redis::cmd("EXISTS");
         for hold in 0..KEPT {
@@ -178,7 +182,7 @@ impl Bench<'_> {
             < KEPT
         {
             if begun.elapsed() > Duration::from_secs(20) {
-                return Err(format!("{name} is not taken {KEPT} times").into());
+                return Err(format!("timed out waiting for {KEPT} locks under {name:?}").into());
             }
             sleep(Duration::from_millis(20)).await;
         }
@@ -186,13 +190,13 @@ impl Bench<'_> {
     }
 }
 
-/// Two processes, which have worked for as long as it takes until they are as quick as they get.
+/// Starts two drivers and warms them up.
 async fn start(bench: &Bench<'_>, library: &'static Library) -> Result<[Driver; 2], Failure> {
     let url = bench.run.server.url();
     let begin = || Driver::start(library, bench.folder, url);
     let mut drivers = [begin().await?, begin().await?];
     let name = format!("leasehold-bench:{}:warm-up", library.word);
-    // Apart, and then on one name.
+    // Warm up the uncontended path, then the contended one.
     for (apart, share) in [(true, 0.8), (false, 0.2)] {
         let time = library.warm_up.mul_f64(share);
         if time.is_zero() {
@@ -217,8 +221,7 @@ fn load(name: &str, threads: u32, time: Duration, apart: bool) -> Value {
     json!({ "do": "load", "name": name, "threads": threads, "seconds": seconds, "apart": apart })
 }
 
-/// How long a lock is held before its hand-over: spread evenly, so that no interval of those that
-/// ask again and again fits better than another.
+/// Returns the hold time before a hand-off, evenly distributed so as to favor no poll interval.
 fn hold(number: u32) -> Duration {
     let part = (f64::from(number) * 0.618_034).fract();
     Duration::from_millis(20) + Duration::from_millis(200).mul_f64(part)
