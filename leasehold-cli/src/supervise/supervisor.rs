@@ -171,11 +171,15 @@ impl Given {
         let Ok([stdin, stdout, argv_file, liveness_reader, liveness_writer]) =
             <[OwnedFd; 5]>::try_from(fixed)
         else {
-            return Err(io::Error::other("did not receive its file descriptors"));
+            return Err(io::Error::other(
+                "the parent process passed too few file descriptors",
+            ));
         };
         let holds: Vec<_> = given.collect();
         if holds.len() != hold_files {
-            return Err(io::Error::other("did not receive all hold files"));
+            return Err(io::Error::other(
+                "the parent process did not pass one file descriptor per local lock",
+            ));
         }
         Ok(Self {
             stdin,

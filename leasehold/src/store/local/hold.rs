@@ -359,7 +359,9 @@ impl HoldFile {
             let _ = fs::remove_file(&unfinished);
             finished?;
         }
-        Err(io::Error::other("another process keeps removing it"))
+        Err(io::Error::other(
+            "another process keeps removing the new file",
+        ))
     }
 
     /// A copy of the descriptor, for a child process to inherit.
