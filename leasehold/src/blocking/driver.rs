@@ -141,7 +141,7 @@ impl Driver {
         if let Some(Err(cause)) = joining.map(JoinHandle::join) {
             std::panic::resume_unwind(cause);
         }
-        told.expect("the client's background thread exited without a close report")
+        told.expect("the client's background thread exited before it closed the client")
     }
 
     fn end(&self, release: bool) {
