@@ -17,9 +17,9 @@ use crate::model::{ClientId, Examined, Name, Owner};
 use crate::store::closable::Closable;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
-use crate::store::redis::{RedisStore, Settings, Trust};
+use crate::store::redis::{RedisStore, Settings, TlsConfig};
 use crate::store::url::{StoreUrl, Target};
-use crate::store::{Events, Introduction, Store, observe};
+use crate::store::{EventHandler, SharedClientInfo, Store, observe};
 
 /// A client for one lock store, such as a Redis deployment.
 ///
@@ -325,7 +325,7 @@ pub struct ClientBuilder {
     prefix: String,
     label: String,
     replicas: u32,
-    trust: Trust,
+    trust: TlsConfig,
     addresses: Vec<(String, String)>,
     sharded: Option<bool>,
     lazy: bool,
@@ -340,7 +340,7 @@ impl Default for ClientBuilder {
             prefix: String::new(),
             label: String::new(),
             replicas: 0,
-            trust: Trust::default(),
+            trust: TlsConfig::default(),
             addresses: Vec::new(),
             sharded: None,
             lazy: false,
@@ -608,7 +608,7 @@ impl ClientBuilder {
     async fn connect_to(self, url: StoreUrl) -> Result<Client> {
         let (hub, id) = (Arc::new(Hub::new()), ClientId::random());
         let introduction = Arc::new(presence::introduction(id, &self.label));
-        let events = Arc::clone(&hub) as Arc<dyn Events>;
+        let events = Arc::clone(&hub) as Arc<dyn EventHandler>;
         let store = match &url.target {
             Target::Local(_) if self.trust.is_set() => {
                 return Err(Error::config(
@@ -647,7 +647,7 @@ impl ClientBuilder {
     pub fn memory(self, memory: &Memory) -> Client {
         let (hub, id) = (Arc::new(Hub::new()), ClientId::random());
         let introduction = Arc::new(presence::introduction(id, &self.label));
-        let store = MemoryStore::new(memory, Arc::clone(&hub) as Arc<dyn Events>);
+        let store = MemoryStore::new(memory, Arc::clone(&hub) as Arc<dyn EventHandler>);
         store.introduce(&introduction);
         self.start(Store::Memory(store), hub, id, introduction, None)
     }
@@ -658,7 +658,7 @@ impl ClientBuilder {
         store: Store,
         hub: Arc<Hub>,
         id: ClientId,
-        introduction: Arc<Introduction>,
+        introduction: Arc<SharedClientInfo>,
         url: Option<StoreUrl>,
     ) -> Client {
         let limits = Limits {
@@ -683,7 +683,7 @@ impl ClientBuilder {
     }
 
     /// What a client of these settings brings along to a server.
-    fn settings(&self, url: &StoreUrl, introduction: &Arc<Introduction>) -> Result<Settings> {
+    fn settings(&self, url: &StoreUrl, introduction: &Arc<SharedClientInfo>) -> Result<Settings> {
         Ok(Settings {
             connect_timeout: self.connect_timeout,
             response_timeout: self.response_timeout,

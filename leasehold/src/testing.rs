@@ -26,7 +26,7 @@ use crate::error::{Error, Result};
 use crate::lock::Lease;
 use crate::model::{HoldId, Name, Token, Ttl, Wire};
 use crate::op::{Operation, SCRIPTS, any, multi, mutex, renew};
-use crate::store::{Flight, Outcome};
+use crate::store::{InFlight, Outcome};
 
 pub use counts::Count;
 pub use memory::{
@@ -292,17 +292,17 @@ async fn run<O: Operation>(
     match core
         .shared
         .store
-        .run(op, &Flight::default(), core.call_limit())
+        .run(op, &InFlight::default(), core.call_limit())
         .await
     {
         Outcome::Done(reply) => Ok(read(&reply)),
-        Outcome::Refused(Error::Protocol(message)) => Ok(Reply {
+        Outcome::NotExecuted(Error::Protocol(message)) => Ok(Reply {
             text: "Protocol".to_owned(),
             time: None,
             token: None,
             error: Some(message),
         }),
-        Outcome::Refused(error) | Outcome::Unknown(error) => Err(error),
+        Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
     }
 }
 

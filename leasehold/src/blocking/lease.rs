@@ -119,7 +119,7 @@ impl Lease {
         let end = Clock::Boot.now().after(wait);
         let ended = async {
             let ended = self.inner.while_held(pending::<()>());
-            Ok(Clock::Boot.limit(end, ended).await)
+            Ok(Clock::Boot.timeout_at(end, ended).await)
         };
         if self.driver.call(ended).is_err() {
             self.run_out(|lease| lease.remaining().min(end.since(Clock::Boot.now())));

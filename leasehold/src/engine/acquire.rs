@@ -19,7 +19,7 @@ use super::release::Retry;
 use super::tenure::Post;
 use super::{Claim, Core, Grant, Patience, Request, Stake};
 use crate::error::{Error, Refusal, Result};
-use crate::model::{Backoff, HoldId, Moment, Name};
+use crate::model::{Backoff, HoldId, Name, Timestamp};
 use crate::op::mutex::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::{Boxed, Outcome};
@@ -70,8 +70,8 @@ struct Acquisition<'a> {
     /// In whose line it stands: of several locks, the one that was busy last.
     front: &'a Name,
     patience: Patience,
-    begun: Moment,
-    limit: Moment,
+    begun: Timestamp,
+    limit: Timestamp,
     /// Boxed, since the many who only stand in line have none.
     claim: Option<Box<Claim>>,
     /// The claim's place in a queue at the store.
@@ -85,7 +85,7 @@ struct Acquisition<'a> {
     /// While a request is out. Dropped after claim and stake were left to the reaper.
     asking: Option<Asking>,
     /// Since when every answer is missing.
-    failing: Option<Moment>,
+    failing: Option<Timestamp>,
     retry: Retry,
     tries: u32,
     /// How often another lock than the one it waited for was busy.
@@ -104,7 +104,7 @@ impl<'a> Acquisition<'a> {
         let limit = match patience {
             Patience::Once => now.after(core.shared.limits.call),
             Patience::For(wait) => now.after(wait),
-            Patience::Outage(_) => Moment::NEVER,
+            Patience::Outage(_) => Timestamp::NEVER,
         };
         let (claim, place, stake, asking, failing) = (None, None, None, None, None);
         let shown = None;
@@ -139,7 +139,7 @@ impl<'a> Acquisition<'a> {
         let Some(claim) = self.claim.take() else {
             return;
         };
-        let left = place.is_some() || claim.flight.unanswered().is_some();
+        let left = place.is_some() || claim.in_flight.unanswered().is_some();
         if left && !planted(Fault::DroppedClaimStays) {
             self.core.debts.leave_claim(*claim);
         } else {
@@ -254,7 +254,7 @@ impl<'a> Acquisition<'a> {
             turn.asks(asked);
         }
         let outcome = claim.acquire(&core.shared.store, under, until).await;
-        let (answered, settled) = (clock.now(), claim.flight.unanswered().is_none());
+        let (answered, settled) = (clock.now(), claim.in_flight.unanswered().is_none());
         let asking = self.asking.take_if(|_| settled);
         if let (Some(turn), Outcome::Done(_)) = (turn.as_deref_mut(), &outcome) {
             turn.answered(asked, answered);
@@ -281,13 +281,14 @@ impl<'a> Acquisition<'a> {
             }
             Outcome::Done(Acquired::Elsewhere(number)) => Ok(self.elsewhere(number)),
             Outcome::Done(Acquired::Gone) => self.gone(),
-            Outcome::Refused(error) if !self.request.along.is_empty() && answered < until => {
+            Outcome::NotExecuted(error) if !self.request.along.is_empty() && answered < until => {
                 // On this error, the multi-lock acquires its members one by one.
                 Err(Error::protocol(error.to_string()))
             }
-            Outcome::Refused(error) if !worth_waiting(&error) => Err(error),
+            Outcome::NotExecuted(error) if !worth_waiting(&error) => Err(error),
             // Asked too late for an answer, or to be asked at all; just before, the lock was busy.
-            Outcome::Unknown(Error::Timeout(_)) | Outcome::Refused(Error::Unavailable { .. })
+            Outcome::Unknown(Error::Timeout(_))
+            | Outcome::NotExecuted(Error::Unavailable { .. })
                 if answered >= self.limit
                     && turn
                         .as_deref_mut()
@@ -295,7 +296,7 @@ impl<'a> Acquisition<'a> {
             {
                 Ok(Attempt::Late)
             }
-            Outcome::Refused(error) | Outcome::Unknown(error) => {
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 drop((asking, opening));
                 self.failed(asked, error, turn).await
             }
@@ -339,7 +340,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Enters once what the owner holds.
-    async fn enter(&mut self, until: Moment) -> Result<Attempt> {
+    async fn enter(&mut self, until: Timestamp) -> Result<Attempt> {
         let asked = self.core.shared.clock.now();
         let Some(stake) = self.stake.take() else {
             return Ok(Attempt::Again);
@@ -354,8 +355,8 @@ impl<'a> Acquisition<'a> {
             }
             // It was lost: the next try starts anew.
             (Outcome::Done(_), _) => Ok(Attempt::Again),
-            (Outcome::Refused(error), _) if !worth_waiting(&error) => Err(error),
-            (Outcome::Refused(error) | Outcome::Unknown(error), _) => {
+            (Outcome::NotExecuted(error), _) if !worth_waiting(&error) => Err(error),
+            (Outcome::NotExecuted(error) | Outcome::Unknown(error), _) => {
                 // With the request still out for a close, which waits until the stake is gone.
                 self.stake = Some(stake);
                 self.failed(asked, error, None).await
@@ -366,7 +367,7 @@ impl<'a> Acquisition<'a> {
     /// No answer, or a refusal that may pass: pauses, or gives up with the error.
     async fn failed(
         &mut self,
-        asked: Moment,
+        asked: Timestamp,
         error: Error,
         turn: Option<&mut Turn>,
     ) -> Result<Attempt> {
@@ -381,7 +382,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Until when the store may stay away.
-    fn until(&self, now: Moment) -> Moment {
+    fn until(&self, now: Timestamp) -> Timestamp {
         match self.patience {
             Patience::Once | Patience::For(_) => self.limit,
             Patience::Outage(outage) => self.failing.unwrap_or(now).after(outage),
@@ -389,7 +390,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Sleeps until the lock may be free. Whether the caller still wants it then.
-    async fn wait(&mut self, turn: &mut Turn, busy_until: Moment) -> bool {
+    async fn wait(&mut self, turn: &mut Turn, busy_until: Timestamp) -> bool {
         let clock = self.core.shared.clock;
         let Some(seat) = turn.seat() else {
             return false;
@@ -400,7 +401,7 @@ impl<'a> Acquisition<'a> {
             None => {
                 let listening = self.listen(seat);
                 let look = match self.request.kind.announces() {
-                    true => Moment::NEVER,
+                    true => Timestamp::NEVER,
                     false => clock.now().after(self.rest(&SILENT)),
                 };
                 tokio::select! {
@@ -411,7 +412,7 @@ impl<'a> Acquisition<'a> {
             Some(backoff) => {
                 let pause = self.rest(backoff);
                 let end = clock.now().after(pause).min(self.limit);
-                let _ = clock.limit(end, self.let_in()).await;
+                let _ = clock.timeout_at(end, self.let_in()).await;
             }
         }
         let wanted = clock.now() < self.limit;
@@ -430,7 +431,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Sleeps until an announcement, a gap, the end of the holder's lease, or the next look.
-    async fn notified(&self, listening: &mut Listening, busy_until: Moment, look: Moment) {
+    async fn notified(&self, listening: &mut Listening, busy_until: Timestamp, look: Timestamp) {
         let core = self.core;
         let clock = core.shared.clock;
         let end = match planted(Fault::NoLookAtTheEnd) {
@@ -445,13 +446,13 @@ impl<'a> Acquisition<'a> {
             // Between the last try and this point anything may have been announced: the next try
             // finds out.
             let deaf = end.min(clock.now().after(DEAF));
-            let live = clock.limit(deaf, listening.live()).await;
+            let live = clock.timeout_at(deaf, listening.live()).await;
             if live.is_none() && deaf < self.limit {
                 self.woken(timer);
             }
             return;
         }
-        match clock.limit(end, listening.woken()).await {
+        match clock.timeout_at(end, listening.woken()).await {
             Some(Woken::Message) => self.woken(Cause::Message),
             Some(Woken::Gap) => self.woken(Cause::Gap),
             None if end == self.limit => {}
@@ -470,7 +471,7 @@ impl<'a> Acquisition<'a> {
 enum Attempt {
     Held(Grant),
     /// Somebody holds, at most until then unless the lease is renewed.
-    Busy(Moment),
+    Busy(Timestamp),
     /// Somebody held a moment ago, and there is no time to ask again.
     Late,
     Again,

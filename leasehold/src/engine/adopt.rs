@@ -8,7 +8,7 @@ use crate::model::lease::Tracker;
 use crate::model::{HoldId, LeaseTerm, Now, Ttl};
 use crate::op::renew::Renewal;
 use crate::op::{
-    Args, Operation, Raw, Script, State, mutex, permit, permit_count, plain, rw_whole,
+    Args, Keyspace, Operation, Raw, Script, mutex, permit, permit_count, plain, rw_whole,
 };
 use crate::planted::{Fault, planted};
 
@@ -120,15 +120,15 @@ impl<O: Operation> Operation for Replicated<O> {
         O::parse(raw)
     }
 
-    fn is_counted_on(&self, _reply: &O::Reply) -> bool {
+    fn needs_replication(&self, _reply: &O::Reply) -> bool {
         true
     }
 
-    fn denies(&self, reply: &O::Reply) -> bool {
-        self.0.denies(reply)
+    fn reports_loss(&self, reply: &O::Reply) -> bool {
+        self.0.reports_loss(reply)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<O::Reply> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<O::Reply> {
         self.0.apply(state, now)
     }
 }

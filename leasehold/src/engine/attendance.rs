@@ -11,10 +11,10 @@ use tokio::sync::Notify;
 
 use super::reaper::{Asking, Debts};
 use super::{Claim, Shared};
-use crate::model::{HoldId, Moment, Name};
+use crate::model::{HoldId, Name, Timestamp};
 use crate::op::fair;
 use crate::op::queue::Keys;
-use crate::store::{Event, Events, Flight, Outcome};
+use crate::store::{Event, EventHandler, InFlight, Outcome};
 use crate::sync::task::{self, JoinSet};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -36,7 +36,7 @@ type Key = (Name, Duration);
 struct Queue {
     holds: BTreeSet<HoldId>,
     /// When the next sign of life is due.
-    due: Moment,
+    due: Timestamp,
 }
 
 /// A place in a queue at the store, kept while this lives.
@@ -94,13 +94,13 @@ impl Attendance {
         self.lock().len()
     }
 
-    fn next(&self) -> Moment {
+    fn next(&self) -> Timestamp {
         let next = self.lock().values().map(|queue| queue.due).min();
-        next.unwrap_or(Moment::NEVER)
+        next.unwrap_or(Timestamp::NEVER)
     }
 
     /// Takes what is due at `now`.
-    fn take(&self, now: Moment) -> Vec<(Key, Vec<HoldId>)> {
+    fn take(&self, now: Timestamp) -> Vec<(Key, Vec<HoldId>)> {
         let mut queues = self.lock();
         let due = queues.iter_mut().filter(|(_, queue)| queue.due <= now);
         due.map(|(key, queue)| {
@@ -122,7 +122,7 @@ async fn watch(shared: Arc<Shared>) {
         let next = shared.attendance.next();
         tokio::select! {
             _ = shared.life.ended() => return,
-            () = shared.clock.sleep_until(next), if next < Moment::NEVER => {}
+            () = shared.clock.sleep_until(next), if next < Timestamp::NEVER => {}
             () = shared.attendance.sooner.notified() => {}
             Some(_) = calls.join_next() => {}
         }
@@ -138,28 +138,28 @@ async fn attend(shared: Arc<Shared>, (name, place): Key, holds: Vec<HoldId>) {
     let keys = Keys::new(&name);
     for holds in holds.chunks(BATCH) {
         let (keys, holds) = (keys.clone(), holds.to_vec());
-        attend_some(&shared, fair::Attend { keys, holds, place }, until).await;
+        attend_some(&shared, fair::Heartbeat { keys, holds, place }, until).await;
     }
 }
 
 /// Wakes those who do not stand in the queue: they have to ask anew.
-async fn attend_some(shared: &Shared, op: fair::Attend, until: Moment) {
+async fn attend_some(shared: &Shared, op: fair::Heartbeat, until: Timestamp) {
     let name = &op.keys.lock;
     let wake = |hold: &HoldId| {
         let channel = fair::channel(name, hold.as_str());
-        shared.hub.heard(Event::Message(&channel));
+        shared.hub.on_event(Event::Message(&channel));
     };
-    match shared.store.run(&op, &Flight::default(), until).await {
+    match shared.store.run(&op, &InFlight::default(), until).await {
         Outcome::Done(stand) => {
             let absent = op.holds.iter().zip(stand).filter(|(_, stands)| !stands);
             absent.for_each(|(hold, _)| wake(hold));
         }
-        Outcome::Refused(error) if !error.is_retryable() => {
+        Outcome::NotExecuted(error) if !error.is_retryable() => {
             // Nobody puts the queue right, or tells whose turn it is: each has to look for itself.
             tracing::warn!(lock = name.as_str(), %error, "fair lock waiter heartbeat rejected");
             op.holds.iter().for_each(wake);
         }
-        Outcome::Refused(error) | Outcome::Unknown(error) => {
+        Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
             // The next one is as good, unless there is none in time: then the place is lost.
             tracing::debug!(lock = name.as_str(), %error, "fair lock waiter heartbeat failed");
         }

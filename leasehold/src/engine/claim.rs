@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use super::{Kind, Request, Shared};
 use crate::error::Result;
-use crate::model::{HoldId, LeaseTerm, Moment, Name, Stay, Ttl};
-use crate::op::count::Once;
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl, WaiterTtl};
+use crate::op::count::IdempotencyKey;
 use crate::op::mutex::{self, Acquired, Released};
 use crate::op::queue::Keys;
 use crate::op::renew::{self, Renewal};
 use crate::op::{fair, latch, multi, permit, permit_count, plain, rw, rw_whole, semaphore};
 use crate::planted::{Fault, planted};
-use crate::store::{Binding, Flight, Outcome, Store};
+use crate::store::{Binding, InFlight, Outcome, Store};
 
 impl Shared {
     /// Renews one hold, and repeats that while no answer comes. Whether it is held.
-    pub(crate) async fn renew(&self, kind: Kind, one: Renewal, until: Moment) -> Result<bool> {
+    pub(crate) async fn renew(&self, kind: Kind, one: Renewal, until: Timestamp) -> Result<bool> {
         let held = match kind {
             Kind::Mutex | Kind::Fair => self.repeat(&renew::Batch(vec![one]), until).await?,
             Kind::Plain => self.repeat(&plain::Batch(vec![one]), until).await?,
@@ -40,8 +40,8 @@ pub(crate) struct Claim {
     pub(crate) id: HoldId,
     pub(crate) term: LeaseTerm,
     /// How long its place in a queue at the store outlives a sign of life; none if it takes none.
-    pub(crate) place: Option<Stay>,
-    pub(crate) flight: Arc<Flight>,
+    pub(crate) place: Option<WaiterTtl>,
+    pub(crate) in_flight: Arc<InFlight>,
     pub(crate) binding: Option<Binding>,
     /// What is asked for in the same step: all of it or nothing. Each has an id of its own.
     pub(crate) along: Vec<Self>,
@@ -61,7 +61,7 @@ impl Claim {
             id,
             term: request.term,
             place: None,
-            flight: Arc::default(),
+            in_flight: Arc::default(),
             binding,
             along: vec![],
         })
@@ -76,7 +76,7 @@ impl Claim {
             id,
             term,
             place: None,
-            flight: Arc::default(),
+            in_flight: Arc::default(),
             binding: None,
             along: vec![],
         }
@@ -87,7 +87,7 @@ impl Claim {
         &self,
         store: &Store,
         under: Option<HoldId>,
-        until: Moment,
+        until: Timestamp,
     ) -> Outcome<Acquired> {
         let (count, ttl) = (1, self.term.ttl());
         let asked = match &under {
@@ -96,7 +96,7 @@ impl Claim {
             under @ Some(_) => {
                 let (name, hold) = (self.name.clone(), self.id.clone());
                 let op = rw::Read::new(name, hold, (count, ttl), under.as_ref());
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
         };
         match asked {
@@ -108,20 +108,20 @@ impl Claim {
     }
 
     /// Asks once for all that this claim is to.
-    async fn acquire_all(&self, store: &Store, until: Moment) -> Outcome<Acquired> {
+    async fn acquire_all(&self, store: &Store, until: Timestamp) -> Outcome<Acquired> {
         let all = std::iter::once(self).chain(&self.along);
         let op = multi::Acquire {
             wanted: all.map(|one| (one.name.clone(), one.id.clone())).collect(),
             ttl: self.term.ttl(),
         };
-        store.run(&op, &self.flight, until).await
+        store.run(&op, &self.in_flight, until).await
     }
 
     /// From now on each is a claim by itself.
     pub(crate) fn apart(mut self) -> impl Iterator<Item = Self> {
         let along = std::mem::take(&mut self.along);
-        if let Some(line) = self.flight.unanswered() {
-            along.iter().for_each(|one| one.flight.sent(line));
+        if let Some(line) = self.in_flight.unanswered() {
+            along.iter().for_each(|one| one.in_flight.sent(line));
         }
         std::iter::once(self).chain(along)
     }
@@ -132,46 +132,52 @@ impl Claim {
         store: &Store,
         count: u64,
         ttl: Ttl,
-        until: Moment,
+        until: Timestamp,
     ) -> Outcome<Acquired> {
         let (name, hold) = (self.name.clone(), self.id.clone());
         match self.kind {
             Kind::Mutex | Kind::Fair | Kind::Write => {
                 let mutex = self.mutex(count, ttl);
                 match self.kind {
-                    Kind::Write => store.run(&rw::Write::new(mutex), &self.flight, until).await,
-                    Kind::Fair => {
-                        let (keys, place) =
-                            (Keys::new(&self.name), self.place.map(Stay::as_duration));
-                        let op = fair::Acquire { keys, mutex, place };
-                        store.run(&op, &self.flight, until).await
+                    Kind::Write => {
+                        store
+                            .run(&rw::Write::new(mutex), &self.in_flight, until)
+                            .await
                     }
-                    _ => store.run(&mutex, &self.flight, until).await,
+                    Kind::Fair => {
+                        let (keys, place) = (
+                            Keys::new(&self.name),
+                            self.place.map(WaiterTtl::as_duration),
+                        );
+                        let op = fair::Acquire { keys, mutex, place };
+                        store.run(&op, &self.in_flight, until).await
+                    }
+                    _ => store.run(&mutex, &self.in_flight, until).await,
                 }
             }
             Kind::Read => {
                 let op = rw::Read::new(name, hold, (count, ttl), None);
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
-            Kind::Plain => store.run(&self.plain(ttl), &self.flight, until).await,
+            Kind::Plain => store.run(&self.plain(ttl), &self.in_flight, until).await,
             Kind::Semaphore(permits) => {
-                let (once, permits) = (Once::new(&name, &hold), permits.get());
+                let (once, permits) = (IdempotencyKey::new(&name, &hold), permits.get());
                 let op = semaphore::Acquire {
                     name,
                     once,
                     permits,
                 };
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
             // In no flight, since a look leaves nothing to give back.
             Kind::Latch => {
-                let (op, flight) = (latch::Look(name), Flight::default());
-                store.run(&op, &flight, until).await
+                let (op, in_flight) = (latch::Check(name), InFlight::default());
+                store.run(&op, &in_flight, until).await
             }
             Kind::Permits(_) => {
                 let keys = permit::Keys::new(name);
                 let op = permit::Acquire { keys, hold, ttl };
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
         }
     }
@@ -200,7 +206,7 @@ impl Claim {
     }
 
     /// Gives the lock back once. Touches nothing of another hold.
-    pub(crate) async fn release(&self, store: &Store, until: Moment) -> Outcome<Released> {
+    pub(crate) async fn release(&self, store: &Store, until: Timestamp) -> Outcome<Released> {
         self.leave(store, 0, self.term.ttl(), until).await
     }
 
@@ -210,38 +216,42 @@ impl Claim {
         store: &Store,
         leave: u64,
         ttl: Ttl,
-        until: Moment,
+        until: Timestamp,
     ) -> Outcome<Released> {
         let (name, hold) = (self.name.clone(), self.id.clone());
         match self.kind {
             Kind::Mutex | Kind::Fair => {
                 let mutex = self.mutex_release(leave, ttl);
                 if self.kind == Kind::Mutex {
-                    return store.run(&mutex, &self.flight, until).await;
+                    return store.run(&mutex, &self.in_flight, until).await;
                 }
                 let keys = Keys::new(&self.name);
                 let op = fair::Release { keys, mutex };
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
-            Kind::Plain => store.run(&self.plain_release(), &self.flight, until).await,
+            Kind::Plain => {
+                store
+                    .run(&self.plain_release(), &self.in_flight, until)
+                    .await
+            }
             Kind::Semaphore(_) => {
-                let once = Once::new(&name, &hold);
+                let once = IdempotencyKey::new(&name, &hold);
                 let op = semaphore::Undo { name, once };
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
             Kind::Latch => Outcome::Done(Released::Gone),
             Kind::Permits(_) => {
                 let keys = permit::Keys::new(name);
                 let op = permit::Release { keys, hold };
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
             Kind::Read => {
                 let op = rw::Release::reader(name, hold, leave);
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
             Kind::Write => {
                 let op = rw::Release::writer(name, &hold, leave);
-                store.run(&op, &self.flight, until).await
+                store.run(&op, &self.in_flight, until).await
             }
         }
     }
@@ -263,19 +273,19 @@ impl Claim {
     }
 
     /// Looks once at the count that the store has; 0 without the hold.
-    pub(crate) async fn count(&self, store: &Store, until: Moment) -> Outcome<u64> {
+    pub(crate) async fn count(&self, store: &Store, until: Timestamp) -> Outcome<u64> {
         match self.kind {
             Kind::Mutex | Kind::Fair => {
                 let name = self.name.clone();
                 let op = mutex::Inspect { name };
-                let seen = store.run(&op, &self.flight, until).await;
+                let seen = store.run(&op, &self.in_flight, until).await;
                 seen.map(|seen| seen.count_of(&self.id))
             }
             Kind::Plain => {
                 let op = plain::Inspect {
                     name: self.name.clone(),
                 };
-                let seen = store.run(&op, &self.flight, until).await;
+                let seen = store.run(&op, &self.in_flight, until).await;
                 seen.map(|seen| u64::from(seen.is_held_by(&self.id)))
             }
             Kind::Semaphore(_) | Kind::Latch => Outcome::Done(0),
@@ -284,13 +294,13 @@ impl Claim {
                     keys: permit::Keys::new(self.name.clone()),
                     hold: Some(self.id.clone()),
                 };
-                let seen = store.run(&op, &self.flight, until).await;
+                let seen = store.run(&op, &self.in_flight, until).await;
                 seen.map(|seen| u64::from(seen.is_held()))
             }
             Kind::Read | Kind::Write => {
                 let name = self.name.clone();
                 let op = rw_whole::Inspect { name };
-                let seen = store.run(&op, &self.flight, until).await;
+                let seen = store.run(&op, &self.in_flight, until).await;
                 let writes = self.kind == Kind::Write;
                 seen.map(|seen| seen.find(&self.id, writes).map_or(0, |seen| seen.count))
             }
@@ -298,8 +308,8 @@ impl Claim {
     }
 
     /// Says so if waiters were not told of its release.
-    pub(crate) fn freed(&self, announced: bool) {
-        if !announced {
+    pub(crate) fn freed(&self, published: bool) {
+        if !published {
             tracing::warn!(
                 lock = self.name.as_str(),
                 "cannot publish the release notification, so waiters may be delayed; check the \

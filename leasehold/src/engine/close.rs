@@ -49,7 +49,7 @@ impl Core {
         }
         let outstanding = holds.len();
         let _closing = is_first.then(|| self.disconnect_after(holds));
-        let _ = shared.clock.limit(until, self.debts.paid()).await;
+        let _ = shared.clock.timeout_at(until, self.debts.paid()).await;
         self.withdraw(until).await;
         outstanding
     }

@@ -9,7 +9,7 @@ use super::Claim;
 use super::observe::Observer;
 use crate::error::Error;
 use crate::model::lease::{End, LeaseState, Tracker};
-use crate::model::{LeaseTerm, Moment, Token, Ttl};
+use crate::model::{LeaseTerm, Timestamp, Token, Ttl};
 use crate::planted::{Fault, planted};
 use crate::store::Clock;
 use crate::sync::Mutex;
@@ -34,7 +34,7 @@ struct Inner {
     /// Its end was told to those who wait for it.
     told: bool,
     /// Not before then is the store asked again after a failure.
-    retry: Option<Moment>,
+    retry: Option<Timestamp>,
     /// Why renewals have failed since the last success.
     renewal_error: Option<Box<Error>>,
     /// The longest TTL that the store was asked for.
@@ -71,7 +71,7 @@ impl Hold {
         }
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut Inner, Moment) -> T) -> T {
+    fn with<T>(&self, change: impl FnOnce(&mut Inner, Timestamp) -> T) -> T {
         let now = self.clock.now();
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let result = change(&mut inner, now);
@@ -124,7 +124,7 @@ impl Hold {
         })
     }
 
-    pub(crate) fn deadline(&self) -> Moment {
+    pub(crate) fn deadline(&self) -> Timestamp {
         self.peek(|inner| inner.tracker.deadline())
     }
 
@@ -158,19 +158,19 @@ impl Hold {
             }
             // The watchdog tells of the end; the timer is for when it cannot.
             let look = match self.over() {
-                Some(_) => Moment::NEVER,
+                Some(_) => Timestamp::NEVER,
                 None => self
                     .clock
                     .now()
                     .after(self.remaining().saturating_sub(margin)),
             };
             // Boxed: who waits for a lock has room from the start for what it does once it holds.
-            let _ = Box::pin(self.clock.limit(look, ended)).await;
+            let _ = Box::pin(self.clock.timeout_at(look, ended)).await;
         }
     }
 
     /// The store said held; with a TTL, it also set that TTL.
-    pub(crate) fn confirmed(&self, asked: Moment, ttl: Option<Ttl>) {
+    pub(crate) fn confirmed(&self, asked: Timestamp, ttl: Option<Ttl>) {
         self.with(|inner, now| {
             if planted(Fault::LossIsNotLatched) {
                 inner.tracker = Tracker::granted(inner.tracker.term(), asked);
@@ -261,7 +261,7 @@ impl Hold {
     }
 
     /// When the store forgets the hold if nobody renews it or gives it back, as far as is known.
-    pub(crate) fn end(&self) -> Moment {
+    pub(crate) fn end(&self) -> Timestamp {
         self.deadline().after(self.longest().margin())
     }
 
@@ -279,7 +279,7 @@ impl Hold {
     }
 
     /// The store said held to somebody who entered again under `term`.
-    pub(crate) fn entered(&self, asked: Moment, term: LeaseTerm) {
+    pub(crate) fn entered(&self, asked: Timestamp, term: LeaseTerm) {
         self.with(|inner, now| {
             inner.tracker.entered(term, asked, now);
             if !inner.tracker.is_doubted() {
@@ -295,7 +295,7 @@ impl Hold {
     }
 
     /// When the store is to be asked about the hold, or its loss is to be told.
-    pub(crate) fn due(&self) -> Moment {
+    pub(crate) fn due(&self) -> Timestamp {
         self.peek(|inner| {
             let rest = self.claim.kind.longest_rest();
             let ask = inner.retry.unwrap_or_else(|| inner.tracker.due(rest));

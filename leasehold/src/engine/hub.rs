@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::Shared;
 use crate::model::Name;
 use crate::planted::{Fault, planted};
-use crate::store::{Event, Events};
+use crate::store::{Event, EventHandler};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Every channel that somebody in this client listens to.
@@ -91,21 +91,21 @@ impl Hub {
     }
 }
 
-impl Events for Hub {
-    fn heard(&self, event: Event<'_>) {
+impl EventHandler for Hub {
+    fn on_event(&self, event: Event<'_>) {
         match event {
             // Live again without a gap: the first was said of an earlier listener's subscription,
             // and between the two nobody may have listened.
-            Event::Live(channel) => self.signal(channel, |signal| {
+            Event::Subscribed(channel) => self.signal(channel, |signal| {
                 signal.gaps += u64::from(std::mem::replace(&mut signal.live, true));
             }),
             Event::Message(channel) => self.signal(channel, |signal| signal.messages += 1),
-            Event::Gap(channel) => self.signal(channel, |signal| {
+            Event::Interrupted(channel) => self.signal(channel, |signal| {
                 signal.live = false;
                 signal.gaps += 1;
             }),
-            Event::Missed(channel) => self.signal(channel, |signal| signal.gaps += 1),
-            Event::Reset => self.resets.send_modify(|resets| *resets += 1),
+            Event::Lagged(channel) => self.signal(channel, |signal| signal.gaps += 1),
+            Event::Reconnected => self.resets.send_modify(|resets| *resets += 1),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Listening {
             (entry.signal.subscribe(), entry.listeners == 1)
         };
         if first {
-            shared.store.listen(name, &channel);
+            shared.store.subscribe(name, &channel);
         }
         // Not live, even if the store says so by now: what was announced before is not known.
         let seen = Signal::default();
@@ -198,7 +198,7 @@ impl Drop for Listening {
             last
         };
         if last {
-            self.shared.store.unlisten(&self.name, &self.channel);
+            self.shared.store.unsubscribe(&self.name, &self.channel);
         }
     }
 }
@@ -224,14 +224,14 @@ mod tests {
         hub.lock()
             .insert("c".to_owned(), Channel { listeners, signal });
         let gaps = || heard.borrow().gaps;
-        hub.heard(Event::Live("c"));
+        hub.on_event(Event::Subscribed("c"));
         assert_eq!(gaps(), 0);
-        hub.heard(Event::Live("c"));
+        hub.on_event(Event::Subscribed("c"));
         assert_eq!(gaps(), 1);
-        hub.heard(Event::Gap("c"));
-        hub.heard(Event::Live("c"));
+        hub.on_event(Event::Interrupted("c"));
+        hub.on_event(Event::Subscribed("c"));
         assert_eq!((gaps(), heard.borrow().live), (2, true));
-        hub.heard(Event::Missed("c"));
+        hub.on_event(Event::Lagged("c"));
         assert_eq!((gaps(), heard.borrow().live), (3, true));
     }
 }

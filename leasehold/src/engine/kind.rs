@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::Core;
-use crate::model::{HoldId, Moment, Name, Wire};
+use crate::model::{HoldId, Name, Timestamp, Wire};
 use crate::op::renew::{self, Renewal};
 use crate::op::{fair, permit, plain, rw};
-use crate::store::{Flight, Outcome, Store};
+use crate::store::{InFlight, Outcome, Store};
 
 /// Which kind of lock, and which side of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -121,19 +121,19 @@ impl Kind {
         self,
         store: &Store,
         renewals: Vec<Renewal>,
-        flight: &Flight,
-        until: Moment,
+        in_flight: &InFlight,
+        until: Timestamp,
     ) -> Outcome<Vec<bool>> {
         match self {
             Self::Semaphore(_) | Self::Latch => Outcome::Done(vec![false; renewals.len()]),
             Self::Permits(_) => {
                 let batch = permit::Batch::new(renewals);
-                store.run(&batch, flight, until).await
+                store.run(&batch, in_flight, until).await
             }
-            Self::Mutex | Self::Fair => store.run(&renew::Batch(renewals), flight, until).await,
-            Self::Plain => store.run(&plain::Batch(renewals), flight, until).await,
-            Self::Read => store.run(&rw::Batch::new(renewals), flight, until).await,
-            Self::Write => store.run(&rw::writers(renewals), flight, until).await,
+            Self::Mutex | Self::Fair => store.run(&renew::Batch(renewals), in_flight, until).await,
+            Self::Plain => store.run(&plain::Batch(renewals), in_flight, until).await,
+            Self::Read => store.run(&rw::Batch::new(renewals), in_flight, until).await,
+            Self::Write => store.run(&rw::writers(renewals), in_flight, until).await,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::{Boxed, Clock};
 use crate::sync::task;
 
@@ -23,13 +23,13 @@ pub(crate) trait Late: Send + Sync {
 pub(crate) struct Later {
     clock: Clock,
     runtime: Option<runtime::Id>,
-    queue: mpsc::UnboundedSender<(Moment, Weak<dyn Late>)>,
+    queue: mpsc::UnboundedSender<(Timestamp, Weak<dyn Late>)>,
 }
 
 impl Later {
     /// Starts the task that starts the others. It ends when this is dropped.
     pub(crate) fn start(clock: Clock) -> Self {
-        let (queue, mut put_off) = mpsc::unbounded_channel::<(Moment, Weak<dyn Late>)>();
+        let (queue, mut put_off) = mpsc::unbounded_channel::<(Timestamp, Weak<dyn Late>)>();
         task::spawn(async move {
             while let Some((begin, late)) = put_off.recv().await {
                 if late.strong_count() > 0 {

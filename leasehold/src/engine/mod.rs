@@ -37,9 +37,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::error::{Error, Result};
-use crate::model::{ClientId, HoldId, Moment, Name, Owner};
+use crate::model::{ClientId, HoldId, Name, Owner, Timestamp};
 use crate::planted::{Fault, planted};
-use crate::store::{Clock, Introduction, Store};
+use crate::store::{Clock, SharedClientInfo, Store};
 
 pub(crate) use acquire::bid;
 pub(crate) use claim::Claim;
@@ -112,7 +112,7 @@ impl Names {
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) id: ClientId,
-    pub(crate) introduction: Arc<Introduction>,
+    pub(crate) introduction: Arc<SharedClientInfo>,
     pub(crate) names: Names,
 }
 
@@ -229,7 +229,7 @@ impl Core {
     }
 
     /// Until when a call that starts now may go on.
-    pub(crate) fn call_limit(&self) -> Moment {
+    pub(crate) fn call_limit(&self) -> Timestamp {
         self.shared.clock.now().after(self.shared.limits.call)
     }
 

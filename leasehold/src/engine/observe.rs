@@ -13,7 +13,7 @@ use super::meters::{Meters, Votes};
 use super::{Claim, Grant};
 use crate::error::{Answer, Error, Result};
 use crate::model::lease::{CLIENT_CLOSED, RAN_OUT};
-use crate::model::{Moment, Name};
+use crate::model::{Name, Timestamp};
 use crate::store::Clock;
 use crate::store::observe::TARGET;
 
@@ -159,7 +159,7 @@ impl Observer {
     }
 
     /// A call that takes a lock has begun. Whoever has this says when it is [over](Self::over).
-    pub(crate) fn acquiring(&self, name: &Name, begun: Moment) -> Acquiring {
+    pub(crate) fn acquiring(&self, name: &Name, begun: Timestamp) -> Acquiring {
         let span = debug_span!(
             target: TARGET,
             "acquire",
@@ -185,7 +185,7 @@ impl Observer {
         span.record("outcome", ended.word());
     }
 
-    fn since(&self, begun: Moment) -> Duration {
+    fn since(&self, begun: Timestamp) -> Duration {
         self.clock.now().since(begun)
     }
 
@@ -319,7 +319,7 @@ impl Observer {
 
 /// A call that takes a lock, while it is under way.
 pub(crate) struct Acquiring {
-    pub(crate) begun: Moment,
+    pub(crate) begun: Timestamp,
     pub(crate) span: Span,
     ended: Ended,
 }

@@ -28,7 +28,7 @@ impl Core {
             // Nobody may wait any more.
             let _ = tell.send(result);
         });
-        match self.shared.clock.limit(limit, told).await {
+        match self.shared.clock.timeout_at(limit, told).await {
             Some(Ok(result)) => result,
             Some(Err(_)) => Err(Error::Closed("the runtime that created it has shut down")),
             None => Err(Error::Timeout(self.shared.limits.call)),

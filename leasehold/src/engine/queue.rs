@@ -11,7 +11,7 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use super::Kind;
 use super::hub::Listening;
 use crate::error::{Error, Result};
-use crate::model::{Backoff, Moment, Name};
+use crate::model::{Backoff, Name, Timestamp};
 use crate::planted::{Fault, planted};
 use crate::store::Clock;
 use crate::sync::{Mutex, MutexGuard};
@@ -65,11 +65,11 @@ pub(crate) enum Word {
     #[default]
     Nothing,
     /// A definite answer: when, and how long it took.
-    Answered(Moment, Duration),
+    Answered(Timestamp, Duration),
     /// Nothing yet, since then.
-    Asked(Moment),
+    Asked(Timestamp),
     /// No answer since then, but this.
-    Failed(Error, Moment),
+    Failed(Error, Timestamp),
 }
 
 /// A store that does not answer for so long cannot be called busy.
@@ -81,9 +81,9 @@ pub(crate) struct Seat {
     /// The subscription, kept while anybody waits.
     pub(crate) listening: Option<Listening>,
     /// Somebody of this client took the lock just now, and its lease ends then unless renewed.
-    pub(crate) busy_until: Option<Moment>,
+    pub(crate) busy_until: Option<Timestamp>,
     /// When the last answer before the present question came, and how long it took.
-    heard: Option<(Moment, Duration)>,
+    heard: Option<(Timestamp, Duration)>,
 }
 
 /// A place in a line.
@@ -102,7 +102,7 @@ pub(crate) struct Turn {
 
 impl Queue {
     /// The first place in a line where nobody stands, before `limit`.
-    pub(crate) fn free(&self, key: Key, clock: Clock, limit: Moment) -> Option<Turn> {
+    pub(crate) fn free(&self, key: Key, clock: Clock, limit: Timestamp) -> Option<Turn> {
         let place = self.lines.enter(key);
         let seat = Arc::clone(&place.line.seat).try_lock_owned().ok();
         let seat = seat.filter(|_| clock.is_before(limit));
@@ -118,7 +118,7 @@ impl Queue {
         &self,
         key: Key,
         clock: Clock,
-        limit: Moment,
+        limit: Timestamp,
         outage: Duration,
     ) -> impl Future<Output = Result<Option<Turn>>> + use<> {
         // Outside the future, which would keep the key a second time.
@@ -182,7 +182,7 @@ impl Line {
     }
 
     /// Why nobody in this line can be told that the lock is busy, if that is so.
-    fn silence(&self, now: Moment) -> Option<Error> {
+    fn silence(&self, now: Timestamp) -> Option<Error> {
         match self.word().clone() {
             Word::Failed(error, _) => Some(error),
             Word::Asked(since) if now.since(since) >= SILENCE => {
@@ -194,7 +194,7 @@ impl Line {
 
     /// Returns at `limit`, or when nobody in this line was answered for as long as an `outage`: why
     /// nobody can be told that the lock is busy, if that is so.
-    async fn over(&self, clock: Clock, limit: Moment, outage: Duration) -> Option<Error> {
+    async fn over(&self, clock: Clock, limit: Timestamp, outage: Duration) -> Option<Error> {
         let begun = clock.now();
         loop {
             // Made before the look, so that no turn comes between.
@@ -202,12 +202,15 @@ impl Line {
             let failing = self.word().failing_since();
             let patience = failing.map(|since| begun.max(since).after(outage));
             let end = patience.map_or(limit, |end| end.min(limit));
-            if end == Moment::NEVER {
+            if end == Timestamp::NEVER {
                 turned.as_mut().await;
                 continue;
             }
             // Boxed, so that the many who wait without a limit stay small.
-            if Box::pin(clock.limit(end, turned.as_mut())).await.is_none() {
+            if Box::pin(clock.timeout_at(end, turned.as_mut()))
+                .await
+                .is_none()
+            {
                 let error = self.silence(end);
                 if end == limit || error.is_some() {
                     return error;
@@ -222,7 +225,7 @@ impl Line {
 }
 
 impl Word {
-    fn failing_since(&self) -> Option<Moment> {
+    fn failing_since(&self) -> Option<Timestamp> {
         match self {
             Self::Failed(_, since) => Some(*since),
             Self::Nothing | Self::Answered(..) | Self::Asked(_) => None,
@@ -249,7 +252,7 @@ impl Turn {
     }
 
     /// The next in line need not ask before then, if one holder bars everybody else.
-    pub(crate) fn is_busy(&mut self, until: Moment) {
+    pub(crate) fn is_busy(&mut self, until: Timestamp) {
         let exclusive = self.place.line.key.kind.excludes();
         if let Some(seat) = self.seat().filter(|_| exclusive) {
             seat.busy_until = Some(until);
@@ -259,7 +262,7 @@ impl Turn {
     /// Until when the lock is busy, if that is known without asking. Said once.
     ///
     /// The one before took it with the subscription live, and has listened since.
-    pub(crate) fn busy_until(&mut self, clock: Clock) -> Option<Moment> {
+    pub(crate) fn busy_until(&mut self, clock: Clock) -> Option<Timestamp> {
         let seat = self.seat()?;
         let live = seat.listening.as_ref().is_some_and(Listening::was_live);
         let busy_until = seat.busy_until.take();
@@ -267,15 +270,15 @@ impl Turn {
     }
 
     /// Since when this line has had no answer, if that is so.
-    pub(crate) fn failing_since(&self) -> Option<Moment> {
+    pub(crate) fn failing_since(&self) -> Option<Timestamp> {
         self.place.line.word().failing_since()
     }
 
     /// Whether no answer can be expected before `limit`. Who asked all the same would get none, and
     /// leave as little time to the next.
-    pub(crate) fn is_too_late(&self, clock: Clock, limit: Moment) -> bool {
+    pub(crate) fn is_too_late(&self, clock: Clock, limit: Timestamp) -> bool {
         match *self.place.line.word() {
-            Word::Answered(at, took) if limit != Moment::NEVER => {
+            Word::Answered(at, took) if limit != Timestamp::NEVER => {
                 let now = clock.now();
                 now.since(at) < SILENCE && limit.since(now) < took
             }
@@ -284,7 +287,7 @@ impl Turn {
     }
 
     /// The store is about to be asked: whatever was announced until now is over.
-    pub(crate) fn asks(&mut self, now: Moment) {
+    pub(crate) fn asks(&mut self, now: Timestamp) {
         let heard = match *self.place.line.word() {
             Word::Answered(at, took) => Some((at, took)),
             _ => None,
@@ -298,13 +301,13 @@ impl Turn {
     }
 
     /// The store gave a definite answer.
-    pub(crate) fn answered(&self, asked: Moment, now: Moment) {
+    pub(crate) fn answered(&self, asked: Timestamp, now: Timestamp) {
         self.tell(Word::Answered(now, now.since(asked)));
     }
 
     /// Whether the store was only asked too late, and had answered just before. Then those behind
     /// know that it takes longer.
-    pub(crate) fn was_late(&mut self, asked: Moment, now: Moment) -> bool {
+    pub(crate) fn was_late(&mut self, asked: Timestamp, now: Timestamp) -> bool {
         let heard = self.seat().and_then(|seat| seat.heard);
         let heard = heard.filter(|_| now.since(asked) < SILENCE);
         if let Some((at, took)) = heard {

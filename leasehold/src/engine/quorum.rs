@@ -119,10 +119,10 @@ impl Quorum {
     }
 
     #[cfg(feature = "test-util")]
-    pub(crate) fn deadline(&self) -> crate::model::Moment {
+    pub(crate) fn deadline(&self) -> crate::model::Timestamp {
         let holds = self.lock();
         let deadlines = holds.iter().map(|hold| hold.deadline());
-        reached(self.need, deadlines).unwrap_or(crate::model::Moment::NEVER)
+        reached(self.need, deadlines).unwrap_or(crate::model::Timestamp::NEVER)
     }
 
     /// Why too many were lost, if they were.

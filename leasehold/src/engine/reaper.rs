@@ -11,7 +11,7 @@ use tracing::{Instrument, Span};
 use super::release::Retry;
 use super::{Claim, Hold, Shared, Tenure};
 use crate::error::Error;
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::{Boxed, Outcome};
 use crate::sync::task::{self, JoinSet};
 
@@ -289,7 +289,7 @@ async fn step(shared: &Shared, tenure: &Tenure, ttl: Duration) -> bool {
 /// Frees whatever there may be of a claim.
 async fn free(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
     let mut paid = release(shared, claim, ttl).await;
-    if claim.flight.unanswered().is_some() {
+    if claim.in_flight.unanswered().is_some() {
         paid |= exorcise(shared, claim, ttl).await;
     }
     claim.settle();
@@ -303,13 +303,13 @@ async fn release(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
     loop {
         let error = match claim.release(&shared.store, end).await {
             Outcome::Done(_) => return true,
-            Outcome::Refused(Error::Closed(_)) => return false,
-            Outcome::Refused(error) if !error.is_retryable() => {
+            Outcome::NotExecuted(Error::Closed(_)) => return false,
+            Outcome::NotExecuted(error) if !error.is_retryable() => {
                 tracing::warn!(lock = claim.name.as_str(), %error,
                     "release rejected; the lock may stay held until its lease expires");
                 return false;
             }
-            Outcome::Refused(error) | Outcome::Unknown(error) => error,
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
         };
         if retry.pause(shared.clock, end, error).await.is_err() {
             return false;
@@ -329,7 +329,7 @@ async fn exorcise(shared: &Shared, claim: &Claim, ttl: Duration) -> bool {
         begun.after((second * 3).min(ttl / 2)),
     ] {
         shared.clock.sleep_until(moment).await;
-        let until: Moment = shared.clock.now().after(shared.limits.call);
+        let until: Timestamp = shared.clock.now().after(shared.limits.call);
         let outcome = claim.release(&shared.store, until).await;
         answered = matches!(outcome, Outcome::Done(_));
     }

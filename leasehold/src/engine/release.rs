@@ -11,12 +11,12 @@ use tracing::{Instrument, Span};
 use super::chance::jitter;
 use super::{Core, Hold, Shared};
 use crate::error::{Error, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::model::lease::NOT_IN_STORE;
 use crate::op::Operation;
 use crate::op::mutex::Released;
 use crate::planted::{Fault, planted};
-use crate::store::{Boxed, Clock, Flight, Outcome};
+use crate::store::{Boxed, Clock, InFlight, Outcome};
 
 /// The first pause after a failure; doubled up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -45,7 +45,12 @@ impl Retry {
     }
 
     /// Pauses, or gives up with the error if there is no time for another try.
-    pub(crate) async fn pause(&mut self, clock: Clock, until: Moment, error: Error) -> Result<()> {
+    pub(crate) async fn pause(
+        &mut self,
+        clock: Clock,
+        until: Timestamp,
+        error: Error,
+    ) -> Result<()> {
         self.silence |= error.outcome_is_unknown();
         // Whoever lost the same connection must not come back all at once.
         let again = clock.now().after(self.pause / 2 + jitter(self.pause / 2));
@@ -65,15 +70,15 @@ impl Retry {
 impl Shared {
     /// Repeats an operation until it is answered, or `until`. One that must not run twice is
     /// repeated only while it certainly did not run.
-    pub(crate) async fn repeat<O: Operation>(&self, op: &O, until: Moment) -> Result<O::Reply> {
-        let flight = Flight::default();
+    pub(crate) async fn repeat<O: Operation>(&self, op: &O, until: Timestamp) -> Result<O::Reply> {
+        let in_flight = InFlight::default();
         let mut retry = Retry::default();
         loop {
-            let error = match self.store.run(op, &flight, until).await {
+            let error = match self.store.run(op, &in_flight, until).await {
                 Outcome::Done(reply) => return Ok(reply),
-                Outcome::Refused(error) if !error.is_retryable() => return Err(error),
-                Outcome::Unknown(error) if !O::REPEATABLE => return Err(error),
-                Outcome::Refused(error) | Outcome::Unknown(error) => error,
+                Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
+                Outcome::Unknown(error) if !O::IDEMPOTENT => return Err(error),
+                Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
             };
             retry.pause(self.clock, until, error).await?;
         }
@@ -83,7 +88,7 @@ impl Shared {
 /// One release, as far as it has got.
 pub(crate) struct Release {
     /// How long to go on trying.
-    until: Moment,
+    until: Timestamp,
     /// None before the first try.
     span: Span,
     /// It was sent before, and has no answer.
@@ -140,7 +145,7 @@ impl Core {
         let result = self.shared.life.while_open(giving).await;
         span.in_scope(|| self.shared.gave_back(&hold, &result, &span));
         if matches!(result, Ok(()) | Err(Error::Lost(_)))
-            && hold.claim.flight.unanswered().is_none()
+            && hold.claim.in_flight.unanswered().is_none()
         {
             hold.claim.settle();
             owed.settled();
@@ -189,8 +194,8 @@ impl Shared {
             let in_time = self.clock.now() < deadline;
             let end = if in_time { until.min(deadline) } else { until };
             let error = match hold.claim.release(&self.store, end).await {
-                Outcome::Done(Released::Freed { announced }) => {
-                    hold.claim.freed(announced);
+                Outcome::Done(Released::Freed { published }) => {
+                    hold.claim.freed(published);
                     return Ok(());
                 }
                 // The first try may have freed it, and it was sent while the lease was valid.
@@ -198,8 +203,8 @@ impl Shared {
                 Outcome::Done(Released::Gone | Released::StillHeld) => {
                     return Err(Error::Lost(NOT_IN_STORE));
                 }
-                Outcome::Refused(error) if !error.is_retryable() => return Err(error),
-                Outcome::Refused(error) => error,
+                Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
+                Outcome::NotExecuted(error) => error,
                 Outcome::Unknown(error) => {
                     release.may_be_free |= in_time;
                     error

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Core, Kind};
-use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Stay};
+use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, WaiterTtl};
 
 /// What is asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Request {
     /// who waits has room for it.
     pub(crate) polls: Option<Box<Backoff>>,
     /// How long a place in a queue at the store outlives a sign of life.
-    pub(crate) place: Stay,
+    pub(crate) place: WaiterTtl,
     /// Who may enter again what it holds; nobody, if none.
     pub(crate) owner: Option<Owner>,
     /// A write hold that is to become this read hold. Boxed, since most requests have none.

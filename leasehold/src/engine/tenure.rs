@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::{Core, Hold, Kind, Shared};
 use crate::error::{Error, Result};
 use crate::model::lease::NOT_IN_STORE;
-use crate::model::{HoldId, LeaseTerm, Moment, Name, Owner};
+use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
 use crate::op::mutex::{Acquired, Released};
 use crate::op::renew::Renewal;
 use crate::planted::{Fault, planted};
@@ -135,9 +135,9 @@ impl Post {
     pub(crate) async fn opening(
         &self,
         clock: Clock,
-        until: Moment,
+        until: Timestamp,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>> {
-        let opening = clock.limit(until, self.opening.lock()).await;
+        let opening = clock.timeout_at(until, self.opening.lock()).await;
         opening.ok_or_else(unanswered)
     }
 
@@ -218,7 +218,7 @@ impl Tenure {
     }
 
     /// Reads the count anew after a step of unknown outcome. False if the hold is gone.
-    async fn look(&self, shared: &Shared, steps: &mut Steps, until: Moment) -> Outcome<bool> {
+    async fn look(&self, shared: &Shared, steps: &mut Steps, until: Timestamp) -> Outcome<bool> {
         if !steps.doubt {
             return Outcome::Done(true);
         }
@@ -231,15 +231,15 @@ impl Tenure {
                 (steps.count, steps.doubt) = (count, false);
                 Outcome::Done(true)
             }
-            Outcome::Refused(error) => Outcome::Refused(error),
+            Outcome::NotExecuted(error) => Outcome::NotExecuted(error),
             Outcome::Unknown(error) => Outcome::Unknown(error),
         }
     }
 
     /// One step up, or an entry that the count has already. False if the hold is gone.
-    async fn rise(&self, shared: &Shared, term: LeaseTerm, until: Moment) -> Outcome<bool> {
-        let Some(mut steps) = shared.clock.limit(until, self.steps.lock()).await else {
-            return Outcome::Refused(unanswered());
+    async fn rise(&self, shared: &Shared, term: LeaseTerm, until: Timestamp) -> Outcome<bool> {
+        let Some(mut steps) = shared.clock.timeout_at(until, self.steps.lock()).await else {
+            return Outcome::NotExecuted(unanswered());
         };
         for _ in 0..TRIES {
             match self.look(shared, &mut steps, until).await {
@@ -270,40 +270,42 @@ impl Tenure {
                 }
                 // Another count, or no hold.
                 Outcome::Done(false) => {}
-                Outcome::Refused(error) => {
-                    steps.doubt = self.hold.claim.flight.unanswered().is_some();
-                    return Outcome::Refused(error);
+                Outcome::NotExecuted(error) => {
+                    steps.doubt = self.hold.claim.in_flight.unanswered().is_some();
+                    return Outcome::NotExecuted(error);
                 }
                 Outcome::Unknown(error) => return Outcome::Unknown(error),
             }
         }
-        Outcome::Refused(unsteady())
+        Outcome::NotExecuted(unsteady())
     }
 
     /// Asks whether the hold is there, and raises its TTL. Unlike a step to 1 this makes none.
-    async fn confirm(&self, shared: &Shared, term: LeaseTerm, until: Moment) -> Outcome<bool> {
+    async fn confirm(&self, shared: &Shared, term: LeaseTerm, until: Timestamp) -> Outcome<bool> {
         let claim = &self.hold.claim;
         let batch = vec![Renewal {
             name: claim.name.clone(),
             hold: claim.id.clone(),
             ttl: Some(term.ttl()),
         }];
-        let held = claim.kind.renew(&shared.store, batch, &claim.flight, until);
+        let held = claim
+            .kind
+            .renew(&shared.store, batch, &claim.in_flight, until);
         let held = held.await;
         held.map(|held| held == [true])
     }
 
     /// Steps down to what the stakes need, if anybody is in. The last one frees the lock itself.
-    async fn settle(&self, shared: &Shared, until: Moment) -> Outcome<()> {
-        let Some(mut steps) = shared.clock.limit(until, self.steps.lock()).await else {
-            return Outcome::Refused(unanswered());
+    async fn settle(&self, shared: &Shared, until: Timestamp) -> Outcome<()> {
+        let Some(mut steps) = shared.clock.timeout_at(until, self.steps.lock()).await else {
+            return Outcome::NotExecuted(unanswered());
         };
         let mut surprises = 0;
         while self.is_open() {
             match self.look(shared, &mut steps, until).await {
                 Outcome::Done(true) => {}
                 Outcome::Done(false) => break,
-                Outcome::Refused(error) => return Outcome::Refused(error),
+                Outcome::NotExecuted(error) => return Outcome::NotExecuted(error),
                 Outcome::Unknown(error) => return Outcome::Unknown(error),
             }
             // Never to 0: that frees, and is not done by steps.
@@ -324,12 +326,12 @@ impl Tenure {
                 Outcome::Done(Released::Gone | Released::Freed { .. }) => {
                     surprises += 1;
                     if surprises >= TRIES {
-                        return Outcome::Refused(unsteady());
+                        return Outcome::NotExecuted(unsteady());
                     }
                 }
-                Outcome::Refused(error) => {
-                    steps.doubt = claim.flight.unanswered().is_some();
-                    return Outcome::Refused(error);
+                Outcome::NotExecuted(error) => {
+                    steps.doubt = claim.in_flight.unanswered().is_some();
+                    return Outcome::NotExecuted(error);
                 }
                 Outcome::Unknown(error) => return Outcome::Unknown(error),
             }
@@ -338,24 +340,24 @@ impl Tenure {
     }
 
     /// As [`Tenure::settle`], again and again until it is answered, or `until`.
-    pub(crate) async fn pay(&self, shared: &Shared, until: Moment) -> Result<()> {
+    pub(crate) async fn pay(&self, shared: &Shared, until: Timestamp) -> Result<()> {
         let mut retry = super::release::Retry::default();
         loop {
             let error = match self.settle(shared, until).await {
                 Outcome::Done(()) => return Ok(()),
-                Outcome::Refused(error) if !error.is_retryable() => return Err(error),
-                Outcome::Refused(error) | Outcome::Unknown(error) => error,
+                Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
+                Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
             };
             retry.pause(shared.clock, until, error).await?;
         }
     }
 
     /// Reads the count again if a delayed request on an earlier connection may have changed it.
-    pub(crate) async fn exorcise(&self, shared: &Shared, until: Moment) -> Result<()> {
-        if self.hold.claim.flight.unanswered().is_none() {
+    pub(crate) async fn exorcise(&self, shared: &Shared, until: Timestamp) -> Result<()> {
+        if self.hold.claim.in_flight.unanswered().is_none() {
             return Ok(());
         }
-        if let Some(mut steps) = shared.clock.limit(until, self.steps.lock()).await {
+        if let Some(mut steps) = shared.clock.timeout_at(until, self.steps.lock()).await {
             steps.doubt = true;
         }
         self.pay(shared, until).await
@@ -373,7 +375,7 @@ impl Stake {
     }
 
     /// Enters. False if the hold is gone.
-    pub(crate) async fn rise(&self, term: LeaseTerm, until: Moment) -> Outcome<bool> {
+    pub(crate) async fn rise(&self, term: LeaseTerm, until: Timestamp) -> Outcome<bool> {
         match &self.tenure {
             Some(tenure) => tenure.rise(&self.core.shared, term, until).await,
             None => Outcome::Done(false),
@@ -406,7 +408,7 @@ impl Stake {
             .life
             .while_open(tenure.pay(&core.shared, core.call_limit()));
         paid.await?;
-        if hold.claim.flight.unanswered().is_none() {
+        if hold.claim.in_flight.unanswered().is_none() {
             owed.settled();
         }
         lost()

@@ -12,10 +12,10 @@ use tracing::{Instrument, Span};
 use super::{Hold, Kind, Shared, presence};
 use crate::error::Error;
 use crate::model::lease::MISSING_AT_RENEWAL;
-use crate::model::{Moment, Ttl};
+use crate::model::{Timestamp, Ttl};
 use crate::op::renew::Renewal;
 use crate::planted::{Fault, planted};
-use crate::store::{Flight, Outcome};
+use crate::store::{InFlight, Outcome};
 use crate::sync::task::{self, JoinSet};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -33,20 +33,20 @@ pub(crate) struct Watchdog {
 
 #[derive(Debug)]
 struct Schedule {
-    due: BTreeMap<(Moment, Key), Arc<Hold>>,
+    due: BTreeMap<(Timestamp, Key), Arc<Hold>>,
     /// Every watched hold with its key in `due`; no key while a batch with it is out.
-    watched: BTreeMap<Key, (Arc<Hold>, Option<Moment>)>,
+    watched: BTreeMap<Key, (Arc<Hold>, Option<Timestamp>)>,
     /// None while nothing is watched.
     held: Option<Held>,
     /// When the task looks next. It is woken only for what comes sooner, so that a lock which is
     /// given back at once does not cost a change of tasks.
-    alarm: Moment,
+    alarm: Timestamp,
 }
 
 /// A time in which something was watched at every moment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Held {
-    pub(super) since: Moment,
+    pub(super) since: Timestamp,
     /// The longest lease of all that were watched.
     pub(super) longest: Ttl,
 }
@@ -57,7 +57,7 @@ impl Default for Schedule {
             due: BTreeMap::new(),
             watched: BTreeMap::new(),
             held: None,
-            alarm: Moment::NEVER,
+            alarm: Timestamp::NEVER,
         }
     }
 }
@@ -72,7 +72,7 @@ fn key(hold: &Hold) -> Key {
 
 impl Shared {
     /// Watches a hold from `now` until [`Watchdog::forget`] or its loss.
-    pub(crate) fn watch(&self, hold: &Arc<Hold>, now: Moment) {
+    pub(crate) fn watch(&self, hold: &Arc<Hold>, now: Timestamp) {
         let mut schedule = self.watchdog.lock();
         schedule.put(hold, now);
         self.wake_for(schedule, now);
@@ -101,7 +101,7 @@ impl Shared {
     }
 
     /// Wakes the watchdog's task if it would sleep too long.
-    fn wake_for(&self, mut schedule: MutexGuard<'_, Schedule>, now: Moment) {
+    fn wake_for(&self, mut schedule: MutexGuard<'_, Schedule>, now: Timestamp) {
         let next = schedule.next().min(self.presence.due(schedule.held, now));
         if next < schedule.alarm {
             schedule.alarm = next;
@@ -147,7 +147,7 @@ impl Watchdog {
 }
 
 impl Schedule {
-    fn put(&mut self, hold: &Arc<Hold>, now: Moment) {
+    fn put(&mut self, hold: &Arc<Hold>, now: Timestamp) {
         let (key, at, longest) = (key(hold), hold.due(), hold.longest());
         let since = now;
         let held = self.held.get_or_insert(Held { since, longest });
@@ -169,7 +169,7 @@ impl Schedule {
     }
 
     /// Puts a hold back after a batch, unless it was forgotten meanwhile.
-    fn put_back(&mut self, hold: &Arc<Hold>, now: Moment) {
+    fn put_back(&mut self, hold: &Arc<Hold>, now: Timestamp) {
         if self.watched.contains_key(&key(hold)) {
             self.put(hold, now);
         }
@@ -179,7 +179,7 @@ impl Schedule {
     ///
     /// An alarm that is ahead stays, although its hold may be gone: else each lock that is taken
     /// and given back would have to set it, which wakes the watchdog.
-    fn set_alarm(&mut self, now: Moment, also: Moment) -> Moment {
+    fn set_alarm(&mut self, now: Timestamp, also: Timestamp) -> Timestamp {
         let next = self.next().min(also);
         self.alarm = match self.alarm > now {
             true => next.min(self.alarm),
@@ -188,12 +188,15 @@ impl Schedule {
         self.alarm
     }
 
-    fn next(&self) -> Moment {
-        self.due.keys().next().map_or(Moment::NEVER, |(at, _)| *at)
+    fn next(&self) -> Timestamp {
+        self.due
+            .keys()
+            .next()
+            .map_or(Timestamp::NEVER, |(at, _)| *at)
     }
 
     /// Takes what is due at `now`, and what may as well go along.
-    fn take(&mut self, now: Moment) -> Vec<Arc<Hold>> {
+    fn take(&mut self, now: Timestamp) -> Vec<Arc<Hold>> {
         let along = |hold: &Hold| ALONG.min(hold.term().ttl().period() / 2);
         let upto = (now.after(ALONG), Key::MAX);
         let ready = self
@@ -234,13 +237,13 @@ async fn watch(ended: Ended) {
             }
             let introduce = match introducing.is_empty() {
                 true => introduce,
-                false => Moment::NEVER,
+                false => Timestamp::NEVER,
             };
             schedule.set_alarm(now, introduce)
         };
         tokio::select! {
             _ = shared.life.ended() => return,
-            () = shared.clock.sleep_until(next), if next < Moment::NEVER => {}
+            () = shared.clock.sleep_until(next), if next < Timestamp::NEVER => {}
             () = shared.watchdog.sooner.notified() => {}
             Some(_) = batches.join_next() => {}
             Some(_) = introducing.join_next() => {}
@@ -387,8 +390,8 @@ async fn send_batch(shared: &Shared, kind: Kind, holds: &[Arc<Hold>]) -> Result<
     };
     let until = holds.iter().zip(&ttls).map(patience).min();
     let until = until.unwrap_or(asked);
-    let flight = Flight::default();
-    let outcome = kind.renew(&shared.store, renewals, &flight, until).await;
+    let in_flight = InFlight::default();
+    let outcome = kind.renew(&shared.store, renewals, &in_flight, until).await;
     let (error, rejected) = match outcome {
         Outcome::Done(held) if held.len() == holds.len() => {
             for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
@@ -408,7 +411,7 @@ async fn send_batch(shared: &Shared, kind: Kind, holds: &[Arc<Hold>]) -> Result<
             Error::protocol("the renewal reply does not have one result per lock"),
             false,
         ),
-        Outcome::Refused(error)
+        Outcome::NotExecuted(error)
         | Outcome::Unknown(error @ Error::Unavailable { source: None, .. }) => {
             (error, shared.clock.is_before(until))
         }
@@ -434,13 +437,16 @@ mod tests {
 
     #[test]
     fn an_alarm_that_is_ahead_stays_and_one_that_rang_is_gone() {
-        let at = |seconds| Moment::from_origin(Duration::from_secs(seconds));
+        let at = |seconds| Timestamp::from_origin(Duration::from_secs(seconds));
         let mut schedule = Schedule {
             alarm: at(10),
             ..Schedule::default()
         };
-        assert_eq!(schedule.set_alarm(at(1), Moment::NEVER), at(10));
+        assert_eq!(schedule.set_alarm(at(1), Timestamp::NEVER), at(10));
         assert_eq!(schedule.set_alarm(at(2), at(5)), at(5));
-        assert_eq!(schedule.set_alarm(at(5), Moment::NEVER), Moment::NEVER);
+        assert_eq!(
+            schedule.set_alarm(at(5), Timestamp::NEVER),
+            Timestamp::NEVER
+        );
     }
 }

@@ -13,7 +13,7 @@ use super::Lease;
 use crate::engine::{Core, Grant, Hold, Kind, Patience, Request, Stake};
 use crate::error::{Error, Result};
 use crate::model::lease::NOT_IN_STORE;
-use crate::model::{HoldId, LeaseTerm, Stay, Token, Ttl};
+use crate::model::{HoldId, LeaseTerm, Token, Ttl, WaiterTtl};
 use crate::op::renew::Renewal;
 
 /// A [`Guard`] that releases a [`Mutex`](crate::Mutex) when dropped.
@@ -493,7 +493,7 @@ impl WriteGuard {
             },
             polls: None,
             owner,
-            place: Stay::new(Duration::from_secs(5))?, // which no reader takes
+            place: WaiterTtl::new(Duration::from_secs(5))?, // which no reader takes
             along: vec![],
             downgrades: Some(Box::new(hold.claim.id.clone())),
         };

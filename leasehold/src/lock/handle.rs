@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::engine::{Core, Grant, Kind, Patience, Request};
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm, Name, Owner, Stay, Ttl};
+use crate::model::{Backoff, LeaseTerm, Name, Owner, Ttl, WaiterTtl};
 use crate::op::count::REMEMBERED;
 
 /// A client, a name, and how the lock is to be taken.
@@ -170,7 +170,7 @@ impl Handle {
             along: vec![],
             term,
             polls: self.polls.clone(),
-            place: Stay::new(self.place)?,
+            place: WaiterTtl::new(self.place)?,
             owner: self.owner.clone(),
             downgrades: None,
         })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::handle::Handle;
 use crate::engine::{Core, Kind, Patience};
 use crate::error::{Error, Result};
-use crate::op::count::{Once, Put, Read, Wanted};
+use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
 use crate::op::counter::read_whole;
 use crate::op::latch::{CHANGED, CountDown};
 
@@ -167,7 +167,7 @@ impl Latch {
     #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
         let (core, name) = (&self.handle.core, self.handle.key()?);
-        let once = Once::new(&name, &core.fresh_hold());
+        let once = IdempotencyKey::new(&name, &core.fresh_hold());
         core.order(CountDown { name, once }).await.map(drop)
     }
 
@@ -198,7 +198,7 @@ impl Latch {
     async fn put(&self, wanted: Wanted) -> Result<Option<i64>> {
         let (core, name) = (&self.handle.core, self.handle.key()?);
         let op = Put {
-            once: Once::new(&name, &core.fresh_hold()),
+            once: IdempotencyKey::new(&name, &core.fresh_hold()),
             channel: name.latch_channel(),
             payload: Some(CHANGED.to_owned()),
             name,

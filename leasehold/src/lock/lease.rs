@@ -58,7 +58,7 @@ impl Lease {
     }
 
     #[cfg(feature = "test-util")]
-    pub(crate) fn deadline(&self) -> crate::model::Moment {
+    pub(crate) fn deadline(&self) -> crate::model::Timestamp {
         ask!(self, holds => holds.deadline())
     }
 

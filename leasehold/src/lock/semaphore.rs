@@ -8,7 +8,7 @@ use super::handle::Handle;
 use crate::engine::{Core, Kind, Patience, Permits};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
-use crate::op::count::{Once, Put, Read, Wanted};
+use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
 use crate::op::counter::read_whole;
 use crate::op::semaphore::Add;
 
@@ -336,7 +336,7 @@ impl Semaphore {
 
     async fn add(&self, permits: i64, if_exists: bool) -> Result<bool> {
         let (core, name) = (&self.handle.core, self.handle.key()?);
-        let once = Once::new(&name, &core.fresh_hold());
+        let once = IdempotencyKey::new(&name, &core.fresh_hold());
         let op = Add {
             name,
             once,
@@ -355,7 +355,7 @@ impl Semaphore {
     async fn put(&self, wanted: Wanted, said: Option<i64>) -> Result<Option<i64>> {
         let (core, name) = (&self.handle.core, self.handle.key()?);
         let op = Put {
-            once: Once::new(&name, &core.fresh_hold()),
+            once: IdempotencyKey::new(&name, &core.fresh_hold()),
             channel: name.semaphore_channel(),
             payload: said.map(|permits| permits.to_string()),
             name,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Moment, Ttl};
+use super::{Timestamp, Ttl};
 
 /// The state of a lock's lease, as known to the client that acquired it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,12 +75,12 @@ pub(crate) const CLIENT_CLOSED: &str = "the client was closed";
 #[derive(Clone, Debug)]
 pub(crate) struct Tracker {
     term: LeaseTerm,
-    taken: Moment,
-    deadline: Moment,
+    taken: Timestamp,
+    deadline: Timestamp,
     /// When the store was last asked and said held.
-    confirmed: Moment,
+    confirmed: Timestamp,
     /// When its state was last put in doubt, if no answer to a later question has come since.
-    doubted: Option<Moment>,
+    doubted: Option<Timestamp>,
     /// How it ended; the first end stays.
     ended: Option<End>,
 }
@@ -106,7 +106,7 @@ impl End {
 
 impl Tracker {
     /// A lease that the store granted; `asked` is the moment before the request was made.
-    pub(crate) fn granted(term: LeaseTerm, asked: Moment) -> Self {
+    pub(crate) fn granted(term: LeaseTerm, asked: Timestamp) -> Self {
         Self {
             term,
             taken: asked,
@@ -118,7 +118,7 @@ impl Tracker {
     }
 
     /// How the hold ended, if it did by `now`. Latches the loss of a lease that ran out.
-    pub(crate) fn ended(&mut self, now: Moment) -> Option<End> {
+    pub(crate) fn ended(&mut self, now: Timestamp) -> Option<End> {
         if self.ended.is_none() && now >= self.deadline {
             self.ended = Some(End::Lost(RAN_OUT));
         }
@@ -126,7 +126,7 @@ impl Tracker {
     }
 
     /// The state at `now`.
-    pub(crate) fn state(&mut self, now: Moment) -> LeaseState {
+    pub(crate) fn state(&mut self, now: Timestamp) -> LeaseState {
         match self.ended(now) {
             Some(End::Lost(_)) => LeaseState::Lost,
             Some(End::Released) => LeaseState::Released,
@@ -138,7 +138,7 @@ impl Tracker {
     /// The store said held, and set the TTL to `ttl` from a request made at `asked`.
     ///
     /// An answer that comes after the deadline revives nothing.
-    pub(crate) fn renewed(&mut self, asked: Moment, ttl: Ttl, now: Moment) {
+    pub(crate) fn renewed(&mut self, asked: Timestamp, ttl: Ttl, now: Timestamp) {
         if self.ended(now).is_none() {
             self.deadline = self.deadline.max(asked.after(ttl.validity()));
             self.held(asked, now);
@@ -146,7 +146,7 @@ impl Tracker {
     }
 
     /// The store said held; the TTL is as it was.
-    pub(crate) fn held(&mut self, asked: Moment, now: Moment) {
+    pub(crate) fn held(&mut self, asked: Timestamp, now: Timestamp) {
         if self.ended(now).is_none() {
             self.confirmed = self.confirmed.max(asked);
             self.doubted = self.doubted.filter(|&doubted| asked < doubted);
@@ -154,7 +154,7 @@ impl Tracker {
     }
 
     /// Somebody entered again under `term`.
-    pub(crate) fn entered(&mut self, term: LeaseTerm, asked: Moment, now: Moment) {
+    pub(crate) fn entered(&mut self, term: LeaseTerm, asked: Timestamp, now: Timestamp) {
         if self.ended(now).is_none() {
             self.term = self.term.joined(term);
             self.renewed(asked, term.ttl(), now);
@@ -168,7 +168,7 @@ impl Tracker {
     /// An answer is missing, or what answered may have forgotten.
     ///
     /// An answer to what was asked before `now` may be the old one's, and ends no doubt.
-    pub(crate) fn doubt(&mut self, now: Moment) {
+    pub(crate) fn doubt(&mut self, now: Timestamp) {
         self.doubted = Some(now);
     }
 
@@ -177,18 +177,18 @@ impl Tracker {
     }
 
     /// The hold is over. That it is gone after it was given back is no loss.
-    pub(crate) fn end(&mut self, end: End, now: Moment) {
+    pub(crate) fn end(&mut self, end: End, now: Timestamp) {
         if self.ended(now).is_none() {
             self.ended = Some(end);
         }
     }
 
-    pub(crate) fn deadline(&self) -> Moment {
+    pub(crate) fn deadline(&self) -> Timestamp {
         self.deadline
     }
 
     /// Whether the lease is still to be renewed at `now`.
-    pub(crate) fn renews(&self, now: Moment) -> bool {
+    pub(crate) fn renews(&self, now: Timestamp) -> bool {
         match self.term {
             LeaseTerm::Fixed(_) => false,
             LeaseTerm::Renewed { max_hold, .. } => {
@@ -199,11 +199,11 @@ impl Tracker {
 
     /// When the store is to be asked next: a third of the TTL after the last definite answer, or
     /// `rest` if that is less.
-    pub(crate) fn due(&self, rest: Duration) -> Moment {
+    pub(crate) fn due(&self, rest: Duration) -> Timestamp {
         self.confirmed.after(self.check_period().min(rest))
     }
 
-    fn overdue(&self) -> Moment {
+    fn overdue(&self) -> Timestamp {
         self.confirmed.after(self.check_period() * 3 / 2)
     }
 
@@ -225,8 +225,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn at(seconds: u32) -> Moment {
-        Moment::from_origin(SECOND * seconds)
+    fn at(seconds: u32) -> Timestamp {
+        Timestamp::from_origin(SECOND * seconds)
     }
 
     fn renewed() -> Tracker {

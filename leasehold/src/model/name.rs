@@ -112,7 +112,7 @@ impl Name {
 
     /// Whether a channel has another slot than the lock that it is of: that of a latch whose name
     /// has braces of its own.
-    pub(crate) fn is_astray(channel: &str) -> bool {
+    pub(crate) fn is_cross_slot(channel: &str) -> bool {
         let name = channel.strip_prefix(LATCH);
         name.is_some_and(|name| name.contains('{'))
     }
@@ -179,9 +179,9 @@ mod tests {
             tagged.latch_channel(),
             "redisson_countdownlatch__channel__{app:{u1}:lock}"
         );
-        assert!(Name::is_astray(&tagged.latch_channel()));
-        assert!(!Name::is_astray(&tagged.mutex_channel()));
-        assert!(!Name::is_astray(&plain.latch_channel()));
+        assert!(Name::is_cross_slot(&tagged.latch_channel()));
+        assert!(!Name::is_cross_slot(&tagged.mutex_channel()));
+        assert!(!Name::is_cross_slot(&plain.latch_channel()));
         assert_eq!(tagged.permits_key(), "app:{u1}:lock:timeout");
         assert_eq!(tagged.read_holds(), "app:{u1}:lock:");
         assert_eq!(tagged.tag(), "u1");

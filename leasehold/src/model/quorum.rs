@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Moment;
+use super::Timestamp;
 use crate::planted::{Fault, planted};
 
 /// How many of `size` are needed, so that two groups of so many always have one in common.
@@ -52,17 +52,17 @@ pub(crate) fn may_join(need: usize, lasting: usize) -> bool {
 
 /// Where a store's memory begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Origin {
+pub(crate) struct ServerEpoch {
     /// Since when it has surely forgotten nothing; none if it never does.
-    pub(crate) since: Option<Moment>,
+    pub(crate) since: Option<Timestamp>,
     /// Which store it is, where that is known.
     pub(crate) store: Option<u64>,
 }
 
-impl Origin {
+impl ServerEpoch {
     /// How long it may still have forgotten what somebody holds, if nobody holds anything for
     /// longer than `longest` without asking again.
-    pub(crate) fn doubtful(&self, now: Moment, longest: Duration) -> Duration {
+    pub(crate) fn doubtful(&self, now: Timestamp, longest: Duration) -> Duration {
         let since = self.since.filter(|_| !planted(Fault::ForgetfulVote));
         since.map_or(Duration::ZERO, |since| since.after(longest).since(now))
     }
@@ -113,13 +113,13 @@ mod tests {
     #[test]
     fn a_young_store_is_in_doubt_for_the_longest_lease() {
         let second = Duration::from_secs(1);
-        let at = |seconds| Moment::from_origin(second * seconds);
+        let at = |seconds| Timestamp::from_origin(second * seconds);
         let since = Some(at(100));
-        let young = Origin { since, store: None };
+        let young = ServerEpoch { since, store: None };
         assert_eq!(young.doubtful(at(110), second * 30), second * 20);
         assert_eq!(young.doubtful(at(130), second * 30), Duration::ZERO);
         assert_eq!(
-            Origin::default().doubtful(at(0), second * 30),
+            ServerEpoch::default().doubtful(at(0), second * 30),
             Duration::ZERO
         );
     }

@@ -8,9 +8,9 @@ use crate::error::{Error, Result};
 /// How long a place in a queue at the store outlives a sign of life. As small as can be, since
 /// every task that waits has it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Stay(NonZeroU32);
+pub(crate) struct WaiterTtl(NonZeroU32);
 
-impl Stay {
+impl WaiterTtl {
     /// Below this a sign of life every third of it could not be in time.
     const SHORTEST: Duration = Duration::from_millis(150);
     const LONGEST: Duration = Duration::from_secs(3600);

@@ -6,9 +6,9 @@ use std::time::Duration;
 ///
 /// Moments of two stores must not be compared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Moment(Duration);
+pub(crate) struct Timestamp(Duration);
 
-impl Moment {
+impl Timestamp {
     /// Later than every moment that a clock can tell.
     pub(crate) const NEVER: Self = Self(Duration::MAX);
 
@@ -47,7 +47,7 @@ pub(crate) struct Now {
 
 impl Now {
     /// A moment on the store's clock, and the time since the Unix epoch then.
-    pub(crate) fn new(now: Moment, epoch: Duration) -> Self {
+    pub(crate) fn new(now: Timestamp, epoch: Duration) -> Self {
         let whole = |units: u128| u64::try_from(units).unwrap_or(u64::MAX);
         Self {
             mono_ms: whole(now.since_origin().as_millis()),

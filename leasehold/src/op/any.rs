@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::check::{self, Expected};
 use super::join::joined;
+use super::keyspace::Value;
 use super::mutex::remaining;
 use super::permit::NEVER;
-use super::state::Value;
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LockKind, Name, Now};
 
@@ -258,7 +258,7 @@ impl Operation for Inspect {
         found.judge(&key.text()?)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Option<Inspected>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<Inspected>> {
         let key = self.name.as_str();
         let mut found = Found {
             pttl: state.pttl(key, now.mono_ms),

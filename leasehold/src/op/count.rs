@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::check::{self, Expected};
 use super::counter::stored_number;
 use super::join::joined;
-use super::state::Value;
-use super::{Args, Operation, Raw, Script, State};
+use super::keyspace::Value;
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -39,9 +39,9 @@ pub(super) const LOOK: Duration = Duration::from_secs(5);
 
 /// What came of one request.
 #[derive(Clone, Debug)]
-pub(crate) struct Once(String);
+pub(crate) struct IdempotencyKey(String);
 
-impl Once {
+impl IdempotencyKey {
     pub(crate) fn new(name: &Name, request: &HoldId) -> Self {
         Self(name.once_key(request))
     }
@@ -53,15 +53,15 @@ impl Once {
     /// Returns the stored result if the request has already run. `parse` validates it.
     pub(super) fn before<T>(
         &self,
-        state: &State,
+        state: &Keyspace,
         parse: fn(&str) -> Option<T>,
     ) -> Result<Option<T>> {
         state.parsed(&self.0, parse, Expected::RequestResult)
     }
 
-    pub(super) fn keep(&self, state: &mut State, reply: &str, now: Now) {
+    pub(super) fn keep(&self, state: &mut Keyspace, reply: &str, now: Now) {
         state.put_text(&self.0, reply);
-        state.prolong(&self.0, millis(), now.mono_ms);
+        state.extend_ttl(&self.0, millis(), now.mono_ms);
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn count(raw: Raw) -> Result<Option<i64>> {
 }
 
 /// The count at `key`, if there is one.
-pub(super) fn at(state: &State, key: &str) -> Result<Option<i64>> {
+pub(super) fn at(state: &Keyspace, key: &str) -> Result<Option<i64>> {
     state.parsed(key, check::integer, Expected::Integer)
 }
 
@@ -127,7 +127,7 @@ impl Operation for Read {
         text(raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         stored_number(state, self.name.as_str(), self.float)
     }
 }
@@ -136,7 +136,7 @@ impl Operation for Read {
 #[derive(Clone, Debug)]
 pub(crate) struct Put {
     pub(crate) name: Name,
-    pub(crate) once: Once,
+    pub(crate) once: IdempotencyKey,
     pub(crate) wanted: Wanted,
     pub(crate) channel: String,
     /// What is announced of a change, if anything is.
@@ -178,12 +178,12 @@ impl Operation for Put {
         count(raw)
     }
 
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
+    fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         // Draining a semaphore acquires its permits.
         matches!(self.wanted, Wanted::Changed(_))
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Option<i64>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
         if let Some(before) = self.once.before(state, previous_count)? {
             return Ok(before);
         }
@@ -195,7 +195,7 @@ impl Operation for Put {
             (Wanted::New(count, ttl), None) => {
                 state.put_text(key, &count.to_string());
                 if let Some(ttl) = ttl {
-                    state.prolong(key, ttl.as_millis(), now.mono_ms);
+                    state.extend_ttl(key, ttl.as_millis(), now.mono_ms);
                 }
             }
             (Wanted::Changed(count), Some(_)) => {

@@ -5,8 +5,8 @@
 use super::check::{self, Expected, overflow};
 use super::count::{at, text, whole};
 use super::join::joined;
-use super::state::Value;
-use super::{Args, Operation, Raw, Script, State};
+use super::keyspace::Value;
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{Name, Now};
 
@@ -40,7 +40,7 @@ pub(crate) const REPLACE: Script = Script {
 const MAX_FLOAT_LEN: usize = 1024;
 
 /// Returns the validated number at `key`, as it is written there.
-pub(super) fn stored_number(state: &State, key: &str, is_float: bool) -> Result<Option<String>> {
+pub(super) fn stored_number(state: &Keyspace, key: &str, is_float: bool) -> Result<Option<String>> {
     if is_float {
         let parse = |text: &str| float(text).is_ok().then(|| text.to_owned());
         return state.parsed(key, parse, Expected::Float);
@@ -90,7 +90,7 @@ impl Operation for Add {
     const SCRIPT: Script = ADD;
     /// The number before, if there was one.
     type Reply = Option<String>;
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str()]
@@ -104,7 +104,7 @@ impl Operation for Add {
         text(raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
         let have = at(state, key)?;
         let sum = have.unwrap_or(0).checked_add(self.number);
@@ -125,7 +125,7 @@ impl Operation for AddFloat {
     const SCRIPT: Script = ADD_FLOAT;
     /// The number before, if there was one.
     type Reply = Option<String>;
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str()]
@@ -139,7 +139,7 @@ impl Operation for AddFloat {
         text(raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
         let have = stored_number(state, key, true)?;
         let sum = read_float(have.clone())? + self.number;
@@ -179,7 +179,7 @@ impl Operation for Replace {
     const SCRIPT: Script = REPLACE;
     /// The number before, if there was one.
     type Reply = Option<String>;
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str()]
@@ -195,7 +195,7 @@ impl Operation for Replace {
         text(raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Option<String>> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
         let have = stored_number(state, key, self.float)?;
         if self.fits(have.clone())? {

@@ -8,7 +8,7 @@ use super::check;
 use super::join::joined;
 use super::mutex::{self, Acquired, Released, UNLOCKED};
 use super::queue::{Keys, Queue};
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::planted::{Fault, planted};
@@ -115,11 +115,11 @@ impl Operation for Acquire {
         }
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let hold = &self.mutex.hold;
         let mut queue = Queue::take(state, &self.keys, now)?;
         let first = queue.first();
@@ -168,11 +168,11 @@ impl Operation for Release {
         mutex::Release::parse(raw)
     }
 
-    fn denies(&self, released: &Released) -> bool {
+    fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Released> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let lock = self.keys.lock.as_str();
         // Looked at first: a key that is no lock leaves the queue as it is.
         state.hash(lock)?;
@@ -188,7 +188,7 @@ impl Operation for Release {
         };
         queue.keep(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
-        let released = self.mutex.announced(state, now, channel.clone())?;
+        let released = self.mutex.published(state, now, channel.clone())?;
         if released == Released::Gone && first.is_some() && state.value(lock).is_none() {
             // Whose turn it is may not know: the one who left may have been told.
             state.publish(channel, UNLOCKED);
@@ -208,7 +208,7 @@ impl Operation for ForceUnlock {
     /// Whether somebody held it.
     type Reply = bool;
     /// As that of a mutex.
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         self.keys.all()
@@ -222,28 +222,28 @@ impl Operation for ForceUnlock {
         mutex::ForceUnlock::parse(raw)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         state.hash(self.keys.lock.as_str())?;
         let mut queue = Queue::take(state, &self.keys, now)?;
         let first = queue.first();
         queue.keep(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
         let name = self.keys.lock.clone();
-        mutex::ForceUnlock { name }.announced(state, channel)
+        mutex::ForceUnlock { name }.published(state, channel)
     }
 }
 
 /// Says that waiters live, and puts right what is wrong with the queue. Replies whether each of
 /// them stands in it.
 #[derive(Clone, Debug)]
-pub(crate) struct Attend {
+pub(crate) struct Heartbeat {
     pub(crate) keys: Keys,
     pub(crate) holds: Vec<HoldId>,
     /// How long their places outlive this sign of life.
     pub(crate) place: Duration,
 }
 
-impl Operation for Attend {
+impl Operation for Heartbeat {
     const SCRIPT: Script = ATTEND;
     type Reply = Vec<bool>;
 
@@ -263,7 +263,7 @@ impl Operation for Attend {
         super::renew::held(raw)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Vec<bool>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let lock = &self.keys.lock;
         let free = state.hash(lock.as_str())?.is_empty();
         let mut queue = Queue::take(state, &self.keys, now)?;

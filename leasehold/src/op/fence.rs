@@ -1,7 +1,7 @@
 //! Fencing tokens: what the acquire scripts do with the key that counts them.
 
 use super::check::{Expected, integer};
-use super::{Raw, State, unexpected};
+use super::{Keyspace, Raw, unexpected};
 use crate::error::Result;
 use crate::model::{Now, Token};
 use crate::planted::{Fault, planted};
@@ -18,7 +18,7 @@ pub(crate) fn parse(raw: &Raw) -> Result<Option<Token>> {
 
 /// The token of a hold: the one that it has when it is there `again`, else a new one.
 pub(crate) fn token(
-    state: &mut State,
+    state: &mut Keyspace,
     key: Option<&str>,
     again: bool,
     now: Now,
@@ -57,7 +57,7 @@ mod tests {
     const KEY: Option<&str> = Some("token");
     const SECOND: u64 = 1_000_000;
 
-    fn mint(state: &mut State, epoch_us: u64) -> u64 {
+    fn mint(state: &mut Keyspace, epoch_us: u64) -> u64 {
         let now = Now {
             mono_ms: 0,
             epoch_ms: epoch_us / 1_000,
@@ -68,18 +68,18 @@ mod tests {
 
     #[test]
     fn tokens_rise_whether_time_passes_or_not_and_are_not_below_the_clock() {
-        let mut state = State::default();
+        let mut state = Keyspace::default();
         let first = mint(&mut state, 5 * SECOND + 7);
         assert_eq!(first, (5 << 20) + 7);
         assert_eq!(mint(&mut state, 5 * SECOND + 7), first + 1);
         assert_eq!(mint(&mut state, 4 * SECOND), first + 2);
         assert_eq!(mint(&mut state, 6 * SECOND), 6 << 20);
-        assert!(mint(&mut State::default(), 6 * SECOND + 1) > 6 << 20);
+        assert!(mint(&mut Keyspace::default(), 6 * SECOND + 1) > 6 << 20);
     }
 
     #[test]
     fn the_last_number_is_not_passed() {
-        let mut state = State::default();
+        let mut state = Keyspace::default();
         state.put_text("token", &(i64::MAX - 1).to_string());
         assert_eq!(mint(&mut state, 0), i64::MAX.unsigned_abs());
         let now = Now {

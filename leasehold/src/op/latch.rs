@@ -1,11 +1,11 @@
 //! Latches as Redisson keeps them: under the name, how many are still to count down.
 
 use super::check::{self};
-use super::count::{self, LOOK, Once, at, count, millis, previous_count, text, whole};
+use super::count::{self, IdempotencyKey, LOOK, at, count, millis, previous_count, text, whole};
 use super::join::joined;
+use super::keyspace::Value;
 use super::mutex::Acquired;
-use super::state::Value;
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::Result;
 use crate::model::{Name, Now};
 
@@ -26,9 +26,9 @@ pub(crate) const CHANGED: &str = "1";
 
 /// Looks whether a latch is open; one that is not there is.
 #[derive(Clone, Debug)]
-pub(crate) struct Look(pub(crate) Name);
+pub(crate) struct Check(pub(crate) Name);
 
-impl Operation for Look {
+impl Operation for Check {
     const SCRIPT: Script = count::READ;
     /// Held for open, which leaves nothing.
     type Reply = Acquired;
@@ -50,7 +50,7 @@ impl Operation for Look {
         })
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Acquired> {
         let text = at(state, self.0.as_str())?.map(|count| count.to_string());
         Self::parse(text.map_or(Raw::Nil, |text| Raw::Bytes(text.into())))
     }
@@ -60,7 +60,7 @@ impl Operation for Look {
 #[derive(Clone, Debug)]
 pub(crate) struct CountDown {
     pub(crate) name: Name,
-    pub(crate) once: Once,
+    pub(crate) once: IdempotencyKey,
 }
 
 impl Operation for CountDown {
@@ -82,7 +82,7 @@ impl Operation for CountDown {
         count(raw)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Option<i64>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
         if let Some(before) = self.once.before(state, previous_count)? {
             return Ok(before);
         }

@@ -1,7 +1,7 @@
 //! The protocol: what is asked of a store, and what it means.
 //!
 //! An operation is a value. It knows its script, the keys and arguments that it sends, how its
-//! reply reads, and what the script does to a [`State`]. A server runs the script; the memory and
+//! reply reads, and what the script does to a [`Keyspace`]. A server runs the script; the memory and
 //! local stores call [`Operation::apply`]. One test drives both and compares.
 
 pub(crate) mod any;
@@ -11,6 +11,7 @@ pub(crate) mod counter;
 pub(crate) mod fair;
 pub(crate) mod fence;
 mod join;
+pub(crate) mod keyspace;
 pub(crate) mod latch;
 pub(crate) mod multi;
 pub(crate) mod mutex;
@@ -23,12 +24,11 @@ pub(crate) mod renew;
 pub(crate) mod rw;
 pub(crate) mod rw_whole;
 pub(crate) mod semaphore;
-pub(crate) mod state;
 
 use crate::error::{Error, Result};
 use crate::model::{Digits, Name, Now};
 
-pub(crate) use state::State;
+pub(crate) use keyspace::Keyspace;
 
 /// One step of the protocol.
 pub(crate) trait Operation: Clone + Send + Sync + 'static {
@@ -37,7 +37,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// What the caller learns.
     type Reply: Send + 'static;
     /// Whether it may run a second time because the answer to the first is missing.
-    const REPEATABLE: bool = true;
+    const IDEMPOTENT: bool = true;
 
     /// The keys that the script touches, all in one slot.
     fn keys(&self) -> Vec<&str>;
@@ -46,15 +46,15 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// Reads the script's reply.
     fn parse(raw: Raw) -> Result<Self::Reply>;
     /// Whether somebody counts from now on on what this wrote: it has to outlast its server.
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
+    fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         false
     }
     /// Whether a hold is given up by what this says. Only a master may say so.
-    fn denies(&self, _reply: &Self::Reply) -> bool {
+    fn reports_loss(&self, _reply: &Self::Reply) -> bool {
         false
     }
     /// What the script means.
-    fn apply(&self, state: &mut State, now: Now) -> Result<Self::Reply>;
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply>;
 }
 
 /// A script's name and text.
@@ -127,7 +127,7 @@ impl<'a> Args<'a> {
     /// The same for a channel that may have another slot than the script's keys: what is announced
     /// there has to be heard everywhere.
     pub(crate) fn publish_on(&mut self, channel: &str) -> &mut Self {
-        match Name::is_astray(channel) {
+        match Name::is_cross_slot(channel) {
             true => self.text("PUBLISH"),
             false => self.publish(),
         }

@@ -3,7 +3,7 @@
 use super::check::{self, Expected};
 use super::join::joined;
 use super::mutex::{Acquired, GONE, is_mutex, remaining};
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
@@ -58,11 +58,11 @@ impl Operation for Acquire {
         }
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let (mut mine, mut first) = (0, None);
         for (number, (name, hold)) in self.wanted.iter().enumerate() {
             match state.count(name.as_str(), hold.as_str())? {
@@ -83,7 +83,7 @@ impl Operation for Acquire {
         }
         for (name, hold) in &self.wanted {
             state.set_field(name.as_str(), hold.as_str(), 1)?;
-            state.prolong(name.as_str(), self.ttl.as_millis(), now.mono_ms);
+            state.extend_ttl(name.as_str(), self.ttl.as_millis(), now.mono_ms);
         }
         Ok(Acquired::Held(None))
     }

@@ -6,7 +6,7 @@ use super::check::{self, Expected};
 use super::count::whole;
 use super::fence::{parse, token};
 use super::join::joined;
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Token, Ttl};
 use crate::planted::{Fault, planted};
@@ -108,11 +108,11 @@ impl Operation for Acquire {
         }
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
         let have = state.count(key, self.hold.as_str())?;
         let first = self.count == 1 && state.value(key).is_none();
@@ -124,7 +124,7 @@ impl Operation for Acquire {
             };
             state.set_field(key, self.hold.as_str(), count)?;
             if !planted(Fault::NoTtl) {
-                state.prolong(key, self.ttl.as_millis(), now.mono_ms);
+                state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
             }
             return Ok(Acquired::Held(token));
         }
@@ -152,7 +152,7 @@ pub(crate) struct Release {
 pub(crate) enum Released {
     /// Free; `announced` says whether the waiters could be told.
     Freed {
-        announced: bool,
+        published: bool,
     },
     StillHeld,
     /// There was no such hold.
@@ -176,8 +176,8 @@ impl Operation for Release {
 
     fn parse(raw: Raw) -> Result<Released> {
         match raw.int()? {
-            2 => Ok(Released::Freed { announced: false }),
-            1 => Ok(Released::Freed { announced: true }),
+            2 => Ok(Released::Freed { published: false }),
+            1 => Ok(Released::Freed { published: true }),
             0 => Ok(Released::StillHeld),
             GONE => Ok(Released::Gone),
             other => Err(Error::protocol(format!(
@@ -186,20 +186,20 @@ impl Operation for Release {
         }
     }
 
-    fn denies(&self, released: &Released) -> bool {
+    fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Released> {
-        self.announced(state, now, self.name.mutex_channel())
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
+        self.published(state, now, self.name.mutex_channel())
     }
 }
 
 impl Release {
     /// What the script means, with the channel on which the end is announced.
-    pub(super) fn announced(
+    pub(super) fn published(
         &self,
-        state: &mut State,
+        state: &mut Keyspace,
         now: Now,
         channel: String,
     ) -> Result<Released> {
@@ -215,12 +215,12 @@ impl Release {
         }
         if self.leave > 0 {
             state.set_field(key, self.hold.as_str(), self.leave)?;
-            state.prolong(key, self.ttl.as_millis(), now.mono_ms);
+            state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
             return Ok(Released::StillHeld);
         }
         state.remove(key);
         state.publish(channel, UNLOCKED);
-        Ok(Released::Freed { announced: true })
+        Ok(Released::Freed { published: true })
     }
 }
 
@@ -235,7 +235,7 @@ impl Operation for ForceUnlock {
     /// Whether somebody held it.
     type Reply = bool;
     /// It names no hold, so a second one might break the lock of whoever came next.
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str()]
@@ -255,14 +255,14 @@ impl Operation for ForceUnlock {
         }
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
-        self.announced(state, self.name.mutex_channel())
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
+        self.published(state, self.name.mutex_channel())
     }
 }
 
 impl ForceUnlock {
     /// What the script means, with the channel on which that is announced.
-    pub(super) fn announced(&self, state: &mut State, channel: String) -> Result<bool> {
+    pub(super) fn published(&self, state: &mut Keyspace, channel: String) -> Result<bool> {
         let key = self.name.as_str();
         let fields = state.hash(key)?;
         if fields.is_empty() {
@@ -334,7 +334,7 @@ impl Operation for Inspect {
         Ok(Inspected { pttl, fields })
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Inspected> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();
         let fields = state.hash(key)?;
         if !fields.is_empty() && !is_mutex(&fields) {

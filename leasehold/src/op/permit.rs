@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::check::{self, Expected};
 use super::join::joined;
+use super::keyspace::Value;
 use super::mutex::{Acquired, GONE, Released, remaining};
 use super::renew::{Renewal, held, prolongs};
-use super::state::Value;
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
@@ -70,7 +70,7 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn read(state: &State, keys: &Keys) -> Result<Self> {
+    pub(super) fn read(state: &Keyspace, keys: &Keys) -> Result<Self> {
         let out = state.sorted(&keys.out)?;
         let parse =
             |text: &str| check::integer(text).filter(|count| (1 - MOST..MOST).contains(count));
@@ -78,7 +78,7 @@ impl Pool {
         Ok(Self { available, out })
     }
 
-    pub(super) fn write(self, state: &mut State, keys: &Keys) {
+    pub(super) fn write(self, state: &mut Keyspace, keys: &Keys) {
         if let Some(available) = self.available {
             state.change(keys.name.as_str(), Value::Text(available.to_string()));
         }
@@ -111,7 +111,7 @@ impl Pool {
     }
 
     /// Lets the permits of a hold last until `end` at least.
-    fn prolong(&mut self, hold: &HoldId, end: i64) {
+    fn extend_ttl(&mut self, hold: &HoldId, end: i64) {
         for id in entries(hold) {
             let at = self.out.entry(id).or_insert(end);
             *at = end.max(*at);
@@ -123,7 +123,7 @@ pub(super) fn count<T>(items: impl IntoIterator<Item = T>) -> i64 {
     i64::try_from(items.into_iter().count()).unwrap_or(i64::MAX)
 }
 
-/// The permits of a hold as a [`State`] has them.
+/// The permits of a hold as a [`Keyspace`] has them.
 pub(super) fn entries(hold: &HoldId) -> impl Iterator<Item = String> {
     let ids = hold.permits().into_iter().flatten();
     ids.map(|id| format!("{id:032x}"))
@@ -146,7 +146,7 @@ fn end(ttl: Ttl, now: Now) -> i64 {
 
 /// The holds whose permits are out at the semaphore that `key` counts: the permits of one hold
 /// follow each other.
-pub(super) fn holds(state: &State, key: &str) -> Vec<HoldId> {
+pub(super) fn holds(state: &Keyspace, key: &str) -> Vec<HoldId> {
     let out = Name::new(key).and_then(|name| state.sorted(&name.permits_key()));
     let mut runs: Vec<(u128, u16)> = vec![];
     for id in out.unwrap_or_default().into_keys() {
@@ -163,7 +163,7 @@ pub(super) fn holds(state: &State, key: &str) -> Vec<HoldId> {
 }
 
 /// Gives back every permit of the semaphore that `key` counts, as no holder is left.
-pub(super) fn return_all(state: &mut State, key: &str) {
+pub(super) fn return_all(state: &mut Keyspace, key: &str) {
     let Ok(keys) = Name::new(key).map(Keys::new) else {
         return;
     };
@@ -176,7 +176,7 @@ pub(super) fn return_all(state: &mut State, key: &str) {
 
 /// Lets the permits of a living holder last for `ttl_ms` from now, before the last third of that
 /// begins.
-pub(crate) fn keep(state: &mut State, name: Name, hold: &HoldId, ttl_ms: u64, now: Now) {
+pub(crate) fn keep(state: &mut Keyspace, name: Name, hold: &HoldId, ttl_ms: u64, now: Now) {
     let keys = Keys::new(name);
     let Ok(mut pool) = Pool::read(state, &keys) else {
         return;
@@ -184,7 +184,7 @@ pub(crate) fn keep(state: &mut State, name: Name, hold: &HoldId, ttl_ms: u64, no
     let soon = moment(now.mono_ms.saturating_add(ttl_ms / 3 * 2));
     let (mine, late) = pool.of(hold, soon);
     if late < mine {
-        pool.prolong(hold, moment(now.mono_ms.saturating_add(ttl_ms)));
+        pool.extend_ttl(hold, moment(now.mono_ms.saturating_add(ttl_ms)));
         pool.write(state, &keys);
     }
 }
@@ -218,11 +218,11 @@ impl Operation for Acquire {
         }
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let mut pool = Pool::read(state, &self.keys)?;
         let (at, want) = (moment(now.mono_ms), count(entries(&self.hold)));
         let (mine, live) = pool.of(&self.hold, at);
@@ -241,13 +241,13 @@ impl Operation for Acquire {
         } else {
             mine
         };
-        pool.prolong(&self.hold, end(self.ttl, now));
+        pool.extend_ttl(&self.hold, end(self.ttl, now));
         let struck = pool.strike(at, STRUCK + entries(&self.hold).count());
         let free = available - (want - mine) + struck;
         pool.available = Some(free);
         pool.write(state, &self.keys);
         if let Ok(left) = u64::try_from(state.pttl(self.keys.name.as_str(), now.mono_ms)) {
-            state.prolong(&self.keys.out, left, now.mono_ms);
+            state.extend_ttl(&self.keys.out, left, now.mono_ms);
         }
         if struck > 0 && free > 0 {
             state.publish(self.keys.name.semaphore_channel(), free.to_string());
@@ -278,8 +278,8 @@ impl Operation for Release {
 
     fn parse(raw: Raw) -> Result<Released> {
         match raw.int()? {
-            2 => Ok(Released::Freed { announced: false }),
-            1 => Ok(Released::Freed { announced: true }),
+            2 => Ok(Released::Freed { published: false }),
+            1 => Ok(Released::Freed { published: true }),
             GONE => Ok(Released::Gone),
             other => Err(Error::protocol(format!(
                 "the release script returned {other}"
@@ -287,11 +287,11 @@ impl Operation for Release {
         }
     }
 
-    fn denies(&self, released: &Released) -> bool {
+    fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Released> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let want = count(entries(&self.hold));
         let out = state.sorted(&self.keys.out)?;
         let mine = count(entries(&self.hold).filter(|id| out.contains_key(id)));
@@ -314,7 +314,7 @@ impl Operation for Release {
         }
         pool.write(state, &self.keys);
         match live == want {
-            true => Ok(Released::Freed { announced: true }),
+            true => Ok(Released::Freed { published: true }),
             false => Ok(Released::Gone),
         }
     }
@@ -351,15 +351,15 @@ impl Operation for Batch {
         held(raw)
     }
 
-    fn is_counted_on(&self, held: &Vec<bool>) -> bool {
+    fn needs_replication(&self, held: &Vec<bool>) -> bool {
         prolongs(self.0.iter().map(|(_, renewal)| renewal), held)
     }
 
-    fn denies(&self, held: &Vec<bool>) -> bool {
+    fn reports_loss(&self, held: &Vec<bool>) -> bool {
         held.contains(&false)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Vec<bool>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |(keys, renewal): &(Keys, Renewal)| {
             let out = state.sorted(&keys.out).unwrap_or_default();
             let available = None;
@@ -367,7 +367,7 @@ impl Operation for Batch {
             let (_, live) = pool.of(&renewal.hold, moment(now.mono_ms));
             let held = live == count(entries(&renewal.hold));
             if let Some(ttl) = renewal.ttl.filter(|_| held) {
-                pool.prolong(&renewal.hold, end(ttl, now));
+                pool.extend_ttl(&renewal.hold, end(ttl, now));
                 pool.write(state, keys);
             }
             held

@@ -6,7 +6,7 @@ use super::check::{self, overflow};
 use super::join::joined;
 use super::mutex::remaining;
 use super::permit::{Keys, MOST, NEVER, Pool, count, entries, ids, moment};
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Now};
 
@@ -99,7 +99,7 @@ impl Operation for Inspect {
         }
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Inspected> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let pool = Pool::read(state, &self.keys)?;
         let now = moment(now.mono_ms);
         let (over, out) = (pool.over(now), count(&pool.out));
@@ -136,7 +136,7 @@ macro_rules! sets {
         impl Operation for $name {
             const SCRIPT: Script = SET;
             type Reply = bool;
-            const REPEATABLE: bool = $repeatable;
+            const IDEMPOTENT: bool = $repeatable;
 
             fn keys(&self) -> Vec<&str> {
                 self.0.both()
@@ -151,11 +151,11 @@ macro_rules! sets {
                 done(&raw)
             }
 
-            fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
+            fn needs_replication(&self, _reply: &Self::Reply) -> bool {
                 true
             }
 
-            fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
+            fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
                 set(state, &self.0, $word, self.1)
             }
         }
@@ -177,7 +177,7 @@ fn done(raw: &Raw) -> Result<bool> {
     }
 }
 
-fn set(state: &mut State, keys: &Keys, word: &str, number: i64) -> Result<bool> {
+fn set(state: &mut Keyspace, keys: &Keys, word: &str, number: i64) -> Result<bool> {
     let mut pool = Pool::read(state, keys)?;
     let before = pool.available;
     if word == "new" && before.is_some() {
@@ -206,7 +206,7 @@ impl Operation for Delete {
     const SCRIPT: Script = DELETE;
     type Reply = bool;
     /// A second one might delete what somebody made meanwhile.
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         self.0.both()
@@ -218,7 +218,7 @@ impl Operation for Delete {
         done(&raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         Pool::read(state, &self.0)?;
         let (count, out) = (
             state.remove(self.0.name.as_str()),

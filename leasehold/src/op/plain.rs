@@ -7,7 +7,7 @@ use super::fence::{parse, token};
 use super::join::joined;
 use super::mutex::{Acquired, GONE, Released, UNLOCKED, remaining};
 use super::renew::{Renewal, held, prolongs};
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
@@ -71,11 +71,11 @@ impl Operation for Acquire {
         }
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
         let have = state.text(key)?;
         let mine = have == Some(self.hold.as_str());
@@ -86,7 +86,7 @@ impl Operation for Acquire {
         if !mine {
             state.put_text(key, self.hold.as_str());
         }
-        state.prolong(key, self.ttl.as_millis(), now.mono_ms);
+        state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
         Ok(Acquired::Held(token))
     }
 }
@@ -113,8 +113,8 @@ impl Operation for Release {
 
     fn parse(raw: Raw) -> Result<Released> {
         match raw.int()? {
-            2 => Ok(Released::Freed { announced: false }),
-            1 => Ok(Released::Freed { announced: true }),
+            2 => Ok(Released::Freed { published: false }),
+            1 => Ok(Released::Freed { published: true }),
             GONE => Ok(Released::Gone),
             other => Err(Error::protocol(format!(
                 "the release script returned {other}"
@@ -122,11 +122,11 @@ impl Operation for Release {
         }
     }
 
-    fn denies(&self, released: &Released) -> bool {
+    fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Released> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
         let key = self.name.as_str();
         let mine = state.text(key)? == Some(self.hold.as_str());
         if !mine && !planted(Fault::PlainWithoutOwner) {
@@ -134,7 +134,7 @@ impl Operation for Release {
         }
         state.remove(key);
         state.publish(self.name.plain_channel(), UNLOCKED);
-        Ok(Released::Freed { announced: true })
+        Ok(Released::Freed { published: true })
     }
 }
 
@@ -158,20 +158,20 @@ impl Operation for Batch {
         held(raw)
     }
 
-    fn is_counted_on(&self, held: &Vec<bool>) -> bool {
+    fn needs_replication(&self, held: &Vec<bool>) -> bool {
         prolongs(&self.0, held)
     }
 
-    fn denies(&self, held: &Vec<bool>) -> bool {
+    fn reports_loss(&self, held: &Vec<bool>) -> bool {
         held.contains(&false)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Vec<bool>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |renewal: &Renewal| {
             let have = state.text(renewal.name.as_str());
             let held = have.is_ok_and(|have| have == Some(renewal.hold.as_str()));
             if held {
-                renewal.prolong(state, now);
+                renewal.extend_ttl(state, now);
             }
             held
         };
@@ -190,7 +190,7 @@ impl Operation for ForceUnlock {
     /// Whether somebody held it.
     type Reply = bool;
     /// It names no hold, so a second one might break the lock of whoever came next.
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str()]
@@ -204,7 +204,7 @@ impl Operation for ForceUnlock {
         super::mutex::ForceUnlock::parse(raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         let key = self.name.as_str();
         match state.text(key)? {
             None => return Ok(false),
@@ -276,7 +276,7 @@ impl Operation for Inspect {
         }
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Inspected> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();
         let value = state.text(key)?;
         if value.is_some_and(|value| value.len() > LONGEST) {

@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
 
-use super::state::Value;
-use super::{State, wrong_type};
+use super::keyspace::Value;
+use super::{Keyspace, wrong_type};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::planted::{Fault, planted};
@@ -59,7 +59,7 @@ pub(crate) struct Queue<'a> {
 
 impl<'a> Queue<'a> {
     /// Takes it out of the state, for [`keep`](Self::keep) to put it back.
-    pub(crate) fn take(state: &mut State, keys: &'a Keys, now: Now) -> Result<Self> {
+    pub(crate) fn take(state: &mut Keyspace, keys: &'a Keys, now: Now) -> Result<Self> {
         let (list, sorted) = (Value::List(VecDeque::new()), Value::Sorted(BTreeMap::new()));
         let types = [
             (&keys.waiters, &list),
@@ -91,7 +91,7 @@ impl<'a> Queue<'a> {
         })
     }
 
-    pub(crate) fn keep(self, state: &mut State) {
+    pub(crate) fn keep(self, state: &mut Keyspace) {
         state.change(&self.keys.waiters, Value::List(self.waiters));
         state.change(&self.keys.scores, Value::Sorted(self.scores));
         state.change(&self.keys.signs, Value::Sorted(self.signs));

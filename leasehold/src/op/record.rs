@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::Result;
 use crate::model::{ClientId, Now, Ttl};
 
@@ -26,7 +26,7 @@ const LONGEST: usize = 256;
 
 /// What a client says of itself.
 #[derive(Debug)]
-pub(crate) struct Card {
+pub(crate) struct ClientInfo {
     pub(crate) host: String,
     pub(crate) pid: u32,
     pub(crate) program: String,
@@ -38,14 +38,14 @@ pub(crate) struct Card {
 #[derive(Clone, Debug)]
 pub(crate) struct WriteRecord {
     key: Arc<str>,
-    card: Arc<Card>,
+    card: Arc<ClientInfo>,
     /// Milliseconds since the epoch, once the store has said so.
     pub(crate) since: Option<u64>,
     pub(crate) ttl: Ttl,
 }
 
 impl WriteRecord {
-    pub(crate) fn new(client: ClientId, card: Card, ttl: Ttl) -> Self {
+    pub(crate) fn new(client: ClientId, card: ClientInfo, ttl: Ttl) -> Self {
         Self {
             key: client.record().into(),
             card: Arc::new(card),
@@ -55,7 +55,7 @@ impl WriteRecord {
     }
 
     fn values(&self, since: &str) -> [String; 5] {
-        let Card {
+        let ClientInfo {
             host,
             pid,
             program,
@@ -92,14 +92,14 @@ impl Operation for WriteRecord {
         Ok(raw.text()?.parse().ok())
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Option<u64>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<u64>> {
         let stands = state.hash(&self.key)?;
         let stands = stands.get("since").and_then(|since| since.parse().ok());
         let since = self.since.or(stands).unwrap_or(now.epoch_ms);
         for (field, value) in FIELDS.iter().zip(self.values(&since.to_string())) {
             state.set_field(&self.key, field, value)?;
         }
-        state.prolong(&self.key, self.ttl.as_millis(), now.mono_ms);
+        state.extend_ttl(&self.key, self.ttl.as_millis(), now.mono_ms);
         Ok(Some(since))
     }
 }
@@ -129,7 +129,7 @@ impl Operation for DeleteRecord {
         Ok(raw.int()? == 1)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         state.hash(&self.0)?;
         Ok(state.remove(&self.0))
     }
@@ -187,7 +187,7 @@ impl Operation for ReadRecord {
         Ok(Record::of(fields))
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<Record> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Record> {
         let mut hash = state.hash(&self.0)?;
         Ok(Record::of(
             FIELDS.map(|field| hash.remove(field).unwrap_or_default()),

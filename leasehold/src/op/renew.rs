@@ -2,7 +2,7 @@
 
 use super::check::{self};
 use super::join::joined;
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
@@ -27,9 +27,9 @@ impl Renewal {
     }
 
     /// Renews what is held, unless it is only looked at.
-    pub(crate) fn prolong(&self, state: &mut State, now: Now) {
+    pub(crate) fn extend_ttl(&self, state: &mut Keyspace, now: Now) {
         if let Some(ttl) = self.ttl {
-            state.prolong(self.name.as_str(), ttl.as_millis(), now.mono_ms);
+            state.extend_ttl(self.name.as_str(), ttl.as_millis(), now.mono_ms);
         }
     }
 }
@@ -69,15 +69,15 @@ impl Operation for Batch {
         held(raw)
     }
 
-    fn is_counted_on(&self, held: &Vec<bool>) -> bool {
+    fn needs_replication(&self, held: &Vec<bool>) -> bool {
         prolongs(&self.0, held)
     }
 
-    fn denies(&self, held: &Vec<bool>) -> bool {
+    fn reports_loss(&self, held: &Vec<bool>) -> bool {
         held.contains(&false)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Vec<bool>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |renewal: &Renewal| {
             let key = renewal.name.as_str();
             if planted(Fault::RenewalMakesTheLock) && state.value(key).is_none() {
@@ -90,7 +90,7 @@ impl Operation for Batch {
             };
             let held = count > 0 || planted(Fault::RenewalWithoutOwner);
             if held {
-                renewal.prolong(state, now);
+                renewal.extend_ttl(state, now);
             }
             Ok(held)
         };

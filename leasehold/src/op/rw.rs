@@ -8,10 +8,10 @@ pub(super) mod leases;
 
 use self::leases::{EXPIRED, MAX_LEASES, NO_TTL, TOLERANCE, UNKNOWN, with_leases};
 use super::check::Expected;
+use super::keyspace::{Fields, Value};
 use super::mutex::{self, Acquired, Released, remaining};
 use super::renew::{self, Renewal, held, prolongs};
-use super::state::{Fields, Value};
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
@@ -102,11 +102,11 @@ impl Operation for Read {
         mutex::Acquire::parse(raw)
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let (lock, [first, this]) = (self.name.as_str(), &self.keys);
         let fields = state.hash(lock)?;
         check_mode(lock, &fields)?;
@@ -129,7 +129,7 @@ impl Operation for Read {
                 state.put_text(this, "1");
             }
             for key in [lock, first, this] {
-                state.prolong(key, self.ttl.as_millis(), now.mono_ms);
+                state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
             }
             return Ok(Acquired::Held(None));
         }
@@ -169,11 +169,11 @@ impl Operation for Write {
         mutex::Acquire::parse(raw)
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let lock = self.0.name.as_str();
         let fields = state.hash(lock)?;
         if self.0.count == 1 && !fields.is_empty() && !fields.contains_key(self.0.hold.as_str()) {
@@ -187,7 +187,7 @@ impl Operation for Write {
     }
 }
 
-fn busy(state: &State, lock: &str, fields: &Fields, now: Now) -> Result<Acquired> {
+fn busy(state: &Keyspace, lock: &str, fields: &Fields, now: Now) -> Result<Acquired> {
     check_mode(lock, fields)?;
     Ok(Acquired::Busy(remaining(state.pttl(lock, now.mono_ms))))
 }
@@ -233,7 +233,7 @@ impl Release {
     }
 
     /// Returns the TTL that the remaining readers need, or [`EXPIRED`]. Removes expired readers.
-    fn required_ttl(&self, state: &mut State, left: i64, now: Now) -> Result<i64> {
+    fn required_ttl(&self, state: &mut Keyspace, left: i64, now: Now) -> Result<i64> {
         let lock = self.name.as_str();
         let (mut fields, mut longest) = (state.hash(lock)?, EXPIRED);
         for (field, count) in fields.clone() {
@@ -277,11 +277,11 @@ impl Operation for Release {
         mutex::Release::parse(raw)
     }
 
-    fn denies(&self, released: &Released) -> bool {
+    fn reports_loss(&self, released: &Released) -> bool {
         *released == Released::Gone
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Released> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let (lock, field) = (self.name.as_str(), self.field.as_str());
         let mut fields = state.hash(lock)?;
         let have = state.count(lock, field)?;
@@ -304,7 +304,7 @@ impl Operation for Release {
         check_mode(lock, &fields)?;
         let reply = match over {
             true => Released::Gone,
-            false => Released::Freed { announced: true },
+            false => Released::Freed { published: true },
         };
         let left = state.pttl(lock, now.mono_ms);
         fields.remove(field);
@@ -388,15 +388,15 @@ impl Operation for Batch {
         held(raw)
     }
 
-    fn is_counted_on(&self, held: &Vec<bool>) -> bool {
+    fn needs_replication(&self, held: &Vec<bool>) -> bool {
         prolongs(&self.renewals, held)
     }
 
-    fn denies(&self, held: &Vec<bool>) -> bool {
+    fn reports_loss(&self, held: &Vec<bool>) -> bool {
         held.contains(&false)
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Vec<bool>> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |Renewal { name, hold, ttl }: &Renewal| {
             let (lock, ttl) = (name.as_str(), ttl.map(Ttl::as_millis));
             if state
@@ -409,14 +409,14 @@ impl Operation for Batch {
             let mut longest = -1;
             for key in &keys {
                 if let Some(ttl) = ttl {
-                    state.prolong(key, ttl, now.mono_ms);
+                    state.extend_ttl(key, ttl, now.mono_ms);
                 }
                 longest = longest.max(state.pttl(key, now.mono_ms));
             }
             // Others may have let the lock end before this hold. One without an end stays so.
             let ends = ttl.is_some() || state.pttl(lock, now.mono_ms) != -1;
             if let (true, Ok(longest)) = (ends, u64::try_from(longest)) {
-                state.prolong(lock, longest, now.mono_ms);
+                state.extend_ttl(lock, longest, now.mono_ms);
             }
             if let (true, Some(ttl)) = (planted(Fault::ReaderCutsOthers), ttl) {
                 state.cut(lock, ttl, now.mono_ms);
@@ -428,14 +428,14 @@ impl Operation for Batch {
 }
 
 /// The keys that a read hold has at this moment; none if there is no such hold.
-pub(crate) fn read_keys(state: &State, name: &Name, hold: &HoldId) -> Vec<String> {
+pub(crate) fn read_keys(state: &Keyspace, name: &Name, hold: &HoldId) -> Vec<String> {
     let count = state.count(name.as_str(), hold.as_str()).unwrap_or(0);
     let keys = (1..=count.min(MAX_LEASES)).map(|count| key(name, hold.as_str(), count));
     keys.filter(|key| state.value(key).is_some()).collect()
 }
 
 /// Gives back whatever a hold has, of either side.
-pub(crate) fn free(state: &mut State, name: &Name, hold: &HoldId, now: Now) -> Result<Released> {
+pub(crate) fn free(state: &mut Keyspace, name: &Name, hold: &HoldId, now: Now) -> Result<Released> {
     let writer = Release::writer(name.clone(), hold, 0).apply(state, now)?;
     match writer {
         Released::Gone => Release::reader(name.clone(), hold.clone(), 0).apply(state, now),

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::check::{self, Expected};
+use super::keyspace::Fields;
 use super::mutex::{self, remaining};
 use super::rw::leases::{self, EXPIRED, UNKNOWN, with_leases};
 use super::rw::{MODE, WRITE_FIELD, WRITER_LEFT, WRITING, check_mode, read_keys};
-use super::state::Fields;
-use super::{Args, Operation, Raw, Script, State, unexpected};
+use super::{Args, Keyspace, Operation, Raw, Script, unexpected};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 
@@ -21,7 +21,7 @@ pub(crate) const INSPECT: Script = Script {
 };
 
 /// Returns the fields of a read-write lock, or an error if any of them is damaged.
-fn validated_fields(state: &State, lock: &str) -> Result<Fields> {
+fn validated_fields(state: &Keyspace, lock: &str) -> Result<Fields> {
     let fields = state.hash(lock)?;
     if fields.len() > check::MAX_FIELDS {
         return Err(check::too_many_fields(lock));
@@ -47,7 +47,7 @@ impl Operation for ForceUnlock {
     /// Whether somebody held it.
     type Reply = bool;
     /// It names no hold, so a second one might break the lock of whoever came next.
-    const REPEATABLE: bool = false;
+    const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str()]
@@ -63,7 +63,7 @@ impl Operation for ForceUnlock {
         mutex::ForceUnlock::parse(raw)
     }
 
-    fn apply(&self, state: &mut State, _now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
         let lock = self.name.as_str();
         let fields = validated_fields(state, lock)?;
         if fields.is_empty() {
@@ -167,7 +167,7 @@ impl Operation for Inspect {
         Ok(Inspected::read(pttl, fields.collect::<Result<_>>()?))
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Inspected> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let lock = self.name.as_str();
         let fields = validated_fields(state, lock)?;
         let field = |(field, count): (String, String)| {

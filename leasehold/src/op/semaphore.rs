@@ -1,11 +1,11 @@
 //! Semaphores as Redisson keeps them: the number of free permits under the name.
 
 use super::check::{self, overflow};
-use super::count::{LOOK, Once, at, millis, whole};
+use super::count::{IdempotencyKey, LOOK, at, millis, whole};
 use super::join::joined;
+use super::keyspace::Value;
 use super::mutex::{Acquired, GONE, Released};
-use super::state::Value;
-use super::{Args, Operation, Raw, Script, State};
+use super::{Args, Keyspace, Operation, Raw, Script};
 use crate::error::{Error, Result};
 use crate::model::{Name, Now};
 
@@ -43,7 +43,7 @@ const UNDONE: &str = "0";
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) name: Name,
-    pub(crate) once: Once,
+    pub(crate) once: IdempotencyKey,
     pub(crate) permits: u32,
 }
 
@@ -67,11 +67,11 @@ impl Operation for Acquire {
         }
     }
 
-    fn is_counted_on(&self, reply: &Acquired) -> bool {
+    fn needs_replication(&self, reply: &Acquired) -> bool {
         reply.is_held()
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Acquired> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
         let free = at(state, key)?.unwrap_or(0);
         match self.once.before(state, acquired_permits)? {
@@ -94,7 +94,7 @@ impl Operation for Acquire {
 pub(crate) struct Undo {
     pub(crate) name: Name,
     /// That of the acquire.
-    pub(crate) once: Once,
+    pub(crate) once: IdempotencyKey,
 }
 
 impl Operation for Undo {
@@ -112,8 +112,8 @@ impl Operation for Undo {
 
     fn parse(raw: Raw) -> Result<Released> {
         match raw.int()? {
-            2 => Ok(Released::Freed { announced: false }),
-            1 => Ok(Released::Freed { announced: true }),
+            2 => Ok(Released::Freed { published: false }),
+            1 => Ok(Released::Freed { published: true }),
             GONE => Ok(Released::Gone),
             other => Err(Error::protocol(format!(
                 "the rollback script returned {other}"
@@ -121,7 +121,7 @@ impl Operation for Undo {
         }
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<Released> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let taken = self.once.before(state, acquired_permits)?.unwrap_or(0);
         let key = self.name.as_str();
         // A semaphore that was deleted meanwhile is not made anew.
@@ -134,7 +134,7 @@ impl Operation for Undo {
         };
         state.change(key, Value::Text(sum.to_string()));
         state.publish(self.name.semaphore_channel(), sum.to_string());
-        Ok(Released::Freed { announced: true })
+        Ok(Released::Freed { published: true })
     }
 }
 
@@ -142,7 +142,7 @@ impl Operation for Undo {
 #[derive(Clone, Debug)]
 pub(crate) struct Add {
     pub(crate) name: Name,
-    pub(crate) once: Once,
+    pub(crate) once: IdempotencyKey,
     /// Fewer than none take some away, free or not.
     pub(crate) permits: i64,
     /// Not where there is no such semaphore.
@@ -168,11 +168,11 @@ impl Operation for Add {
         Ok(raw.text()? == "1")
     }
 
-    fn is_counted_on(&self, _reply: &Self::Reply) -> bool {
+    fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         self.permits < 0
     }
 
-    fn apply(&self, state: &mut State, now: Now) -> Result<bool> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         let added = |text: &str| matches!(text, "0" | "1").then_some(text == "1");
         if let Some(before) = self.once.before(state, added)? {
             return Ok(before);

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use crate::model::{Moment, Now};
+use crate::model::{Now, Timestamp};
 use crate::platform;
 use crate::sync::time::{self, Instant};
 
@@ -25,10 +25,10 @@ impl Clock {
         Self::Tokio(Instant::now())
     }
 
-    pub(crate) fn now(self) -> Moment {
+    pub(crate) fn now(self) -> Timestamp {
         match self {
-            Self::Tokio(origin) => Moment::from_origin(origin.elapsed()),
-            Self::Boot => Moment::from_origin(platform::monotonic_time()),
+            Self::Tokio(origin) => Timestamp::from_origin(origin.elapsed()),
+            Self::Boot => Timestamp::from_origin(platform::monotonic_time()),
         }
     }
 
@@ -38,14 +38,14 @@ impl Clock {
     }
 
     /// Whether `moment` is still to come. No clock is read for one that never comes.
-    pub(crate) fn is_before(self, moment: Moment) -> bool {
-        moment == Moment::NEVER || self.now() < moment
+    pub(crate) fn is_before(self, moment: Timestamp) -> bool {
+        moment == Timestamp::NEVER || self.now() < moment
     }
 
     /// Returns when the clock has reached `moment`.
     ///
     /// Tokio's timers stop in suspend, so a clock that counts suspend is looked at once a second.
-    pub(crate) async fn sleep_until(self, moment: Moment) {
+    pub(crate) async fn sleep_until(self, moment: Timestamp) {
         loop {
             let left = moment.since(self.now());
             if left.is_zero() {
@@ -62,9 +62,13 @@ impl Clock {
     /// Waits for `future`, but no longer than until `moment`.
     ///
     /// A large future is better pinned by the caller: passed by value, it is there twice.
-    pub(crate) async fn limit<F: Future>(self, moment: Moment, future: F) -> Option<F::Output> {
+    pub(crate) async fn timeout_at<F: Future>(
+        self,
+        moment: Timestamp,
+        future: F,
+    ) -> Option<F::Output> {
         let mut future = pin!(future);
-        if moment == Moment::NEVER {
+        if moment == Timestamp::NEVER {
             // No timer at all, so that ten thousand waiters cost nothing while they wait.
             return Some(future.await);
         }

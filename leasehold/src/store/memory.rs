@@ -1,14 +1,14 @@
-//! The memory store: one mutex around a [`State`]. The executable specification of the others.
+//! The memory store: one mutex around a [`Keyspace`]. The executable specification of the others.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use super::clock::time_of_day;
-use super::{Clock, Event, Events, Introduction, Outcome};
+use super::{Clock, Event, EventHandler, Outcome, SharedClientInfo};
 use crate::model::Now;
-use crate::op::state::Announcement;
-use crate::op::{Operation, State};
+use crate::op::keyspace::Notification;
+use crate::op::{Keyspace, Operation};
 use crate::planted::{Fault, planted};
 use crate::sync::{Mutex, MutexGuard, task};
 
@@ -26,14 +26,14 @@ struct Shared {
     clock: Clock,
     /// The time of day when the clock began. It goes on with that clock, paused or not.
     born: Duration,
-    state: Mutex<State>,
+    state: Mutex<Keyspace>,
     listeners: Mutex<HashMap<String, Vec<Listener>>>,
 }
 
 #[derive(Debug)]
 struct Listener {
     client: usize,
-    events: Weak<dyn Events>,
+    events: Weak<dyn EventHandler>,
 }
 
 impl Memory {
@@ -57,7 +57,7 @@ impl Memory {
     }
 
     /// Runs `change` on the state, then tells the listeners what it announced.
-    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut State, Now) -> T) -> T {
+    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Keyspace, Now) -> T) -> T {
         let now = self.now();
         let (result, outbox) = {
             let mut state = self
@@ -67,12 +67,12 @@ impl Memory {
                 .unwrap_or_else(PoisonError::into_inner);
             state.expire(now.mono_ms);
             let result = change(&mut state, now);
-            (result, state.take_outbox())
+            (result, state.take_notifications())
         };
         if !planted(Fault::PublishBeforeDelete) {
             outbox
                 .iter()
-                .for_each(|announcement| self.deliver(announcement));
+                .for_each(|notification| self.deliver(notification));
         }
         result
     }
@@ -81,14 +81,14 @@ impl Memory {
     fn preannounce<O: Operation>(&self, op: &O) -> bool {
         let mut preview = self.with(|state, _| state.clone());
         let _ = op.apply(&mut preview, self.now());
-        let outbox = preview.take_outbox();
+        let outbox = preview.take_notifications();
         outbox
             .iter()
-            .for_each(|announcement| self.deliver(announcement));
+            .for_each(|notification| self.deliver(notification));
         !outbox.is_empty()
     }
 
-    fn deliver(&self, announcement: &Announcement) {
+    fn deliver(&self, notification: &Notification) {
         let listeners: Vec<_> = {
             let all = self
                 .shared
@@ -96,14 +96,14 @@ impl Memory {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner);
             let here = all
-                .get(&announcement.channel)
+                .get(&notification.channel)
                 .map_or(&[][..], Vec::as_slice);
             here.iter()
                 .filter_map(|listener| listener.events.upgrade())
                 .collect()
         };
         for events in listeners {
-            events.heard(Event::Message(&announcement.channel));
+            events.on_event(Event::Message(&notification.channel));
         }
     }
 }
@@ -117,7 +117,7 @@ impl Default for Memory {
 /// One client's view of a [`Memory`].
 pub(crate) struct MemoryStore {
     memory: Memory,
-    events: Arc<dyn Events>,
+    events: Arc<dyn EventHandler>,
     /// Subscriptions that a test holds back, as a slow server would; none while none are.
     held_back: Mutex<Option<Vec<String>>>,
     /// What a test lets happen between the next operation and its reply.
@@ -129,7 +129,7 @@ pub(crate) struct MemoryStore {
 type Meanwhile = Box<dyn FnOnce() + Send>;
 
 impl MemoryStore {
-    pub(crate) fn new(memory: &Memory, events: Arc<dyn Events>) -> Self {
+    pub(crate) fn new(memory: &Memory, events: Arc<dyn EventHandler>) -> Self {
         Self {
             memory: memory.clone(),
             events,
@@ -159,12 +159,12 @@ impl MemoryStore {
         self.happen();
         match applied {
             Ok(reply) => Outcome::Done(reply),
-            Err(error) => Outcome::Refused(error),
+            Err(error) => Outcome::NotExecuted(error),
         }
     }
 
     /// Writes the record of the client.
-    pub(crate) fn introduce(&self, introduction: &Introduction) {
+    pub(crate) fn introduce(&self, introduction: &SharedClientInfo) {
         if let Some(record) = introduction.record() {
             let written = self.memory.with(|state, now| record.apply(state, now));
             introduction.written(written.unwrap_or_default());
@@ -192,12 +192,12 @@ impl MemoryStore {
         }
     }
 
-    pub(crate) fn listen(&self, channel: &str) {
+    pub(crate) fn subscribe(&self, channel: &str) {
         if let Some(held_back) = &mut *self.held_back() {
             held_back.push(channel.to_owned());
             return;
         }
-        self.subscribe(channel);
+        self.add_subscriber(channel);
     }
 
     /// Holds subscriptions back, or lets go those that were.
@@ -207,7 +207,7 @@ impl MemoryStore {
         before
             .unwrap_or_default()
             .iter()
-            .for_each(|channel| self.subscribe(channel));
+            .for_each(|channel| self.add_subscriber(channel));
     }
 
     fn held_back(&self) -> MutexGuard<'_, Option<Vec<String>>> {
@@ -216,16 +216,16 @@ impl MemoryStore {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn subscribe(&self, channel: &str) {
+    fn add_subscriber(&self, channel: &str) {
         let listener = Listener {
             client: self.identity(),
             events: Arc::downgrade(&self.events),
         };
         self.listeners(|all| all.entry(channel.to_owned()).or_default().push(listener));
-        self.events.heard(Event::Live(channel));
+        self.events.on_event(Event::Subscribed(channel));
     }
 
-    pub(crate) fn unlisten(&self, channel: &str) {
+    pub(crate) fn unsubscribe(&self, channel: &str) {
         if let Some(held_back) = &mut *self.held_back() {
             held_back.retain(|waiting| waiting != channel);
         }

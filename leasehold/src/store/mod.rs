@@ -2,13 +2,13 @@
 //!
 //! A store has three verbs. [`Store::run`] runs one operation and says what came of it, never more
 //! than it knows. [`Store::send`] takes one over, and tells an [`Errand`] what is certain.
-//! [`Store::listen`] asks for the announcements of a channel; they arrive at the [`Events`] that
+//! [`Store::listen`] asks for the announcements of a channel; they arrive at the [`EventHandler`] that
 //! the store was made with.
 
+mod client_info;
 pub(crate) mod clock;
 pub(crate) mod closable;
 pub(crate) mod errand;
-mod introduction;
 #[cfg_attr(windows, path = "no_local.rs")]
 pub(crate) mod local;
 pub(crate) mod memory;
@@ -21,13 +21,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
-use crate::model::{Examined, Finding, HoldId, LeaseTerm, Moment, Name, Origin, Severity, Topic};
+use crate::model::{
+    Examined, Finding, HoldId, LeaseTerm, Name, ServerEpoch, Severity, Timestamp, Topic,
+};
 use crate::op::Operation;
 
+pub(crate) use client_info::SharedClientInfo;
 pub(crate) use clock::Clock;
 use closable::Closable;
 use errand::Errand;
-pub(crate) use introduction::Introduction;
 
 /// A future whose type is not known to whoever waits for it.
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -38,7 +40,7 @@ pub(crate) enum Outcome<T> {
     /// It ran, and this is the reply.
     Done(T),
     /// It did not run, and will not.
-    Refused(Error),
+    NotExecuted(Error),
     /// It may have run, may run yet, or may never run.
     Unknown(Error),
 }
@@ -48,7 +50,7 @@ impl<T> Outcome<T> {
     pub(crate) fn map<U>(self, read: impl FnOnce(T) -> U) -> Outcome<U> {
         match self {
             Self::Done(reply) => Outcome::Done(read(reply)),
-            Self::Refused(error) => Outcome::Refused(error),
+            Self::NotExecuted(error) => Outcome::NotExecuted(error),
             Self::Unknown(error) => Outcome::Unknown(error),
         }
     }
@@ -58,20 +60,20 @@ impl<T> Outcome<T> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event<'a> {
     /// From now on no announcement of the channel is missed.
-    Live(&'a str),
+    Subscribed(&'a str),
     /// Something was announced on the channel.
     Message(&'a str),
     /// Announcements of the channel may have been missed, and more may be until it is live.
-    Gap(&'a str),
+    Interrupted(&'a str),
     /// One may have been missed, and the next ones are heard.
-    Missed(&'a str),
+    Lagged(&'a str),
     /// The store was replaced or reconnected: it may have forgotten, so holds are in doubt.
-    Reset,
+    Reconnected,
 }
 
 /// Who hears what a store tells. Called from the store's tasks: it must not block.
-pub(crate) trait Events: Send + Sync + 'static {
-    fn heard(&self, event: Event<'_>);
+pub(crate) trait EventHandler: Send + Sync + 'static {
+    fn on_event(&self, event: Event<'_>);
 }
 
 /// Which requests of one hold are still without an answer.
@@ -80,11 +82,11 @@ pub(crate) trait Events: Send + Sync + 'static {
 /// over another. So the oldest line with a request unanswered is kept: a release that was
 /// answered on that same line came after it, one on another line may have come before it.
 #[derive(Debug, Default)]
-pub(crate) struct Flight {
+pub(crate) struct InFlight {
     unanswered: AtomicU64,
 }
 
-impl Flight {
+impl InFlight {
     /// A request is about to leave on `line` (1 or more).
     pub(crate) fn sent(&self, line: u64) {
         let _ = self
@@ -125,16 +127,16 @@ impl Store {
     pub(crate) async fn run<O: Operation>(
         &self,
         op: &O,
-        flight: &Flight,
-        until: Moment,
+        in_flight: &InFlight,
+        deadline: Timestamp,
     ) -> Outcome<O::Reply> {
         match self {
             Self::Memory(store) => store.run(op).await,
             // Boxed, so that a call to a server has no room for what is done with files.
-            Self::Local(store) => Box::pin(store.run(op, flight, until)).await,
+            Self::Local(store) => Box::pin(store.run(op, in_flight, deadline)).await,
             Self::Redis(store) => match store.get() {
-                Ok(store) => store.run(op, flight, until).await,
-                Err(closed) => Outcome::Refused(closed),
+                Ok(store) => store.run(op, in_flight, deadline).await,
+                Err(closed) => Outcome::NotExecuted(closed),
             },
         }
     }
@@ -152,15 +154,15 @@ impl Store {
     pub(crate) fn send<O: Operation>(
         &self,
         op: O,
-        flight: Arc<Flight>,
-        until: Moment,
+        in_flight: Arc<InFlight>,
+        deadline: Timestamp,
         errand: impl Errand<O::Reply>,
     ) {
         match self {
             Self::Memory(_) | Self::Local(_) => {}
             Self::Redis(store) => {
                 if let Ok(store) = store.get() {
-                    store.send(op, flight, until, errand);
+                    store.send(op, in_flight, deadline, errand);
                 }
             }
         }
@@ -175,7 +177,7 @@ impl Store {
     }
 
     /// Lets the store know who the client is, where its handshake did not. Best effort.
-    pub(crate) async fn introduce(&self, introduction: &Introduction) {
+    pub(crate) async fn introduce(&self, introduction: &SharedClientInfo) {
         match self {
             Self::Memory(store) => store.introduce(introduction),
             Self::Local(store) => store.introduce(introduction).await,
@@ -183,26 +185,26 @@ impl Store {
         }
     }
 
-    /// Asks for the announcements of a channel, until [`Store::unlisten`].
-    pub(crate) fn listen(&self, name: &Name, channel: &str) {
+    /// Asks for the announcements of a channel, until [`Store::unsubscribe`].
+    pub(crate) fn subscribe(&self, name: &Name, channel: &str) {
         match self {
-            Self::Memory(store) => store.listen(channel),
-            Self::Local(store) => store.listen(name, channel),
+            Self::Memory(store) => store.subscribe(channel),
+            Self::Local(store) => store.subscribe(name, channel),
             Self::Redis(store) => {
                 if let Ok(store) = store.get() {
-                    store.listen(channel);
+                    store.subscribe(channel);
                 }
             }
         }
     }
 
-    pub(crate) fn unlisten(&self, name: &Name, channel: &str) {
+    pub(crate) fn unsubscribe(&self, name: &Name, channel: &str) {
         match self {
-            Self::Memory(store) => store.unlisten(channel),
-            Self::Local(store) => store.unlisten(name, channel),
+            Self::Memory(store) => store.unsubscribe(channel),
+            Self::Local(store) => store.unsubscribe(name, channel),
             Self::Redis(store) => {
                 if let Ok(store) = store.get() {
-                    store.unlisten(channel);
+                    store.unsubscribe(channel);
                 }
             }
         }
@@ -242,25 +244,25 @@ impl Store {
     }
 
     /// The same as [`origin`](Self::origin), if there is one server and it is known already.
-    pub(crate) fn known_origin(&self) -> Option<Origin> {
+    pub(crate) fn known_epoch(&self) -> Option<ServerEpoch> {
         match self {
             Self::Memory(_) | Self::Local(_) => None,
-            Self::Redis(store) => store.get().ok()?.known_origin(),
+            Self::Redis(store) => store.get().ok()?.known_epoch(),
         }
     }
 
     /// Where the memory begins of who has the key of that name.
-    pub(crate) async fn origin(&self, name: &Name, until: Moment) -> Origin {
+    pub(crate) async fn origin(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
         let lasting = |store: u64| {
             let store = Some(store);
-            Origin { since: None, store }
+            ServerEpoch { since: None, store }
         };
         match self {
             Self::Memory(store) => lasting(store.number()),
             Self::Local(store) => lasting(store.number()),
             Self::Redis(store) => match store.get() {
-                Ok(store) => store.origin(name, until).await,
-                Err(_) => Origin {
+                Ok(store) => store.origin(name, deadline).await,
+                Err(_) => ServerEpoch {
                     since: Some(Clock::Boot.now()),
                     store: None,
                 },
@@ -269,11 +271,11 @@ impl Store {
     }
 
     /// Names of keys that may be locks, those that match the glob `pattern`.
-    pub(crate) async fn names(&self, pattern: &str, until: Moment) -> Result<Vec<String>> {
+    pub(crate) async fn names(&self, pattern: &str, deadline: Timestamp) -> Result<Vec<String>> {
         match self {
             Self::Memory(store) => Ok(store.names(pattern)),
             Self::Local(store) => store.names(pattern).await,
-            Self::Redis(store) => store.get()?.names(pattern, until).await,
+            Self::Redis(store) => store.get()?.names(pattern, deadline).await,
         }
     }
 

@@ -6,16 +6,16 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Events, Flight, Introduction, Outcome};
+use super::{EventHandler, InFlight, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, LeaseTerm, Moment, Name};
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::Operation;
 
 #[derive(Debug)]
 pub(crate) enum LocalStore {}
 
 impl LocalStore {
-    pub(crate) fn open(_: Option<&Path>, _: Arc<dyn Events>) -> Result<Self> {
+    pub(crate) fn open(_: Option<&Path>, _: Arc<dyn EventHandler>) -> Result<Self> {
         Err(Error::config(
             "the local store (\"local:\") is not supported on Windows; use a redis://HOST:PORT \
              URL, or `Client::memory` for locks within one process",
@@ -33,21 +33,21 @@ impl LocalStore {
     pub(crate) async fn run<O: Operation>(
         &self,
         _: &O,
-        _: &Flight,
-        _: Moment,
+        _: &InFlight,
+        _: Timestamp,
     ) -> Outcome<O::Reply> {
         match *self {}
     }
 
-    pub(crate) async fn introduce(&self, _: &Introduction) {
+    pub(crate) async fn introduce(&self, _: &SharedClientInfo) {
         match *self {}
     }
 
-    pub(crate) fn listen(&self, _: &Name, _: &str) {
+    pub(crate) fn subscribe(&self, _: &Name, _: &str) {
         match *self {}
     }
 
-    pub(crate) fn unlisten(&self, _: &Name, _: &str) {
+    pub(crate) fn unsubscribe(&self, _: &Name, _: &str) {
         match *self {}
     }
 

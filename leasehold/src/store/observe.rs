@@ -10,12 +10,12 @@ pub(crate) const TARGET: &str = "leasehold";
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Connection {
+pub(crate) enum ConnectionKind {
     Commands,
     Announcements,
 }
 
-impl Connection {
+impl ConnectionKind {
     const fn word(self) -> &'static str {
         match self {
             Self::Commands => "commands",

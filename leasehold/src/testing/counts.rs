@@ -6,9 +6,9 @@ use super::{Reply, acquired, run, said};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
-use crate::op::count::{Once, Put, Read, Wanted};
+use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
 use crate::op::counter::{Add, AddFloat, Replace};
-use crate::op::latch::{CHANGED, CountDown, Look};
+use crate::op::latch::{CHANGED, Check, CountDown};
 use crate::op::semaphore;
 
 /// A raw operation on a semaphore, latch or counter.
@@ -54,7 +54,7 @@ pub(super) async fn call(
     count: Count,
 ) -> Result<Reply> {
     let name = Name::new(name)?;
-    let once = Once::new(&name, request);
+    let once = IdempotencyKey::new(&name, request);
     let wanted = match count {
         Count::Make(count, ttl) => Wanted::New(count, ttl.map(Ttl::fixed).transpose()?),
         Count::Change(count) => Wanted::Changed(count),
@@ -104,7 +104,7 @@ async fn number(client: &Client, name: Name, count: Count) -> Result<Reply> {
             };
             run(client, &op, said).await
         }
-        Count::Look => run(client, &Look(name), acquired).await,
+        Count::Look => run(client, &Check(name), acquired).await,
         _ => run(client, &Read { name, float: true }, said).await,
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
         }
         Call::FairAttend { name, holds, place } => {
             let keys = Keys::new(&Name::new(&name)?);
-            run(client, &fair::Attend { keys, holds, place }, said).await
+            run(client, &fair::Heartbeat { keys, holds, place }, said).await
         }
         _ => Err(Error::config(format!(
             "expected a fair lock operation, got {call:?}"

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, Name};
-use crate::op::state::Value;
+use crate::op::keyspace::Value;
 use crate::op::{Operation, mutex, plain};
 use crate::store::Store;
 use crate::store::memory::{Memory, MemoryStore};

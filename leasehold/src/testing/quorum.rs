@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::error::Result;
 use crate::model::lease::Tracker;
-use crate::model::{LeaseTerm, Moment, Origin, Ttl, quorum};
+use crate::model::{LeaseTerm, ServerEpoch, Timestamp, Ttl, quorum};
 
 /// Returns the quorum size for `size` servers.
 #[must_use]
@@ -29,9 +29,9 @@ pub fn may_join(need: usize, lasting: usize) -> bool {
 /// data at `since` and the maximum TTL is `longest`.
 #[must_use]
 pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
-    let since = Some(Moment::from_origin(since));
-    let origin = Origin { since, store: None };
-    origin.doubtful(Moment::from_origin(now), longest)
+    let since = Some(Timestamp::from_origin(since));
+    let origin = ServerEpoch { since, store: None };
+    origin.doubtful(Timestamp::from_origin(now), longest)
 }
 
 /// Returns the validity deadline of a lease that was requested at time `asked`.
@@ -41,6 +41,6 @@ pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
 /// Returns [`Error::Config`](crate::Error::Config) if `lease` is not between 10 ms and 100 years.
 pub fn deadline(asked: Duration, lease: Duration) -> Result<Duration> {
     let term = LeaseTerm::Fixed(Ttl::fixed(lease)?);
-    let tracker = Tracker::granted(term, Moment::from_origin(asked));
+    let tracker = Tracker::granted(term, Timestamp::from_origin(asked));
     Ok(tracker.deadline().since_origin())
 }

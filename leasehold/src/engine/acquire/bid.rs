@@ -12,7 +12,7 @@ use crate::engine::{Claim, Core, Grant, Held, Patience, Request};
 use crate::error::Result;
 use crate::op::mutex::Acquired;
 use crate::planted::{Fault, planted};
-use crate::store::Flight;
+use crate::store::InFlight;
 use crate::store::errand::Errand;
 
 /// A lock that was asked for. Dropped, it leaves nothing at the store: a release follows right
@@ -65,7 +65,7 @@ impl Core {
         let until = asked.after(shared.limits.call);
         let acquiring = shared.observer.acquiring(&request.name, asked);
         let errand = Take {
-            flight: Arc::clone(&claim.flight),
+            in_flight: Arc::clone(&claim.in_flight),
             ballot: Arc::clone(ballot),
             number,
             said: None,
@@ -89,13 +89,13 @@ impl Bid {
             Some(Acquired::Held(token)) => {
                 // What the store has forgotten since is to be asked again.
                 let is_there = |claim: &mut Claim| {
-                    let line = claim.flight.unanswered();
+                    let line = claim.in_flight.unanswered();
                     line.is_some_and(|line| shared.store.has(line))
                 };
                 let Some(claim) = self.claim.take_if(is_there) else {
                     return Said::Nothing(self);
                 };
-                claim.flight.settle();
+                claim.in_flight.settle();
                 let times = (self.acquiring.begun, shared.clock.now());
                 match self.core.granted(claim, times, token) {
                     Ok(Some(grant)) => {
@@ -120,7 +120,7 @@ impl Bid {
         let mut acquisition = Acquisition::new(&core, request, Patience::Once);
         acquisition.limit = self.acquiring.begun.after(core.shared.limits.call);
         acquisition.claim = self.claim.take().map(Box::new);
-        let is_out = |claim: &Claim| claim.flight.unanswered().is_some();
+        let is_out = |claim: &Claim| claim.in_flight.unanswered().is_some();
         acquisition.retry = Retry::after(acquisition.claim.as_deref().is_some_and(is_out));
         acquisition.see_through(&mut self.acquiring).await
     }
@@ -133,7 +133,7 @@ impl Drop for Bid {
             return;
         };
         // Also if it was given and nobody has read that.
-        match claim.flight.unanswered() {
+        match claim.in_flight.unanswered() {
             Some(_) if !planted(Fault::DroppedClaimStays) => self.core.pay(Debt::Claim(claim)),
             Some(_) | None => claim.settle(),
         }
@@ -142,7 +142,7 @@ impl Drop for Bid {
 
 /// Takes the answer to the ballot.
 struct Take {
-    flight: Arc<Flight>,
+    in_flight: Arc<InFlight>,
     ballot: Arc<Ballot<Word>>,
     number: usize,
     said: Option<Acquired>,
@@ -158,7 +158,7 @@ impl Errand<Acquired> for Take {
     fn answered(mut self, reply: Acquired) {
         // What was given stays in flight until somebody has read it.
         if !matches!(reply, Acquired::Held(_)) {
-            self.flight.settle();
+            self.in_flight.settle();
         }
         self.said = Some(reply);
     }

@@ -7,7 +7,7 @@ use crate::engine::release::Retry;
 use crate::engine::{Claim, Core, Grant, Hold};
 use crate::error::{Error, Result};
 use crate::model::lease::Tracker;
-use crate::model::{Moment, Token};
+use crate::model::{Timestamp, Token};
 use crate::planted::{Fault, planted};
 
 impl Acquisition<'_> {
@@ -34,8 +34,8 @@ impl Acquisition<'_> {
     /// The store said held: a hold, unless its lease has run out on the way.
     pub(super) fn granted(
         &mut self,
-        asked: Moment,
-        answered: Moment,
+        asked: Timestamp,
+        answered: Timestamp,
         token: Option<Token>,
     ) -> Result<Option<Grant>> {
         // The store took it away with the grant.
@@ -80,7 +80,7 @@ impl Core {
     pub(crate) fn granted(
         &self,
         claim: Claim,
-        (asked, answered): (Moment, Moment),
+        (asked, answered): (Timestamp, Timestamp),
         token: Option<Token>,
     ) -> Result<Option<Grant>> {
         let shared = &self.shared;

@@ -8,7 +8,7 @@ use crate::engine::hub::Listening;
 use crate::engine::queue::Seat;
 use crate::engine::release::Retry;
 use crate::engine::{Kind, Patience};
-use crate::model::Stay;
+use crate::model::WaiterTtl;
 use crate::store::Outcome;
 
 /// How long a waiter that gives up waits until its place is given up.
@@ -16,7 +16,7 @@ const FAREWELL: Duration = Duration::from_millis(250);
 
 impl Acquisition<'_> {
     /// How long its place is to outlive a sign of life; none for who waits nowhere at the store.
-    pub(super) fn wanted_place(&self) -> Option<Stay> {
+    pub(super) fn wanted_place(&self) -> Option<WaiterTtl> {
         let stands = self.request.kind == Kind::Fair && !matches!(self.patience, Patience::Once);
         stands.then_some(self.request.place)
     }
@@ -37,7 +37,7 @@ impl Acquisition<'_> {
         let shared = &self.core.shared;
         let until = shared.clock.now().after(FAREWELL);
         let left = claim.release(&shared.store, until).await;
-        if matches!(left, Outcome::Done(_)) && claim.flight.unanswered().is_none() {
+        if matches!(left, Outcome::Done(_)) && claim.in_flight.unanswered().is_none() {
             self.place = None;
             self.abandon();
         }

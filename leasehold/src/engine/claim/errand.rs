@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::{Claim, Kind};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::op::mutex::{self, Acquired, Released};
 use crate::op::plain;
 use crate::store::errand::Errand;
-use crate::store::{Flight, Store};
+use crate::store::{InFlight, Store};
 
 /// A release that can be handed over together with its claim.
 pub(crate) struct Letter {
-    flight: Arc<Flight>,
+    in_flight: Arc<InFlight>,
     order: Order,
 }
 
@@ -22,11 +22,16 @@ enum Order {
 
 impl Claim {
     /// Asks for the lock once. False if such a lock is always waited for.
-    pub(crate) fn ask(&self, store: &Store, until: Moment, errand: impl Errand<Acquired>) -> bool {
-        let (flight, ttl) = (Arc::clone(&self.flight), self.term.ttl());
+    pub(crate) fn ask(
+        &self,
+        store: &Store,
+        until: Timestamp,
+        errand: impl Errand<Acquired>,
+    ) -> bool {
+        let (in_flight, ttl) = (Arc::clone(&self.in_flight), self.term.ttl());
         match self.kind {
-            Kind::Mutex => store.send(self.mutex(1, ttl), flight, until, errand),
-            Kind::Plain => store.send(self.plain(ttl), flight, until, errand),
+            Kind::Mutex => store.send(self.mutex(1, ttl), in_flight, until, errand),
+            Kind::Plain => store.send(self.plain(ttl), in_flight, until, errand),
             _ => return false,
         }
         true
@@ -39,16 +44,16 @@ impl Claim {
             Kind::Plain => Order::Plain(self.plain_release()),
             _ => return None,
         };
-        let flight = Arc::clone(&self.flight);
-        Some(Letter { flight, order })
+        let in_flight = Arc::clone(&self.in_flight);
+        Some(Letter { in_flight, order })
     }
 }
 
 impl Letter {
-    pub(crate) fn send(self, store: &Store, until: Moment, errand: impl Errand<Released>) {
+    pub(crate) fn send(self, store: &Store, until: Timestamp, errand: impl Errand<Released>) {
         match self.order {
-            Order::Mutex(release) => store.send(release, self.flight, until, errand),
-            Order::Plain(release) => store.send(release, self.flight, until, errand),
+            Order::Mutex(release) => store.send(release, self.in_flight, until, errand),
+            Order::Plain(release) => store.send(release, self.in_flight, until, errand),
         }
     }
 }

@@ -80,5 +80,5 @@ impl Drop for Payment {
 
 /// Whether the store has certainly not given what was asked for, so that there is nothing to free.
 fn is_refused(debt: &Debt) -> bool {
-    matches!(debt, Debt::Claim(claim) if claim.flight.unanswered().is_none())
+    matches!(debt, Debt::Claim(claim) if claim.in_flight.unanswered().is_none())
 }

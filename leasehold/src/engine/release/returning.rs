@@ -7,7 +7,7 @@ use crate::engine::Held;
 use crate::engine::ballot::Ballot;
 use crate::engine::reaper::Asking;
 use crate::error::Result;
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::op::mutex::Released;
 use crate::store::errand::Errand;
 
@@ -40,7 +40,7 @@ impl Return {
     }
 
     /// How long that is tried.
-    pub(crate) fn until(&self) -> Moment {
+    pub(crate) fn until(&self) -> Timestamp {
         self.release.until
     }
 
@@ -97,12 +97,12 @@ impl Errand<Released> for Give {
     }
 
     fn answered(mut self, reply: Released) {
-        if let Released::Freed { announced } = reply
+        if let Released::Freed { published } = reply
             && let Some(mut going) = self.going.take()
         {
             going.held.is_free();
             let (hold, span) = (going.held.hold(), &going.release.span);
-            hold.claim.freed(announced);
+            hold.claim.freed(published);
             hold.claim.settle();
             let shared = &going.held.core().shared;
             span.in_scope(|| shared.gave_back(hold, &Ok(()), span));
@@ -115,8 +115,8 @@ impl Drop for Give {
         let Some(mut going) = self.going.take() else {
             return self.ballot.put(Returned::Freed, false);
         };
-        let flight = &going.held.hold().claim.flight;
-        going.release.silence = flight.unanswered().is_some();
+        let in_flight = &going.held.hold().claim.in_flight;
+        going.release.silence = in_flight.unanswered().is_some();
         going.release.may_be_free = self.in_time && going.release.silence;
         if self.ballot.is_open() {
             return self.ballot.put(Returned::Unheard(going), true);

@@ -9,7 +9,7 @@ use super::{Held, Member};
 use crate::engine::chance::random;
 use crate::engine::{Claim, Kind, Patience, Request};
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm, Moment};
+use crate::model::{Backoff, LeaseTerm, Timestamp};
 use crate::store::{Clock, Outcome};
 
 /// How long what it has is kept while it waits for the rest. Others would call it a deadlock, if
@@ -35,7 +35,7 @@ pub(super) struct Taking<'a> {
     clock: Clock,
     /// For ever, if none.
     wait: Option<Duration>,
-    limit: Moment,
+    limit: Timestamp,
     /// Which part is waited for with nothing in hand: the one that was busy last.
     front: usize,
     /// How often it was in vain.
@@ -107,7 +107,7 @@ impl<'a> Taking<'a> {
         let clock = first.member.handle().core.shared.clock;
         let limit = match wait {
             Some(wait) if !wait.is_zero() => clock.now().after(wait),
-            _ => Moment::NEVER,
+            _ => Timestamp::NEVER,
         };
         let (front, tries, held) = (0, 0, vec![]);
         Ok(Self {
@@ -189,7 +189,10 @@ impl<'a> Taking<'a> {
                 Some(_) | None => Patience::Once,
             };
             let part = &self.parts[number];
-            let taken = self.clock.limit(self.limit, part.acquire(patience)).await;
+            let taken = self
+                .clock
+                .timeout_at(self.limit, part.acquire(patience))
+                .await;
             match taken {
                 Some(Ok(Some(guards))) => self.held.extend(guards),
                 Some(Err(error)) if self.is_over() || !error.is_retryable() => return Err(error),
@@ -246,6 +249,6 @@ impl<'a> Taking<'a> {
         let guards = std::mem::take(&mut self.held).into_iter().rev();
         let releases = join_all(guards.map(Held::release));
         // What is not answered in time is finished in the background.
-        let _ = self.clock.limit(self.limit, releases).await;
+        let _ = self.clock.timeout_at(self.limit, releases).await;
     }
 }

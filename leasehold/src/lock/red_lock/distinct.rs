@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use super::node::Node;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, observe};
 
@@ -50,7 +50,7 @@ impl DistinctServers {
         nodes: &[Arc<Node>],
         clock: Clock,
         voted: impl Fn(usize) -> bool,
-        deadline: Moment,
+        deadline: Timestamp,
     ) -> Result<()> {
         let deadline = |node: &Node| {
             let awaited = &self.clients[node.number].identity().awaited;
@@ -68,7 +68,7 @@ impl DistinctServers {
         &self,
         nodes: &[Arc<Node>],
         clock: Clock,
-        deadline: impl Fn(&Node) -> Option<Moment>,
+        deadline: impl Fn(&Node) -> Option<Timestamp>,
     ) -> Result<()> {
         if self.verified.load(Ordering::Relaxed) {
             return Ok(());

@@ -75,7 +75,7 @@ impl RedLockGuard {
         // The clients say sooner what went wrong, unless nobody runs them any more.
         let (begun, last) = (clock.now(), releases.until().after(GRACE));
         let (mut end, mut failed) = (last, None);
-        while let Some(Some(released)) = clock.limit(end, releases.next()).await {
+        while let Some(Some(released)) = clock.timeout_at(end, releases.next()).await {
             match released {
                 Ok(()) => (freed, left) = (freed + 1, left - 1),
                 Err(Error::Lost(_)) => (had, left) = (had - 1, left - 1),

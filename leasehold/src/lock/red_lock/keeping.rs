@@ -17,7 +17,7 @@ use crate::engine::later::Late;
 use crate::engine::several::background;
 use crate::engine::{Held, Hold, Quorum};
 use crate::error::Answer;
-use crate::model::{LeaseTerm, Moment, Token, majority};
+use crate::model::{LeaseTerm, Timestamp, Token, majority};
 use crate::planted::{Fault, planted};
 use crate::store::{Boxed, Clock};
 
@@ -37,7 +37,7 @@ pub(super) struct Keeping {
     pub(super) clock: Clock,
     pub(super) quorum: Arc<Quorum>,
     pub(super) token: Option<Token>,
-    taken: Moment,
+    taken: Timestamp,
     kept: Kept<Parts>,
     over: Notify,
     /// Notified when a task drops the [`Refill`].
@@ -63,7 +63,7 @@ struct Open {
     /// Who has not answered.
     asked: Questions,
     /// Holds that count from then on: until then their servers may have forgotten another one.
-    doubtful: Vec<(Moment, Arc<Hold>)>,
+    doubtful: Vec<(Timestamp, Arc<Hold>)>,
 }
 
 impl Keeping {
@@ -212,7 +212,7 @@ impl Keeping {
                     pause = if next < period { pause * 2 } else { SOON };
                     let doubts = open.doubtful.iter().map(|(end, _)| *end);
                     let next = self.clock.now().after(next);
-                    look = doubts.fold(next, Moment::min);
+                    look = doubts.fold(next, Timestamp::min);
                 }
             }
         }
@@ -310,7 +310,7 @@ impl Drop for Refill {
 }
 
 impl Open {
-    fn doubt(&mut self, answer: &Answer, hold: &Arc<Hold>, now: Moment) {
+    fn doubt(&mut self, answer: &Answer, hold: &Arc<Hold>, now: Timestamp) {
         if let Answer::Forgetful(doubt) = answer {
             self.doubtful.push((now.after(*doubt), Arc::clone(hold)));
         }

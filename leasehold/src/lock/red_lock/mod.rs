@@ -19,7 +19,7 @@ use super::{Lease, Mutex};
 use crate::client::Client;
 use crate::engine::several::background;
 use crate::error::{Answer, Error, Result};
-use crate::model::{LeaseTerm, Moment, Wire, majority};
+use crate::model::{LeaseTerm, Timestamp, Wire, majority};
 
 use distinct::DistinctServers;
 pub use guard::RedLockGuard;
@@ -352,7 +352,7 @@ impl RedLock {
     {
         let size = self.members.len();
         let member = self.members.first().ok_or_else(|| server_count_error(0))?;
-        let (clock, mut end) = (member.handle.core.shared.clock, Moment::NEVER);
+        let (clock, mut end) = (member.handle.core.shared.clock, Timestamp::NEVER);
         let question = |(at, member): (usize, &Mutex)| {
             let asked = ask(member.clone());
             async move { (at, asked.await) }
@@ -360,7 +360,7 @@ impl RedLock {
         let members = self.members.iter().enumerate();
         let mut asked = members.map(question).collect::<FuturesUnordered<_>>();
         let (mut said, mut answers) = (vec![], vec![Answer::Silent; size]);
-        while let Some(Some((at, answer))) = clock.limit(end, asked.next()).await {
+        while let Some(Some((at, answer))) = clock.timeout_at(end, asked.next()).await {
             answers[at] = match answer {
                 Ok(held) => {
                     said.push(held);

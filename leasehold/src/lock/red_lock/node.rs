@@ -12,7 +12,7 @@ use crate::engine::observe::Vote;
 use crate::engine::{Grant, Held, Patience, Request, Votes};
 use crate::error::{Answer, Result};
 use crate::lock::Mutex;
-use crate::model::{LeaseTerm, Moment, Origin, Ttl};
+use crate::model::{LeaseTerm, ServerEpoch, Timestamp, Ttl};
 use crate::planted::{Fault, planted};
 use crate::store::{Boxed, Clock};
 
@@ -127,13 +127,13 @@ impl Node {
     }
 
     /// Identifies the server. Without a `deadline`, it returns only a cached identity.
-    pub(super) async fn server_id(&self, clock: Clock, deadline: Option<Moment>) -> Option<u64> {
+    pub(super) async fn server_id(&self, clock: Clock, deadline: Option<Timestamp>) -> Option<u64> {
         let store = &self.mutex.handle.core.shared.store;
         let Some(deadline) = deadline else {
-            return store.known_origin()?.store;
+            return store.known_epoch()?.store;
         };
         let origin = store.origin(&self.request.name, deadline);
-        clock.limit(deadline, origin).await?.store
+        clock.timeout_at(deadline, origin).await?.store
     }
 
     /// Asks for the lock.
@@ -164,7 +164,7 @@ impl Node {
             }
         };
         let store = &self.mutex.handle.core.shared.store;
-        if let Some(origin) = store.known_origin() {
+        if let Some(origin) = store.known_epoch() {
             return Heard::Reply(self.judge(held, origin));
         }
         let node = Arc::clone(self);
@@ -197,7 +197,7 @@ impl Node {
         self.judge(held, origin)
     }
 
-    fn judge(&self, held: Held, origin: Origin) -> Reply {
+    fn judge(&self, held: Held, origin: ServerEpoch) -> Reply {
         let now = self.mutex.handle.core.shared.clock.now();
         let doubtful = origin.doubtful(now, self.longest);
         let answer = match doubtful.is_zero() {

@@ -9,7 +9,7 @@ use crate::engine::ballot::Count;
 use crate::engine::returning::{Return, Returned};
 use crate::engine::several::background;
 use crate::error::{Error, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::Boxed;
 
 /// Holds that are being given back, whoever waits for that.
@@ -18,7 +18,7 @@ pub(super) struct Returns {
     /// How many have an errand.
     sent: usize,
     asked: FuturesUnordered<Boxed<'static, Result<()>>>,
-    until: Moment,
+    until: Timestamp,
 }
 
 impl Returns {
@@ -28,7 +28,7 @@ impl Returns {
             said: Count::new(holds.len()),
             sent: 0,
             asked: FuturesUnordered::new(),
-            until: Moment::from_origin(Duration::ZERO),
+            until: Timestamp::from_origin(Duration::ZERO),
         };
         for held in holds {
             let back = Return::of(held);
@@ -49,7 +49,7 @@ impl Returns {
     }
 
     /// How long it is tried.
-    pub(super) fn until(&self) -> Moment {
+    pub(super) fn until(&self) -> Timestamp {
         self.until
     }
 

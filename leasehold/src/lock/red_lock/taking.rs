@@ -14,10 +14,10 @@ use crate::engine::chance::random;
 use crate::engine::several::background;
 use crate::engine::{Held, Patience};
 use crate::error::{Answer, Error, Result};
-use crate::model::{Backoff, Moment, Tally, Token, fewest, majority, tally};
+use crate::model::{Backoff, Tally, Timestamp, Token, fewest, majority, tally};
 use crate::op::counter::Replace;
 use crate::planted::{Fault, planted};
-use crate::store::{Clock, Flight, Outcome};
+use crate::store::{Clock, InFlight, Outcome};
 
 /// How long to wait at one server for the lock before looking at all again: who holds it may have
 /// given it back everywhere but there.
@@ -39,8 +39,8 @@ pub(super) struct Taking {
     outage: Duration,
     /// For ever, if none.
     wait: Option<Duration>,
-    limit: Moment,
-    failing: Option<Moment>,
+    limit: Timestamp,
+    failing: Option<Timestamp>,
     tries: u32,
     /// The server at which it was waited for in vain.
     avoided: Option<usize>,
@@ -157,7 +157,7 @@ impl Taking {
     ) -> Self {
         let limit = match wait {
             Some(wait) if !wait.is_zero() => clock.now().after(wait),
-            _ => Moment::NEVER,
+            _ => Timestamp::NEVER,
         };
         let (failing, tries, avoided) = (None, 0, None);
         Self {
@@ -270,7 +270,7 @@ impl Taking {
         round.asked.expect(fewest(self.nodes.len()) - answered);
         let end = self.clock.now().after(self.answer).min(self.limit);
         while !round.is_decided() {
-            match self.clock.limit(end, round.asked.next()).await {
+            match self.clock.timeout_at(end, round.asked.next()).await {
                 Some(Some(reply)) => round.take(reply),
                 Some(None) => break,
                 None => {
@@ -329,7 +329,7 @@ impl Taking {
             }
         }
         while know < majority(self.nodes.len()) {
-            match self.clock.limit(until, raised.next()).await {
+            match self.clock.timeout_at(until, raised.next()).await {
                 Some(Some(true)) => know += 1,
                 Some(Some(false)) => {}
                 Some(None) | None => {
@@ -352,7 +352,7 @@ impl Taking {
         let patience = Patience::Outage(self.answer);
         let wait = LINE.pause(self.tries, random());
         let end = self.clock.now().after(wait).min(self.limit);
-        let reply = self.clock.limit(end, self.nodes[front].ask(patience));
+        let reply = self.clock.timeout_at(end, self.nodes[front].ask(patience));
         let reply = reply.await?;
         self.avoided = reply.held.is_none().then_some(front);
         reply.held.is_some().then_some(reply)
@@ -366,7 +366,7 @@ impl Taking {
         let mut returns = Returns::of(held, all);
         drop(round);
         let all = async { while returns.next().await.is_some() {} };
-        let _ = self.clock.limit(end, all).await;
+        let _ = self.clock.timeout_at(end, all).await;
         returns.go_on();
     }
 }
@@ -375,7 +375,7 @@ impl Taking {
 pub(super) fn raise(
     held: &Held,
     token: Token,
-    until: Moment,
+    until: Timestamp,
 ) -> impl Future<Output = bool> + Send + use<> {
     let (core, name) = (Arc::clone(held.core()), held.hold().claim.name.of_tokens());
     let number = token.get().to_string();
@@ -387,7 +387,11 @@ pub(super) fn raise(
             number: Some(number),
             float: false,
         };
-        let raised = core.shared.store.run(&op, &Flight::default(), until).await;
+        let raised = core
+            .shared
+            .store
+            .run(&op, &InFlight::default(), until)
+            .await;
         matches!(raised, Outcome::Done(_))
     }
 }

@@ -6,7 +6,7 @@ use super::{MODE, READING, key};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::op::check::hold_count;
-use crate::op::state::{State, Value};
+use crate::op::keyspace::{Keyspace, Value};
 
 /// Prepends the shared Lua functions to a script.
 macro_rules! with_leases {
@@ -43,7 +43,7 @@ fn foreign_client(field: &str) -> Option<&str> {
 }
 
 /// Returns the longest TTL among the lease keys of a hold, or [`EXPIRED`] if it has none.
-pub(super) fn stored(state: &State, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
+pub(super) fn stored(state: &Keyspace, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
     let count = match hold_count(count).filter(|_| HoldId::is_of_lock(field)) {
         Some(_) if foreign_client(field).is_none() => 1,
         Some(count @ 1..=MAX_LEASES) => count,
@@ -54,7 +54,7 @@ pub(super) fn stored(state: &State, name: &Name, (field, count): (&str, &str), n
 }
 
 /// Whether the lease keys of a hold are known to say when it ends.
-pub(super) fn are_maintained(state: &State, name: &Name, field: &str) -> bool {
+pub(super) fn are_maintained(state: &Keyspace, name: &Name, field: &str) -> bool {
     foreign_client(field).is_none_or(|client| {
         let clients = state.hash(&clients_key(name)).unwrap_or_default();
         clients.get(client).is_some_and(|flag| flag == "1")
@@ -62,7 +62,7 @@ pub(super) fn are_maintained(state: &State, name: &Name, field: &str) -> bool {
 }
 
 /// Like [`stored`], but [`UNKNOWN`] where a missing key is no proof that the hold has expired.
-pub(in crate::op) fn observed(state: &State, name: &Name, hold: (&str, &str), now: Now) -> i64 {
+pub(in crate::op) fn observed(state: &Keyspace, name: &Name, hold: (&str, &str), now: Now) -> i64 {
     match stored(state, name, hold, now) {
         EXPIRED if !are_maintained(state, name, hold.0) => UNKNOWN,
         lease => lease,
@@ -70,7 +70,12 @@ pub(in crate::op) fn observed(state: &State, name: &Name, hold: (&str, &str), no
 }
 
 /// Records which foreign readers maintain lease keys, before the lock is extended to `ttl_ms`.
-pub(super) fn record_clients(state: &mut State, name: &Name, ttl_ms: u64, now: Now) -> Result<()> {
+pub(super) fn record_clients(
+    state: &mut Keyspace,
+    name: &Name,
+    ttl_ms: u64,
+    now: Now,
+) -> Result<()> {
     if name.as_str().contains('{') {
         return Ok(());
     }

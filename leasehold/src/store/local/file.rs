@@ -15,8 +15,8 @@ use super::hold::{failed, is_at};
 use super::reserve::TransientFile;
 use super::slots::Slots;
 use crate::error::{Error, Result};
-use crate::model::Moment;
-use crate::op::State;
+use crate::model::Timestamp;
+use crate::op::Keyspace;
 use crate::store::{Clock, Outcome};
 
 /// How often a busy file is tried again at once. Most are busy for some microseconds.
@@ -37,7 +37,7 @@ pub(super) struct Record {
     #[serde(rename = "boot")]
     boot: String,
     #[serde(rename = "state")]
-    pub(super) state: State,
+    pub(super) state: Keyspace,
     /// The sockets of those who listen, by channel.
     #[serde(
         rename = "waiters",
@@ -162,7 +162,11 @@ impl Session {
     ///
     /// The OS lock is had within one poll only, and nobody waits for it in the kernel: a worker
     /// that is blocked when it gets the lock would shut every other process out.
-    pub(super) async fn enter(path: &Path, create: bool, until: Moment) -> Result<Option<Self>> {
+    pub(super) async fn enter(
+        path: &Path,
+        create: bool,
+        deadline: Timestamp,
+    ) -> Result<Option<Self>> {
         let mut tries = 0;
         loop {
             match Self::try_enter(path, create)? {
@@ -171,7 +175,7 @@ impl Session {
                 Entry::Busy => {}
             }
             let now = Clock::Boot.now();
-            if now >= until {
+            if now >= deadline {
                 let why = format!(
                     "timed out waiting for another process to unlock {path:?}; \
                      check for a stopped process that has the file open"
@@ -182,7 +186,9 @@ impl Session {
             if tries <= AT_ONCE {
                 tokio::task::yield_now().await;
             } else {
-                Clock::Boot.sleep_until(now.after(PAUSE).min(until)).await;
+                Clock::Boot
+                    .sleep_until(now.after(PAUSE).min(deadline))
+                    .await;
             }
         }
     }
@@ -277,7 +283,7 @@ impl Session {
         if self.payload().is_empty() {
             let _ = fs::remove_file(&self.path);
         }
-        Outcome::Refused(error)
+        Outcome::NotExecuted(error)
     }
 
     fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
@@ -322,7 +328,7 @@ fn located(path: &Path, error: Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::op::state::Value;
+    use crate::op::keyspace::Value;
 
     fn entered(path: &Path) -> Session {
         match Session::try_enter(path, true).unwrap() {
@@ -360,7 +366,7 @@ mod tests {
         record.state.put("token", number.clone());
         record.state.put("plain", Value::Text("a:1".to_owned()));
         record.state.put("leased", number.clone());
-        record.state.prolong("leased", 1_000, 0);
+        record.state.extend_ttl("leased", 1_000, 0);
         session.keep(&record).unwrap();
         let after = entered(&path).record("another").unwrap();
         assert_eq!(after.state.names().collect::<Vec<_>>(), ["token"]);
@@ -415,8 +421,11 @@ mod tests {
         let session = entered(&path);
         let nothing = session.record("boot").unwrap();
         let waits = path.clone();
-        let waiter =
-            tokio::spawn(async move { Session::enter(&waits, true, Moment::NEVER).await.unwrap() });
+        let waiter = tokio::spawn(async move {
+            Session::enter(&waits, true, Timestamp::NEVER)
+                .await
+                .unwrap()
+        });
         session.keep(&nothing).unwrap();
         let session = waiter.await.unwrap().unwrap();
         let record = some(&session, "boot");
@@ -429,8 +438,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
         let _session = entered(&path);
-        let until = Clock::Boot.now().after(Duration::from_millis(5));
-        let error = Session::enter(&path, true, until).await.unwrap_err();
+        let deadline = Clock::Boot.now().after(Duration::from_millis(5));
+        let error = Session::enter(&path, true, deadline).await.unwrap_err();
         assert!(error.is_retryable() && !error.outcome_is_unknown());
     }
 

@@ -14,9 +14,9 @@ use super::reserve::{self, TransientFile};
 use super::standby::Standby;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Now, Ttl};
+use crate::op::keyspace::Value;
 use crate::op::queue::Keys;
-use crate::op::state::Value;
-use crate::op::{Operation, State, fair, mutex, permit, plain, rw};
+use crate::op::{Keyspace, Operation, fair, mutex, permit, plain, rw};
 
 /// How a hold file is called until it is locked.
 const UNFINISHED: &str = ".new";
@@ -118,7 +118,7 @@ impl Holds {
     /// written to `lock_file`. If it fails, it leaves no new file.
     pub(super) fn sync_files(
         &self,
-        state: &State,
+        state: &Keyspace,
         keys: &[&str],
         lock_file: &Path,
         now: Now,
@@ -153,7 +153,7 @@ impl Holds {
     ///
     /// Where the kernel cannot be asked about a holder, nothing can be said of the lock: to go by
     /// the TTL would be to free what a living process has that renews nothing itself.
-    pub(super) fn reclaim(&self, state: &mut State, now: Now) -> Result<Vec<HoldId>> {
+    pub(super) fn reclaim(&self, state: &mut Keyspace, now: Now) -> Result<Vec<HoldId>> {
         let mut dead = vec![];
         let keys: Vec<_> = state.names().map(str::to_owned).collect();
         for key in keys {
@@ -170,7 +170,7 @@ impl Holds {
                         let name = Name::new(&key);
                         let own = name.map(|name| rw::read_keys(state, &name, &hold));
                         for key in own.unwrap_or_default().iter().chain([&key]) {
-                            bond.prolong(state, key, &hold, now);
+                            bond.extend_ttl(state, key, &hold, now);
                         }
                     }
                     Pulse::Dead => {
@@ -264,7 +264,7 @@ fn finish(file: &File, unfinished: &Path, path: &Path, bond: Bond) -> io::Result
 }
 
 /// Frees what a dead holder had, as its own release would.
-fn free(state: &mut State, key: &str, hold: &HoldId, now: Now) {
+fn free(state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
     let Ok(name) = Name::new(key) else { return };
     let hold = hold.clone();
     let released = match state.value(key) {
@@ -452,7 +452,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Bond {
     /// Stands in for a hold file that cannot be opened. The TTL is the shortest for which
-    /// [`Self::prolong`] keeps the hold from expiring during the current operation.
+    /// [`Self::extend_ttl`] keeps the hold from expiring during the current operation.
     const ASSUMED: Self = Self {
         renewed: Some(3),
         yielding: false,
@@ -500,7 +500,7 @@ impl Bond {
 
     /// Gives a living holder its TTL anew, before the last third of it begins: the kernel is the
     /// watchdog of a process that is stopped.
-    fn prolong(self, state: &mut State, key: &str, hold: &HoldId, now: Now) {
+    fn extend_ttl(self, state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
         let Some(ttl) = self.renewed else { return };
         if hold.permits().is_some() {
             if let Ok(name) = Name::new(key) {
@@ -510,7 +510,7 @@ impl Bond {
         }
         let left = u64::try_from(state.pttl(key, now.mono_ms));
         if left.is_ok_and(|left| left < ttl / 3 * 2) {
-            state.prolong(key, ttl, now.mono_ms);
+            state.extend_ttl(key, ttl, now.mono_ms);
         }
     }
 }
@@ -552,14 +552,14 @@ mod tests {
     }
 
     /// A hold that another client acquired at time zero, with its file.
-    fn held(holds: &Holds, max_hold: Option<Duration>) -> (State, HoldId, Arc<HoldFile>) {
+    fn held(holds: &Holds, max_hold: Option<Duration>) -> (Keyspace, HoldId, Arc<HoldFile>) {
         let hold = ClientId::random().hold(1);
         let ttl = Ttl::DEFAULT;
         let holder = Holds::new(holds.dir.clone());
         let file = holder.bind(&hold, LeaseTerm::Renewed { ttl, max_hold });
-        let mut state = State::default();
+        let mut state = Keyspace::default();
         state.set_field(KEY, hold.as_str(), 1).unwrap();
-        state.prolong(KEY, TTL, 0);
+        state.extend_ttl(KEY, TTL, 0);
         holder
             .sync_files(&state, &[KEY], Path::new(LOCK_FILE), at(0))
             .unwrap();
@@ -599,7 +599,7 @@ mod tests {
         assert_eq!(stale.lock_file.as_deref(), Some(LOCK_FILE));
         assert_eq!(holds.reclaim(&mut state, at(1)).unwrap(), [hold]);
         assert!(state.is_empty());
-        assert_eq!(state.take_outbox().len(), 1);
+        assert_eq!(state.take_notifications().len(), 1);
     }
 
     #[test]
@@ -607,13 +607,16 @@ mod tests {
         let (_dir, holds) = directory();
         let (mut state, hold, file) = held(&holds, None);
         state.put_text(KEY, hold.as_str());
-        state.prolong(KEY, TTL, 0);
+        state.extend_ttl(KEY, TTL, 0);
         assert!(holds.reclaim(&mut state, at(TTL * 5)).unwrap().is_empty());
         assert_eq!(state.pttl(KEY, TTL * 5), 30_000);
         drop(file);
         assert_eq!(holds.reclaim(&mut state, at(TTL * 5)).unwrap(), [hold]);
         assert!(state.is_empty());
-        assert_eq!(state.take_outbox()[0].channel, "leasehold_plain:{name}");
+        assert_eq!(
+            state.take_notifications()[0].channel,
+            "leasehold_plain:{name}"
+        );
     }
 
     #[test]
@@ -675,7 +678,7 @@ mod tests {
     #[test]
     fn a_hold_file_that_cannot_be_made_leaves_nothing() {
         let (_dir, holds) = directory();
-        let mut state = State::default();
+        let mut state = Keyspace::default();
         let files = ["a", "b"].map(|key| {
             let hold = ClientId::random().hold(1);
             state.set_field(key, hold.as_str(), 1).unwrap();
@@ -691,7 +694,7 @@ mod tests {
     fn a_holder_that_is_assumed_alive_does_not_expire() {
         let (_dir, holds) = directory();
         let (mut state, hold, _file) = held(&holds, None);
-        Bond::ASSUMED.prolong(&mut state, KEY, &hold, at(TTL * 5));
+        Bond::ASSUMED.extend_ttl(&mut state, KEY, &hold, at(TTL * 5));
         state.expire(TTL * 5);
         assert_eq!(state.holds(KEY), [hold]);
     }

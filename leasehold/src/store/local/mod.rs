@@ -34,11 +34,11 @@ use self::hold::{Holds, failed};
 use self::reserve::Reservation;
 use self::sweep::Sweeper;
 use self::wake::{Bell, Listening, News, Ringer, Seen};
-use super::{Clock, Event, Events, Flight, Introduction, Outcome};
+use super::{Clock, Event, EventHandler, InFlight, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, LeaseTerm, Moment, Name};
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::Operation;
-use crate::op::state::Announcement;
+use crate::op::keyspace::Notification;
 use crate::platform;
 
 pub(crate) use hold::HoldFile;
@@ -64,7 +64,7 @@ struct Inner {
     holds: Holds,
     bell: Bell,
     ringer: Ringer,
-    events: Arc<dyn Events>,
+    events: Arc<dyn EventHandler>,
     listening: Mutex<Listening>,
     /// Somebody listens.
     begun: Notify,
@@ -83,7 +83,7 @@ impl Drop for LocalStore {
 
 impl LocalStore {
     /// Opens `dir`, or the directory that this user has on this machine.
-    pub(crate) fn open(dir: Option<&Path>, events: Arc<dyn Events>) -> Result<Self> {
+    pub(crate) fn open(dir: Option<&Path>, events: Arc<dyn EventHandler>) -> Result<Self> {
         let runtime = Handle::try_current()
             .map_err(|_| Error::config("the local store must be opened within a tokio runtime"))?;
         let dir = Directory::open(dir)?;
@@ -138,8 +138,8 @@ impl LocalStore {
     pub(crate) async fn run<O: Operation>(
         &self,
         op: &O,
-        flight: &Flight,
-        until: Moment,
+        in_flight: &InFlight,
+        deadline: Timestamp,
     ) -> Outcome<O::Reply> {
         let path = match self
             .inner
@@ -147,39 +147,39 @@ impl LocalStore {
             .and_then(|()| self.inner.place(&op.keys()))
         {
             Ok(path) => path,
-            Err(error) => return Outcome::Refused(error),
+            Err(error) => return Outcome::NotExecuted(error),
         };
-        match Session::enter(&path, true, until).await {
-            Ok(Some(session)) => self.inner.perform(session, op, flight),
-            Ok(None) => Outcome::Refused(Error::unavailable(format!(
+        match Session::enter(&path, true, deadline).await {
+            Ok(Some(session)) => self.inner.perform(session, op, in_flight),
+            Ok(None) => Outcome::NotExecuted(Error::unavailable(format!(
                 "lock file {path:?} was removed"
             ))),
-            Err(error) => Outcome::Refused(error),
+            Err(error) => Outcome::NotExecuted(error),
         }
     }
 
     /// Writes the record of the client.
-    pub(crate) async fn introduce(&self, introduction: &Introduction) {
+    pub(crate) async fn introduce(&self, introduction: &SharedClientInfo) {
         let Some(record) = introduction.record() else {
             return;
         };
-        let until = Clock::Boot.now().after(PATIENCE);
-        match self.run(&record, &Flight::default(), until).await {
+        let deadline = Clock::Boot.now().after(PATIENCE);
+        match self.run(&record, &InFlight::default(), deadline).await {
             Outcome::Done(since) => introduction.written(since),
-            Outcome::Refused(error) | Outcome::Unknown(error) => {
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 tracing::debug!(%error, "failed to write the client record");
             }
         }
     }
 
-    pub(crate) fn listen(&self, name: &Name, channel: &str) {
+    pub(crate) fn subscribe(&self, name: &Name, channel: &str) {
         let file = file::name_for(name.tag());
         self.inner.listening().add(channel, &file, name.as_str());
         self.inner.begun.notify_one();
         self.inner.update_table(file);
     }
 
-    pub(crate) fn unlisten(&self, name: &Name, channel: &str) {
+    pub(crate) fn unsubscribe(&self, name: &Name, channel: &str) {
         self.inner.listening().remove(channel);
         self.inner.update_table(file::name_for(name.tag()));
     }
@@ -192,13 +192,13 @@ impl LocalStore {
     }
 
     pub(crate) async fn names(&self, pattern: &str) -> Result<Vec<String>> {
-        let until = Clock::Boot.now().after(PATIENCE);
+        let deadline = Clock::Boot.now().after(PATIENCE);
         let mut found = vec![];
         self.inner.restore_directory()?;
         let mut files = self.inner.files()?;
         files.sort();
         for path in files {
-            let session = match Session::enter(&path, false, until).await {
+            let session = match Session::enter(&path, false, deadline).await {
                 Ok(Some(session)) => session,
                 Ok(None) => continue,
                 Err(Error::Protocol(why)) => {
@@ -235,7 +235,7 @@ impl Inner {
             self.dir.reopen()?;
             let directory = self.dir.path().display();
             tracing::warn!(%directory, "the lock directory was removed or replaced");
-            self.events.heard(Event::Reset);
+            self.events.on_event(Event::Reconnected);
         }
         Ok(())
     }
@@ -260,17 +260,17 @@ impl Inner {
         &self,
         session: Session,
         op: &O,
-        flight: &Flight,
+        in_flight: &InFlight,
     ) -> Outcome<O::Reply> {
         let now = Clock::Boot.present();
         let mut record = match session.record(&self.boot) {
             Ok(record) => record,
-            Err(error) => return Outcome::Refused(error),
+            Err(error) => return Outcome::NotExecuted(error),
         };
         let existed = !record.state.is_empty();
         let dead = match self.holds.reclaim(&mut record.state, now) {
             Ok(dead) => dead,
-            Err(error) => return Outcome::Refused(error),
+            Err(error) => return Outcome::NotExecuted(error),
         };
         let (reply, added_token) = match self.apply_with_floor(op, &mut record.state, now) {
             Ok(applied) => applied,
@@ -283,11 +283,11 @@ impl Inner {
             return session.refuse(error);
         }
         let exists = !record.state.is_empty();
-        let doubted = flight.unanswered().is_some();
-        flight.sent(LINE);
+        let doubted = in_flight.unanswered().is_some();
+        in_flight.sent(LINE);
         match self.keep(session, record, &dead) {
             Ok(_) => {
-                flight.answered(LINE);
+                in_flight.answered(LINE);
                 if existed && !exists {
                     self.sweeper.count_removed();
                 } else if (added_token || (exists && !existed)) && self.sweeper.count_added() {
@@ -299,9 +299,9 @@ impl Inner {
             Err(Unkept::Refused(error)) => {
                 // What an earlier request left open stays open.
                 if !doubted {
-                    flight.answered(LINE);
+                    in_flight.answered(LINE);
                 }
-                Outcome::Refused(error)
+                Outcome::NotExecuted(error)
             }
             Err(Unkept::Unknown(error)) => Outcome::Unknown(error),
         }
@@ -310,7 +310,7 @@ impl Inner {
     /// Writes the record, leaves the file, and tells the waiters what was announced.
     fn keep(&self, session: Session, mut record: Record, dead: &[HoldId]) -> Result<u64, Unkept> {
         let path = session.path().to_owned();
-        let outbox = record.state.take_outbox();
+        let outbox = record.state.take_notifications();
         let generation = session.keep(&record)?;
         // Only now: with the file gone and the state not written, the TTL would decide.
         dead.iter().for_each(|hold| self.holds.remove(hold));
@@ -318,12 +318,12 @@ impl Inner {
         Ok(generation)
     }
 
-    fn deliver(&self, path: &Path, record: &Record, outbox: &[Announcement]) {
+    fn deliver(&self, path: &Path, record: &Record, outbox: &[Notification]) {
         let mut gone = vec![];
-        for announcement in outbox {
-            let sockets = record.waiters.get(&announcement.channel);
+        for notification in outbox {
+            let sockets = record.waiters.get(&notification.channel);
             for socket in sockets.into_iter().flatten() {
-                if !self.ringer.ring(socket, announcement) {
+                if !self.ringer.ring(socket, notification) {
                     gone.push(socket);
                 }
             }
@@ -352,9 +352,9 @@ impl Inner {
         let inner = Arc::clone(self);
         self.runtime.clone().spawn(async move {
             let path = inner.dir.path().join(&file);
-            let until = Clock::Boot.now().after(PATIENCE);
+            let deadline = Clock::Boot.now().after(PATIENCE);
             // If this fails, the next look makes up for it.
-            if let Ok(Some(session)) = Session::enter(&path, true, until).await {
+            if let Ok(Some(session)) = Session::enter(&path, true, deadline).await {
                 inner.attend(&file, session, false);
             }
         });
@@ -423,10 +423,10 @@ impl Inner {
             };
             let news = listening.looked(&one, seen);
             if news == News::Gap {
-                self.events.heard(Event::Missed(&one.channel));
+                self.events.on_event(Event::Lagged(&one.channel));
             }
             if news != News::Nothing {
-                self.events.heard(Event::Live(&one.channel));
+                self.events.on_event(Event::Subscribed(&one.channel));
             }
         }
     }
@@ -469,7 +469,7 @@ async fn hear(inner: Arc<Inner>, mut socket: UnixDatagram) {
         match received {
             Ok(channel) => {
                 if inner.listening().heard(&channel) {
-                    inner.events.heard(Event::Message(&channel));
+                    inner.events.on_event(Event::Message(&channel));
                 }
             }
             Err(error) => {
@@ -510,12 +510,12 @@ impl std::fmt::Debug for Inner {
 mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
-    use crate::op::record::{Card, WriteRecord};
+    use crate::op::record::{ClientInfo, WriteRecord};
 
     pub(super) struct Nobody;
 
-    impl Events for Nobody {
-        fn heard(&self, _: Event<'_>) {}
+    impl EventHandler for Nobody {
+        fn on_event(&self, _: Event<'_>) {}
     }
 
     #[tokio::test]
@@ -524,14 +524,14 @@ mod tests {
         let open = || LocalStore::open(Some(&dir.path().join("locks")), Arc::new(Nobody)).unwrap();
         let store = open();
         let record = |ttl| {
-            let card = Card {
+            let card = ClientInfo {
                 host: "here".to_owned(),
                 pid: 1,
                 program: "test".to_owned(),
                 label: String::new(),
             };
             let record = WriteRecord::new(ClientId::random(), card, Ttl::fixed(ttl).unwrap());
-            Introduction::new(record)
+            SharedClientInfo::new(record)
         };
         store.introduce(&record(Duration::from_millis(10))).await;
         store.introduce(&record(Duration::from_secs(60))).await;

@@ -16,7 +16,7 @@ use super::hold::failed;
 use super::{Inner, reserve, tokens};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now};
-use crate::op::State;
+use crate::op::Keyspace;
 use crate::op::queue::{Keys, Queue};
 use crate::store::Clock;
 
@@ -226,7 +226,7 @@ impl Inner {
 
 /// Removes fair queues whose waiters have all expired, if only tokens remain without them. Queue
 /// keys have no TTL.
-fn remove_abandoned_queues(state: &mut State, now: Now) {
+fn remove_abandoned_queues(state: &mut Keyspace, now: Now) {
     let queue_keys = |key: &str| {
         let lock = Name::new(key.split_once(':')?.1).ok()?;
         (lock.line_key() == key).then(|| Keys::new(&lock))
@@ -293,7 +293,7 @@ mod tests {
         let epoch = Now::new(Clock::Boot.now(), Duration::ZERO);
         let applied = store
             .inner
-            .apply_with_floor(&acquire, &mut State::default(), epoch);
+            .apply_with_floor(&acquire, &mut Keyspace::default(), epoch);
         assert!(matches!(applied, Ok((Acquired::Held(Some(token)), true)) if token.get() == 501));
     }
 

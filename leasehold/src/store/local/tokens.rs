@@ -9,7 +9,7 @@ use super::Inner;
 use super::file::{Entry, Record, Session, Unkept};
 use crate::error::{Error, Result};
 use crate::model::{Name, Now};
-use crate::op::{Operation, State, fence};
+use crate::op::{Keyspace, Operation, fence};
 
 /// Not a valid lock file name, so listings, sweeps and released clients ignore it.
 const FLOOR_FILE: &str = "token.floor";
@@ -21,7 +21,7 @@ impl Inner {
     pub(super) fn apply_with_floor<O: Operation>(
         &self,
         op: &O,
-        state: &mut State,
+        state: &mut Keyspace,
         now: Now,
     ) -> Result<(O::Reply, bool)> {
         let is_missing = |key: &&str| state.value(key).is_none() && lock_of(key).is_some();
@@ -79,7 +79,7 @@ impl Inner {
 /// Released clients do not read the floor, but never issue a token below the clock. Tokens that
 /// the clock has not passed are therefore excluded.
 pub(super) fn idle(record: &Record, now: Now) -> Vec<(String, u64)> {
-    let clock = fence::token(&mut State::default(), Some(FLOOR_KEY), false, now);
+    let clock = fence::token(&mut Keyspace::default(), Some(FLOOR_KEY), false, now);
     let (true, Ok(Some(clock))) = (record.uses_floor, clock) else {
         return vec![];
     };
@@ -101,6 +101,6 @@ pub(super) fn lock_of(key: &str) -> Option<&str> {
     (Name::new(lock).ok()?.token_key() == key).then_some(lock)
 }
 
-fn number(state: &State, key: &str) -> Option<u64> {
+fn number(state: &Keyspace, key: &str) -> Option<u64> {
     state.text(key).ok()??.parse().ok()
 }

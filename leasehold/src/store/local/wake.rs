@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tokio::net::UnixDatagram;
 
 use super::{dir, reserve};
-use crate::op::state::Announcement;
+use crate::op::keyspace::Notification;
 
 /// The longest announcement that is read; a longer name is found by looking.
 const LONGEST: usize = 1 << 16;
@@ -94,8 +94,8 @@ impl Ringer {
     /// Tells of an announcement. Whether that socket still is somebody's.
     ///
     /// Whatever goes wrong, as with one that is full, is found by looking.
-    pub(super) fn ring(&self, name: &str, announcement: &Announcement) -> bool {
-        let channel = announcement.channel.as_bytes();
+    pub(super) fn ring(&self, name: &str, notification: &Notification) -> bool {
+        let channel = notification.channel.as_bytes();
         let sent = self.socket.send_to(channel, self.dir.join(name));
         !sent.is_err_and(|error| is_gone(&error))
     }
@@ -388,16 +388,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let ringer = Ringer::new(dir.path().to_owned()).unwrap();
         let (bell, socket) = Bell::hang(dir.path()).unwrap();
-        let announcement = Announcement {
+        let notification = Notification {
             channel: "channel".to_owned(),
             payload: "0".into(),
         };
-        assert!(ringer.ring(&bell.name, &announcement));
+        assert!(ringer.ring(&bell.name, &notification));
         assert_eq!(heard(&socket, &mut vec![]).await.unwrap(), "channel");
         ringer.sweep().unwrap();
         assert!(bell.path.exists(), "a sweep leaves the living alone");
         drop(socket);
-        assert!(!ringer.ring(&bell.name, &announcement));
+        assert!(!ringer.ring(&bell.name, &notification));
         ringer.sweep().unwrap();
         assert!(!bell.path.exists());
     }

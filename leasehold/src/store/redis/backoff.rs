@@ -4,7 +4,7 @@ use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::time::Duration;
 
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::Clock;
 
 const FIRST: Duration = Duration::from_millis(20);
@@ -20,7 +20,7 @@ const LASTING: Duration = Duration::from_secs(1);
 pub(super) struct Backoff {
     next: Duration,
     /// When the connection was made that is now lost.
-    connected: Option<Moment>,
+    connected: Option<Timestamp>,
 }
 
 impl Default for Backoff {

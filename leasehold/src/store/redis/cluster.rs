@@ -14,16 +14,16 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+use super::connection::Connection;
 use super::dial::{Address, Endpoint};
-use super::error::{self, Elsewhere};
-use super::line::Line;
+use super::error::{self, Redirect};
 use super::node::Node;
 use super::pubsub::{Kind, PubSub};
 use super::reply::text;
 use super::slots::{Slots, places, slot_of};
 use crate::error::{Error, Result};
-use crate::model::Moment;
-use crate::store::{Clock, Event, Events};
+use crate::model::Timestamp;
+use crate::store::{Clock, Event, EventHandler};
 
 /// How often the slots are asked for although nothing is wrong.
 const SELDOM: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ struct Shared {
     runtime: Handle,
     /// How releases are announced.
     kind: Kind,
-    events: Arc<dyn Events>,
+    events: Arc<dyn EventHandler>,
     map: watch::Sender<Arc<Map>>,
     /// Which server is listened to for each channel; none while nobody has its slot.
     channels: Mutex<HashMap<String, Option<Arc<Server>>>>,
@@ -87,7 +87,7 @@ impl Cluster {
         seeds: Vec<Endpoint>,
         kind: Option<Kind>,
         limit: Duration,
-        events: Arc<dyn Events>,
+        events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let template = seeds.first().cloned();
         let template =
@@ -112,7 +112,9 @@ impl Cluster {
             }
         };
         // One that is silent does not hold up the others.
-        let _ = Clock::Boot.limit(Clock::Boot.now().after(limit), all).await;
+        let _ = Clock::Boot
+            .timeout_at(Clock::Boot.now().after(limit), all)
+            .await;
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).refresh());
         Ok(Self {
@@ -126,7 +128,7 @@ impl Cluster {
     }
 
     /// The connection to who has the slot, waited for until `until`.
-    pub(super) async fn line(&self, slot: u16, until: Moment) -> Result<Arc<Line>> {
+    pub(super) async fn line(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Connection>> {
         if let Some(line) = self.shared.up(slot) {
             return Ok(line);
         }
@@ -137,7 +139,7 @@ impl Cluster {
                 map.server(slot).cloned()
             };
             let now = Clock::Boot.now();
-            let soon = now.after(OFTEN).min(until);
+            let soon = now.after(OFTEN).min(deadline);
             let down = match server {
                 Some(server) => match server.node.line(soon).await {
                     Ok(line) => return Ok(line),
@@ -145,27 +147,27 @@ impl Cluster {
                 },
                 None => Error::unavailable(format!("no cluster node serves slot {slot}")),
             };
-            if !down.is_retryable() || Clock::Boot.now() >= until {
+            if !down.is_retryable() || Clock::Boot.now() >= deadline {
                 return Err(down);
             }
             self.shared.stale.notify_one();
-            let _ = Clock::Boot.limit(soon, map.changed()).await;
+            let _ = Clock::Boot.timeout_at(soon, map.changed()).await;
         }
     }
 
     /// The connections to all masters.
-    pub(super) async fn lines(&self, until: Moment) -> Result<Vec<Arc<Line>>> {
+    pub(super) async fn lines(&self, deadline: Timestamp) -> Result<Vec<Arc<Connection>>> {
         let slots = self.shared.map.borrow().slots.samples();
         let mut lines = vec![];
         for slot in slots {
             // Another one may take over meanwhile.
-            lines.push(self.line(slot, until).await?);
+            lines.push(self.line(slot, deadline).await?);
         }
         Ok(lines)
     }
 
     /// The connections to those masters that are there now.
-    pub(super) fn present(&self) -> Vec<Arc<Line>> {
+    pub(super) fn present(&self) -> Vec<Arc<Connection>> {
         let map = self.shared.map.borrow();
         map.servers
             .values()
@@ -174,29 +176,29 @@ impl Cluster {
     }
 
     /// Takes a server at its word that another one has the slot. The connection to whom.
-    pub(super) async fn elsewhere(
+    pub(super) async fn redirect(
         &self,
-        by: &Line,
-        word: &Elsewhere,
-        until: Moment,
-    ) -> Result<Arc<Line>> {
+        by: &Connection,
+        word: &Redirect,
+        deadline: Timestamp,
+    ) -> Result<Arc<Connection>> {
         self.shared.stale.notify_one();
-        let (Elsewhere::Moved(slot, address) | Elsewhere::Ask(slot, address)) = word;
+        let (Redirect::Moved(slot, address) | Redirect::Ask(slot, address)) = word;
         let address = self.shared.whole(address, by);
         match word {
-            Elsewhere::Moved(..) => self.moved(*slot, &address, until).await,
-            Elsewhere::Ask(..) => self.asked(*slot, &address, until).await,
+            Redirect::Moved(..) => self.moved(*slot, &address, deadline).await,
+            Redirect::Ask(..) => self.asked(*slot, &address, deadline).await,
         }
     }
 
     /// The slot is there from now on.
-    async fn moved(&self, slot: u16, to: &Address, until: Moment) -> Result<Arc<Line>> {
+    async fn moved(&self, slot: u16, to: &Address, deadline: Timestamp) -> Result<Arc<Connection>> {
         self.shared.adopt(|slots| slots.moved(slot, to), Some(to))?;
-        self.line(slot, until).await
+        self.line(slot, deadline).await
     }
 
     /// One key is there, and its slot on the way.
-    async fn asked(&self, slot: u16, at: &Address, until: Moment) -> Result<Arc<Line>> {
+    async fn asked(&self, slot: u16, at: &Address, deadline: Timestamp) -> Result<Arc<Connection>> {
         let mut is_new = false;
         let open = |slots: &mut Slots| is_new = slots.open.insert(slot);
         self.shared.adopt(open, Some(at))?;
@@ -207,7 +209,7 @@ impl Cluster {
         }
         let map = Arc::clone(&self.shared.map.borrow());
         match map.servers.get(at) {
-            Some(server) => server.node.line(until).await,
+            Some(server) => server.node.line(deadline).await,
             None => Err(Error::unavailable("the cluster topology is changing")),
         }
     }
@@ -217,19 +219,19 @@ impl Cluster {
         self.shared.stale.notify_one();
     }
 
-    pub(super) fn listen(&self, channel: &str) {
+    pub(super) fn subscribe(&self, channel: &str) {
         let mut channels = self.shared.channels();
         let server = self.shared.server_of(channel);
         if let Some(server) = &server {
-            server.pubsub.listen(channel);
+            server.pubsub.subscribe(channel);
         }
         channels.insert(channel.to_owned(), server);
     }
 
-    pub(super) fn unlisten(&self, channel: &str) {
+    pub(super) fn unsubscribe(&self, channel: &str) {
         let mut channels = self.shared.channels();
         if let Some(Some(server)) = channels.remove(channel) {
-            server.pubsub.unlisten(channel);
+            server.pubsub.unsubscribe(channel);
         }
     }
 }
@@ -245,7 +247,7 @@ impl Shared {
     }
 
     /// The connection to who has the slot, if there is one.
-    fn up(&self, slot: u16) -> Option<Arc<Line>> {
+    fn up(&self, slot: u16) -> Option<Arc<Connection>> {
         self.map.borrow().server(slot)?.node.up()
     }
 
@@ -258,12 +260,12 @@ impl Shared {
         let channels = self.channels();
         let is_open = |channel: &&String| slots.open.contains(&slot_of(channel));
         for channel in channels.keys().filter(is_open) {
-            self.events.heard(Event::Missed(channel));
+            self.events.on_event(Event::Lagged(channel));
         }
     }
 
     /// An address without a host is where the server is that says it.
-    fn whole(&self, address: &Address, by: &Line) -> Address {
+    fn whole(&self, address: &Address, by: &Connection) -> Address {
         let mut address = address.clone();
         if address.host.is_empty() {
             let map = self.map.borrow();
@@ -295,8 +297,8 @@ impl Shared {
                     .all(|server| server.node.up().is_some());
             let next = if is_whole { SELDOM } else { MOST };
             let next = Clock::Boot.now().after(next);
-            let _ = Clock::Boot.limit(next, self.stale.notified()).await;
-            if let Some(slots) = self.ask_all().await
+            let _ = Clock::Boot.timeout_at(next, self.stale.notified()).await;
+            if let Some(slots) = self.send_pipeline().await
                 && let Err(error) = self.adopt(|known| *known = slots, None)
             {
                 tracing::warn!(%error, "cannot use a cluster node");
@@ -312,15 +314,18 @@ impl Shared {
     }
 
     /// What all servers say together that can be asked; none if nobody answers.
-    async fn ask_all(&self) -> Option<Slots> {
+    async fn send_pipeline(&self) -> Option<Slots> {
         let map = Arc::clone(&self.map.borrow());
         let mut asking = JoinSet::new();
         for (address, server) in &map.servers {
             if let Some(line) = server.node.up() {
                 let (address, limit) = (address.clone(), self.limit);
                 asking.spawn(async move {
-                    let until = Clock::Boot.now().after(limit);
-                    let replies = line.ask_all(&questions(), until, limit).await.ok()?;
+                    let deadline = Clock::Boot.now().after(limit);
+                    let replies = line
+                        .send_pipeline(&questions(), deadline, limit)
+                        .await
+                        .ok()?;
                     Some((Source::Connected, read(&replies, &address).ok()?))
                 });
             }
@@ -375,11 +380,11 @@ impl Shared {
             let now = self.server_of(channel);
             if server.as_ref().map(Arc::as_ptr) != now.as_ref().map(Arc::as_ptr) {
                 if let Some(server) = server {
-                    server.pubsub.unlisten(channel);
+                    server.pubsub.unsubscribe(channel);
                 }
-                self.events.heard(Event::Gap(channel));
+                self.events.on_event(Event::Interrupted(channel));
                 if let Some(now) = &now {
-                    now.pubsub.listen(channel);
+                    now.pubsub.subscribe(channel);
                 }
                 *server = now;
             }
@@ -415,8 +420,8 @@ type SlotRequests = JoinSet<Option<(Source, Slots)>>;
 async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
     let mut replies = vec![];
     let begun = Clock::Boot.now();
-    let mut end = Moment::NEVER;
-    while let Some(Some(reply)) = Clock::Boot.limit(end, requests.join_next()).await {
+    let mut end = Timestamp::NEVER;
+    while let Some(Some(reply)) = Clock::Boot.timeout_at(end, requests.join_next()).await {
         let Ok(Some((source, slots))) = reply else {
             continue;
         };
@@ -448,7 +453,7 @@ fn questions() -> Pipeline {
 fn read(replies: &[Value], asked: &Address) -> Result<Slots> {
     match replies {
         [Value::ServerError(refused), ..] => {
-            let error = error::judge(refused, "").error;
+            let error = error::classify(refused, "").error;
             Err(
                 match error::words(refused).contains("cluster support disabled") {
                     true => Error::config(format!(
@@ -471,7 +476,7 @@ pub(super) async fn look(servers: Vec<Endpoint>, limit: Duration) -> Result<(Slo
         asking.spawn(async move {
             let (mut connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
             let end = Clock::Boot.now().after(limit);
-            let answer = Clock::Boot.limit(end, ask(&mut connection.handle));
+            let answer = Clock::Boot.timeout_at(end, ask(&mut connection.handle));
             let silent = || Error::unavailable(format!("{server} did not reply within {limit:?}"));
             let replies = answer.await.ok_or_else(silent)??;
             let asked = server.address().ok_or_else(silent)?;

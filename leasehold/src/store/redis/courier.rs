@@ -10,12 +10,12 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use redis::{Cmd, Pipeline, Value};
 use tokio::sync::mpsc;
 
-use super::line::Line;
+use super::connection::Connection;
 use super::pubsub::Kind;
 use super::{error, script};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::op::Operation;
-use crate::store::Flight;
+use crate::store::InFlight;
 use crate::store::errand::Errand;
 
 /// How many go in one piece at most.
@@ -24,7 +24,7 @@ const MOST: usize = 256;
 /// An errand with what it takes along.
 pub(super) struct Parcel {
     /// How long the errand waits.
-    until: Moment,
+    deadline: Timestamp,
     /// How long the server has for its answer.
     limit: Duration,
     load: Box<dyn Load>,
@@ -33,8 +33,8 @@ pub(super) struct Parcel {
 /// The part of a parcel that knows its types.
 trait Load: Send {
     /// What to send, if it still is to leave. Made here, where it is dropped again.
-    fn pack(&mut self, line: &Line) -> Option<Packed>;
-    fn answered(self: Box<Self>, line: &Line, reply: Value, is_alone: bool);
+    fn pack(&mut self, line: &Connection) -> Option<Packed>;
+    fn answered(self: Box<Self>, line: &Connection, reply: Value, is_alone: bool);
 }
 
 struct Packed {
@@ -46,23 +46,23 @@ struct Packed {
 /// An errand with its operation.
 pub(super) struct Typed<O, E> {
     pub(super) op: O,
-    pub(super) flight: Arc<Flight>,
+    pub(super) in_flight: Arc<InFlight>,
     pub(super) errand: E,
 }
 
 impl<O: Operation, E: Errand<O::Reply>> Load for Typed<O, E> {
-    fn pack(&mut self, line: &Line) -> Option<Packed> {
-        let (flight, line) = (&self.flight, line.number);
-        let earlier = flight.unanswered();
+    fn pack(&mut self, line: &Connection) -> Option<Packed> {
+        let (in_flight, line) = (&self.in_flight, line.number);
+        let earlier = in_flight.unanswered();
         // What is out over another connection may be run after this.
         if earlier.is_some_and(|other| other != line) {
             return None;
         }
         let call = script::call(&self.op, Kind::Global).ok()?;
         // Before the question, so that who is not asked any more sees what is out.
-        flight.sent(line);
+        in_flight.sent(line);
         if !self.errand.leaves() {
-            flight.answered(line);
+            in_flight.answered(line);
             return None;
         }
         let is_alone = earlier.is_none();
@@ -71,36 +71,40 @@ impl<O: Operation, E: Errand<O::Reply>> Load for Typed<O, E> {
 
     /// Passes on what is certain. All else is asked again in the ordinary way, which knows what
     /// each refusal means.
-    fn answered(self: Box<Self>, line: &Line, reply: Value, is_alone: bool) {
+    fn answered(self: Box<Self>, line: &Connection, reply: Value, is_alone: bool) {
         let is_settled = match reply {
-            Value::ServerError(refused) => error::judge(&refused, "").untouched,
+            Value::ServerError(refused) => error::classify(&refused, "").no_effect,
             reply => match script::raw(reply).and_then(O::parse) {
                 // Only a master may deny a hold, and this one is not asked whether it still is one.
-                Ok(reply) if self.op.denies(&reply) => true,
+                Ok(reply) if self.op.reports_loss(&reply) => true,
                 Ok(reply) => return self.errand.answered(reply),
                 Err(_) => false,
             },
         };
         if is_settled && is_alone {
-            self.flight.answered(line.number);
+            self.in_flight.answered(line.number);
         }
     }
 }
 
 impl Parcel {
     pub(super) fn new<O: Operation, E: Errand<O::Reply>>(
-        until: Moment,
+        deadline: Timestamp,
         limit: Duration,
         load: Typed<O, E>,
     ) -> Self {
         let load = Box::new(load);
-        Self { until, limit, load }
+        Self {
+            deadline,
+            limit,
+            load,
+        }
     }
 }
 
 /// Takes errands to a server for as long as the connection lasts. What it has when it is dropped
 /// stays unheard.
-pub(super) async fn run(line: Arc<Line>, mut parcels: mpsc::UnboundedReceiver<Parcel>) {
+pub(super) async fn run(line: Arc<Connection>, mut parcels: mpsc::UnboundedReceiver<Parcel>) {
     let (mut out, mut next) = (FuturesUnordered::new(), vec![]);
     loop {
         tokio::select! {
@@ -121,9 +125,9 @@ pub(super) async fn run(line: Arc<Line>, mut parcels: mpsc::UnboundedReceiver<Pa
     }
 }
 
-async fn deliver(line: &Line, parcels: Vec<Parcel>) {
-    let times = parcels.iter().map(|parcel| (parcel.until, parcel.limit));
-    let Some((until, limit)) = times.max() else {
+async fn deliver(line: &Connection, parcels: Vec<Parcel>) {
+    let times = parcels.iter().map(|parcel| (parcel.deadline, parcel.limit));
+    let Some((deadline, limit)) = times.max() else {
         return;
     };
     let mut calls = Pipeline::with_capacity(parcels.len());
@@ -135,7 +139,7 @@ async fn deliver(line: &Line, parcels: Vec<Parcel>) {
         }
     }
     if !loads.is_empty()
-        && let Ok(replies) = line.ask_all(&calls, until, limit).await
+        && let Ok(replies) = line.send_pipeline(&calls, deadline, limit).await
         && replies.len() == loads.len()
     {
         for ((load, is_alone), reply) in loads.into_iter().zip(replies) {

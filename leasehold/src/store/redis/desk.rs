@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::store::{Event, Events};
+use crate::store::{Event, EventHandler};
 
 /// What a caller asks for.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(super) enum Order {
 
 /// What is wanted of each channel, and how it stands on the present connection.
 pub(super) struct Desk {
-    events: Arc<dyn Events>,
+    events: Arc<dyn EventHandler>,
     channels: HashMap<String, Channel>,
     /// Channels that may not stand as they are wanted.
     dirty: BTreeSet<String>,
@@ -38,7 +38,7 @@ pub(super) enum Standing {
 }
 
 impl Desk {
-    pub(super) fn new(events: Arc<dyn Events>) -> Self {
+    pub(super) fn new(events: Arc<dyn EventHandler>) -> Self {
         Self {
             events,
             channels: HashMap::new(),
@@ -89,7 +89,7 @@ impl Desk {
         match (channel.wanted, channel.standing) {
             (true, Standing::On) => {
                 if !std::mem::replace(&mut channel.live, true) {
-                    self.events.heard(Event::Live(name));
+                    self.events.on_event(Event::Subscribed(name));
                 }
             }
             (false, Standing::Off) => {
@@ -128,7 +128,7 @@ impl Desk {
             .get(channel)
             .is_some_and(|channel| channel.wanted)
         {
-            self.events.heard(Event::Message(channel));
+            self.events.on_event(Event::Message(channel));
         }
     }
 
@@ -139,7 +139,7 @@ impl Desk {
         for (name, channel) in &mut self.channels {
             channel.standing = Standing::Off;
             if std::mem::replace(&mut channel.live, false) {
-                self.events.heard(Event::Gap(name));
+                self.events.on_event(Event::Interrupted(name));
             }
         }
     }
@@ -158,15 +158,15 @@ mod tests {
     #[derive(Default)]
     struct Heard(Mutex<Vec<String>>);
 
-    impl Events for Heard {
-        fn heard(&self, event: Event<'_>) {
+    impl EventHandler for Heard {
+        fn on_event(&self, event: Event<'_>) {
             self.0.lock().unwrap().push(format!("{event:?}"));
         }
     }
 
     fn desk() -> (Desk, Arc<Heard>) {
         let heard = Arc::new(Heard::default());
-        let events = Arc::clone(&heard) as Arc<dyn Events>;
+        let events = Arc::clone(&heard) as Arc<dyn EventHandler>;
         (Desk::new(events), heard)
     }
 
@@ -174,7 +174,7 @@ mod tests {
         desk.take(Order::Listen("c".to_owned()));
     }
 
-    fn unlisten(desk: &mut Desk) {
+    fn unsubscribe(desk: &mut Desk) {
         desk.take(Order::Unlisten("c".to_owned()));
     }
 
@@ -200,7 +200,7 @@ mod tests {
         listen(&mut desk);
         desk.next();
         desk.stands("c", Standing::On);
-        unlisten(&mut desk);
+        unsubscribe(&mut desk);
         assert_eq!(desk.next(), Some(("c".to_owned(), false)));
         listen(&mut desk);
         desk.message("c");
@@ -220,7 +220,7 @@ mod tests {
         let (mut desk, heard) = desk();
         listen(&mut desk);
         desk.next();
-        unlisten(&mut desk);
+        unsubscribe(&mut desk);
         desk.stands("c", Standing::On);
         assert_eq!(desk.next(), Some(("c".to_owned(), false)));
         desk.stands("c", Standing::Off);
@@ -233,10 +233,10 @@ mod tests {
         let (mut desk, heard) = desk();
         listen(&mut desk);
         desk.next();
-        unlisten(&mut desk);
+        unsubscribe(&mut desk);
         listen(&mut desk);
         desk.stands("c", Standing::On);
-        unlisten(&mut desk);
+        unsubscribe(&mut desk);
         listen(&mut desk);
         assert_eq!(told(&heard), [r#"Live("c")"#, r#"Live("c")"#]);
         assert_eq!(desk.next(), None);

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 
 /// For each server, or for all of a host, where it is reached instead. Pure values.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Detours(Arc<[(Place, Place)]>);
+pub(super) struct AddressMap(Arc<[(Place, Place)]>);
 
 /// A host; without a port all of its ports, or the same one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ struct Place {
     port: Option<u16>,
 }
 
-impl Detours {
+impl AddressMap {
     /// Reads pairs of `host` or `host:port`: what is announced, and what is right.
     pub(super) fn parse(pairs: &[(String, String)]) -> Result<Self> {
         let read = |(from, to): &(String, String)| Ok((Place::parse(from)?, Place::parse(to)?));
@@ -86,9 +86,9 @@ impl Place {
 mod tests {
     use super::*;
 
-    fn map(pairs: &[(&str, &str)]) -> Result<Detours> {
+    fn map(pairs: &[(&str, &str)]) -> Result<AddressMap> {
         let own = |(from, to): &(&str, &str)| ((*from).to_owned(), (*to).to_owned());
-        Detours::parse(&pairs.iter().map(own).collect::<Vec<_>>())
+        AddressMap::parse(&pairs.iter().map(own).collect::<Vec<_>>())
     }
 
     #[test]

@@ -16,14 +16,14 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::cork::Corked;
-use super::detour::Detours;
+use super::detour::AddressMap;
 use super::tls::{self, Tls};
 use super::{Settings, error};
 use crate::error::{Error, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::platform;
 use crate::store::url::{Credentials, Host, StoreUrl};
-use crate::store::{Clock, Introduction};
+use crate::store::{Clock, SharedClientInfo};
 
 /// The capacity of the request queue: in effect unbounded. A full queue reserves each freed slot
 /// for the next waiting sender, so futures that are no longer polled would block all renewals.
@@ -36,11 +36,11 @@ pub(super) struct Endpoint {
     login: RedisConnectionInfo,
     limit: Duration,
     /// Where others are that are named by servers, not by the URL.
-    detours: Detours,
+    detours: AddressMap,
     /// What operators see in the server's list of clients.
     pub(super) name: String,
     /// What is said of this client on a connection for commands.
-    pub(super) introduction: Arc<Introduction>,
+    pub(super) introduction: Arc<SharedClientInfo>,
     /// Set once the client has selected it as the only master of its host list.
     pub(super) was_selected: Arc<AtomicBool>,
 }
@@ -65,7 +65,7 @@ enum Place {
 
 /// One connection. Its task ends with the connection; dropping the task ends the connection.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct RawConnection {
     pub(super) handle: MultiplexedConnection,
     pub(super) driver: JoinSet<()>,
     /// Ends the task.
@@ -97,7 +97,7 @@ impl Endpoint {
             place,
             login: login(&url.options.credentials).set_db(url.database()),
             limit: settings.connect_timeout,
-            detours: Detours::parse(&settings.addresses)?,
+            detours: AddressMap::parse(&settings.addresses)?,
             name: settings.name.clone(),
             introduction: Arc::clone(&settings.introduction),
             was_selected: Arc::default(),
@@ -153,7 +153,7 @@ impl Endpoint {
         &self,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
         greet: impl AsyncFnOnce(&Self, &mut MultiplexedConnection) -> Result<T>,
-    ) -> Result<(Connection, T)> {
+    ) -> Result<(RawConnection, T)> {
         let end = Clock::Boot.now().after(self.limit);
         let shaking = AtomicBool::new(false);
         let set_up = async {
@@ -161,25 +161,28 @@ impl Endpoint {
             let greeting = greet(self, &mut connection.handle).await?;
             Ok((connection, greeting))
         };
-        Clock::Boot.limit(end, set_up).await.unwrap_or_else(|| {
-            let hint = if shaking.load(Ordering::Relaxed) {
-                ": the TLS handshake did not complete; check that this port has TLS enabled"
-            } else {
-                ""
-            };
-            Err(Error::unavailable(format!(
-                "cannot connect to {self} within {:?}{hint}",
-                self.limit
-            )))
-        })
+        Clock::Boot
+            .timeout_at(end, set_up)
+            .await
+            .unwrap_or_else(|| {
+                let hint = if shaking.load(Ordering::Relaxed) {
+                    ": the TLS handshake did not complete; check that this port has TLS enabled"
+                } else {
+                    ""
+                };
+                Err(Error::unavailable(format!(
+                    "cannot connect to {self} within {:?}{hint}",
+                    self.limit
+                )))
+            })
     }
 
     async fn open(
         &self,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
-        end: Moment,
+        end: Timestamp,
         shaking: &AtomicBool,
-    ) -> Result<Connection> {
+    ) -> Result<RawConnection> {
         let unreachable = |cause| error::unreachable(&self.to_string(), cause);
         let (host, port, tls) = match &self.place {
             Place::Tcp { host, port, tls } => (host.as_str(), *port, tls),
@@ -205,7 +208,7 @@ impl Endpoint {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
-    ) -> Result<Connection> {
+    ) -> Result<RawConnection> {
         // Every command has a limit of its own, on a clock that counts suspend.
         let mut config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
@@ -225,7 +228,7 @@ impl Endpoint {
             })?;
         let mut driver = JoinSet::new();
         let abort = driver.spawn(task);
-        Ok(Connection {
+        Ok(RawConnection {
             handle,
             driver,
             abort,
@@ -235,7 +238,7 @@ impl Endpoint {
 
 /// Tries the addresses of a host in turn, each for its share of the time until `end`: one that
 /// never answers, as IPv6 behind many a firewall, must not hide the others.
-async fn connect(addresses: &[SocketAddr], end: Moment) -> io::Result<TcpStream> {
+async fn connect(addresses: &[SocketAddr], end: Timestamp) -> io::Result<TcpStream> {
     let mut last = io::Error::new(
         io::ErrorKind::NotFound,
         "the host name resolves to no address",
@@ -243,7 +246,7 @@ async fn connect(addresses: &[SocketAddr], end: Moment) -> io::Result<TcpStream>
     for (address, left) in addresses.iter().zip((1..=addresses.len()).rev()) {
         let now = Clock::Boot.now();
         let share = end.since(now) / u32::try_from(left).unwrap_or(u32::MAX);
-        let tried = Clock::Boot.limit(now.after(share), TcpStream::connect(address));
+        let tried = Clock::Boot.timeout_at(now.after(share), TcpStream::connect(address));
         match tried.await {
             Some(Ok(stream)) => return Ok(stream),
             Some(Err(error)) => last = error,
@@ -287,11 +290,11 @@ impl fmt::Debug for Endpoint {
 mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
-    use crate::op::record::{Card, WriteRecord};
+    use crate::op::record::{ClientInfo, WriteRecord};
     use crate::store::redis::url::Servers;
 
     fn parse(url: &str) -> Result<Endpoint> {
-        let card = Card {
+        let card = ClientInfo {
             host: "here".to_owned(),
             pid: 1,
             program: "test".to_owned(),
@@ -302,12 +305,12 @@ mod tests {
             connect_timeout: Duration::from_secs(1),
             response_timeout: Duration::from_secs(1),
             replicas: 0,
-            trust: tls::Trust::default(),
+            trust: tls::TlsConfig::default(),
             addresses: vec![],
             sharded: None,
             lazy: false,
             name: "test".to_owned(),
-            introduction: Arc::new(Introduction::new(record)),
+            introduction: Arc::new(SharedClientInfo::new(record)),
         };
         match Servers::new(&url.parse()?, &settings)? {
             Servers::Listed(mut endpoints) => Ok(endpoints.remove(0)),

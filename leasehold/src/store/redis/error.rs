@@ -11,28 +11,28 @@ use super::dial::Address;
 
 /// What a server's error says about one command.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct ErrorClass {
     pub(super) error: Error,
     /// Certainly nothing was changed, so nothing of the command is left behind.
-    pub(super) untouched: bool,
+    pub(super) no_effect: bool,
     /// The connection is of no use any more: another one may find a better server, or log in.
     pub(super) redial: bool,
     /// Who has the key instead.
-    pub(super) elsewhere: Option<Elsewhere>,
+    pub(super) redirect: Option<Redirect>,
     /// The keys have several slots, and must be sent by themselves.
     pub(super) apart: bool,
 }
 
 /// What a server of a cluster says of a key that it does not have.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Elsewhere {
+pub(super) enum Redirect {
     /// From now on that one has the slot.
     Moved(u16, Address),
     /// The slot is on its way there, and this key has come already or is new.
     Ask(u16, Address),
 }
 
-impl Elsewhere {
+impl Redirect {
     /// Reads `MOVED slot host:port` and `ASK slot host:port`.
     fn read(words: &str) -> Option<Self> {
         let mut words = words.split_whitespace();
@@ -50,13 +50,13 @@ impl Elsewhere {
     }
 }
 
-impl Verdict {
-    fn untouched(error: Error) -> Self {
+impl ErrorClass {
+    fn no_effect(error: Error) -> Self {
         Self {
             error,
-            untouched: true,
+            no_effect: true,
             redial: false,
-            elsewhere: None,
+            redirect: None,
             apart: false,
         }
     }
@@ -64,15 +64,15 @@ impl Verdict {
     fn redial(error: Error) -> Self {
         Self {
             redial: true,
-            ..Self::untouched(error)
+            ..Self::no_effect(error)
         }
     }
 
     /// An error that a script may raise after it has written.
     fn perhaps_touched(error: Error) -> Self {
         Self {
-            untouched: false,
-            ..Self::untouched(error)
+            no_effect: false,
+            ..Self::no_effect(error)
         }
     }
 }
@@ -94,49 +94,49 @@ const CODES: [&str; 12] = [
 ];
 
 /// Reads a server's error in reply to a command on `key`.
-pub(super) fn judge(error: &ServerError, key: &str) -> Verdict {
+pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
     let words = words(error);
     let lower = words.to_ascii_lowercase();
     if lower.contains("unknown command") && lower.contains("sentinel") {
         let cause = "the server is not a sentinel; list the sentinels in the URL (default port \
                      26379), or use a redis:// URL";
-        return Verdict::untouched(Error::Refused(Refusal::ScriptsDisabled(cause.to_owned())));
+        return ErrorClass::no_effect(Error::Refused(Refusal::ScriptsDisabled(cause.to_owned())));
     }
     if lower.contains("unknown command") || lower.contains("unknown subcommand") {
-        return Verdict::untouched(Error::Refused(Refusal::ScriptsDisabled(words)));
+        return ErrorClass::no_effect(Error::Refused(Refusal::ScriptsDisabled(words)));
     }
     // Rights inside a script are looked at call by call, so an earlier call may have written.
     if lower.contains("user executing the script") || lower.contains("acl failure in script") {
-        return Verdict::perhaps_touched(Error::Refused(Refusal::Permission(words)));
+        return ErrorClass::perhaps_touched(Error::Refused(Refusal::Permission(words)));
     }
     // The slot is on its way: a key that the script came to later is not here any more.
     if lower.contains("non local key") || lower.contains("accessed during rehashing") {
-        return Verdict::perhaps_touched(Error::Unavailable {
+        return ErrorClass::perhaps_touched(Error::Unavailable {
             message: words,
             source: None,
             outcome_unknown: true,
         });
     }
     if lower.contains("max number of clients") {
-        return Verdict::untouched(Error::unavailable(words));
+        return ErrorClass::no_effect(Error::unavailable(words));
     }
     match code(error.code(), &words) {
-        "NOAUTH" | "WRONGPASS" => Verdict::redial(Error::Refused(Refusal::Auth(words))),
-        "NOPERM" | "DENIED" => Verdict::untouched(Error::Refused(Refusal::Permission(words))),
-        "READONLY" => Verdict::redial(Error::Refused(Refusal::ReadOnly(words))),
-        "OOM" => Verdict::untouched(Error::Refused(Refusal::OutOfMemory(words))),
-        "WRONGTYPE" => Verdict::untouched(op::wrong_type(key)),
-        "DAMAGED" => Verdict::untouched(Error::protocol(words)),
-        "MOVED" | "ASK" | "CROSSSLOT" => Verdict {
-            elsewhere: Elsewhere::read(&words),
+        "NOAUTH" | "WRONGPASS" => ErrorClass::redial(Error::Refused(Refusal::Auth(words))),
+        "NOPERM" | "DENIED" => ErrorClass::no_effect(Error::Refused(Refusal::Permission(words))),
+        "READONLY" => ErrorClass::redial(Error::Refused(Refusal::ReadOnly(words))),
+        "OOM" => ErrorClass::no_effect(Error::Refused(Refusal::OutOfMemory(words))),
+        "WRONGTYPE" => ErrorClass::no_effect(op::wrong_type(key)),
+        "DAMAGED" => ErrorClass::no_effect(Error::protocol(words)),
+        "MOVED" | "ASK" | "CROSSSLOT" => ErrorClass {
+            redirect: Redirect::read(&words),
             apart: words.starts_with("CROSSSLOT"),
-            ..Verdict::untouched(Error::config(
+            ..ErrorClass::no_effect(Error::config(
                 "the server is in cluster mode; use a redis-cluster:// URL",
             ))
         },
         "LOADING" | "MASTERDOWN" | "BUSY" | "TRYAGAIN" | "CLUSTERDOWN" | "NOREPLICAS"
-        | "MISCONF" | "NOSCRIPT" => Verdict::untouched(Error::unavailable(words)),
-        _ => Verdict::perhaps_touched(Error::protocol(words)),
+        | "MISCONF" | "NOSCRIPT" => ErrorClass::no_effect(Error::unavailable(words)),
+        _ => ErrorClass::perhaps_touched(Error::protocol(words)),
     }
 }
 
@@ -165,7 +165,7 @@ pub(super) fn words(error: &ServerError) -> String {
 /// that it was not asked for TLS.
 pub(super) fn refused_connection(error: RedisError, server: &str, plain: bool) -> Error {
     if let Ok(error) = ServerError::try_from(error.clone()) {
-        return match judge(&error, "").error {
+        return match classify(&error, "").error {
             // The server's words are about the handshake, which nobody wrote.
             Error::Refused(Refusal::Auth(words)) if words.starts_with("NOAUTH") => {
                 let words = format!("{server} requires a password, but none was given");
@@ -236,12 +236,12 @@ pub(super) fn broken(server: &str, cause: RedisError) -> Error {
 mod tests {
     use super::*;
 
-    fn judged(reply: &str) -> Verdict {
+    fn judged(reply: &str) -> ErrorClass {
         let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
         let redis::Value::ServerError(error) = value else {
             panic!("{reply} is no error");
         };
-        judge(&error, "a key")
+        classify(&error, "a key")
     }
 
     #[test]
@@ -272,12 +272,9 @@ mod tests {
             ("LOADING Redis is loading", "unavailable"),
             ("ERR max number of clients reached", "unavailable"),
         ] {
-            let verdict = judged(reply);
-            let text = verdict.error.to_string();
-            assert!(
-                text.contains(said) && verdict.untouched,
-                "{reply}: {verdict:?}"
-            );
+            let class = judged(reply);
+            let text = class.error.to_string();
+            assert!(text.contains(said) && class.no_effect, "{reply}: {class:?}");
         }
     }
 
@@ -288,9 +285,9 @@ mod tests {
             "NOPERM The user executing the script can't run this command or subcommand",
             "ERR ACL failure in script: User u has no permissions to run the 'pexpire' command",
         ] {
-            let verdict = judged(reply);
-            let denied = matches!(verdict.error, Error::Refused(Refusal::Permission(_)));
-            assert!(denied && !verdict.untouched, "{reply}: {verdict:?}");
+            let class = judged(reply);
+            let denied = matches!(class.error, Error::Refused(Refusal::Permission(_)));
+            assert!(denied && !class.no_effect, "{reply}: {class:?}");
         }
     }
 
@@ -305,8 +302,8 @@ mod tests {
 
     #[test]
     fn an_unknown_error_keeps_the_servers_words_and_says_nothing_of_the_outcome() {
-        let verdict = judged("ERR something new");
-        assert!(matches!(&verdict.error, Error::Protocol(words) if words == "ERR something new"));
-        assert!(!verdict.untouched);
+        let class = judged("ERR something new");
+        assert!(matches!(&class.error, Error::Protocol(words) if words == "ERR something new"));
+        assert!(!class.no_effect);
     }
 }

@@ -10,16 +10,16 @@ use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tokio::task::JoinSet;
 
-use super::dial::{Connection, Endpoint};
-use super::line::Line;
+use super::connection::Connection;
+use super::dial::{Endpoint, RawConnection};
 use super::pubsub::Kind;
 use super::reply::text;
 use super::{error, script};
 use crate::error::{Error, Refusal, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
-use crate::store::{Clock, Introduction};
+use crate::store::{Clock, SharedClientInfo};
 
 /// How soon one of several servers is tried again while another one has not answered yet.
 const AGAIN: Duration = Duration::from_millis(250);
@@ -31,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// What came of dialling.
 pub(super) struct Dialled {
     pub(super) endpoint: Arc<Endpoint>,
-    pub(super) connection: Connection,
+    pub(super) connection: RawConnection,
     pub(super) peer: Option<Peer>,
 }
 
@@ -59,9 +59,9 @@ pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
         dials.spawn(try_one(Arc::clone(endpoint), Duration::ZERO));
     }
     let mut failed: Vec<(Arc<Endpoint>, Error)> = vec![];
-    let (mut candidates, mut deadline) = (vec![], Moment::NEVER);
+    let (mut candidates, mut deadline) = (vec![], Timestamp::NEVER);
     while candidates.len() + failed.len() < masters.len()
-        && let Some(Some(joined)) = Clock::Boot.limit(deadline, dials.join_next()).await
+        && let Some(Some(joined)) = Clock::Boot.timeout_at(deadline, dials.join_next()).await
     {
         match joined.map_err(|ended| Error::unavailable(ended.to_string()))? {
             Ok(dialled) if is_reconnect => return Ok(dialled),
@@ -115,7 +115,7 @@ async fn try_one(
 }
 
 /// Returns once the server says that it is no master any more. Its clients may stay connected.
-pub(super) async fn demoted(line: Option<Arc<Line>>) {
+pub(super) async fn demoted(line: Option<Arc<Connection>>) {
     let Some(line) = line else {
         return std::future::pending().await;
     };
@@ -123,7 +123,7 @@ pub(super) async fn demoted(line: Option<Arc<Line>>) {
         let next = Clock::Boot.now().after(LOOK);
         Clock::Boot.sleep_until(next).await;
         let limit = next.after(PATIENCE);
-        let role = line.ask(&redis::cmd("ROLE"), limit, PATIENCE).await;
+        let role = line.send(&redis::cmd("ROLE"), limit, PATIENCE).await;
         if let Ok(role) = role
             && is_replica(&role)
         {
@@ -160,7 +160,7 @@ async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Resul
 }
 
 /// Takes the answer to the record. A user without the rights for it has locks all the same.
-fn introduced(introduction: &Introduction, reply: Value) {
+fn introduced(introduction: &SharedClientInfo, reply: Value) {
     match script::raw(reply).and_then(WriteRecord::parse) {
         Ok(since) => introduction.written(since),
         Err(error) => tracing::debug!(%error, "cannot write the client record"),
@@ -181,7 +181,7 @@ fn check_role(reply: Option<&Value>) -> Result<()> {
         Some(Value::Array(items)) => items.first().map(text).unwrap_or_default(),
         Some(Value::ServerError(refused)) => {
             // Where the user may not ask, each script's first call finds out.
-            return match error::judge(refused, "").error {
+            return match error::classify(refused, "").error {
                 Error::Refused(Refusal::Permission(_) | Refusal::ScriptsDisabled(_)) => Ok(()),
                 other => Err(other),
             };

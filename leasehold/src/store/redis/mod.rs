@@ -6,6 +6,7 @@
 
 mod backoff;
 mod cluster;
+mod connection;
 mod cork;
 mod courier;
 mod desk;
@@ -13,13 +14,11 @@ mod detour;
 mod dial;
 mod error;
 mod examine;
-mod line;
 mod master;
 mod node;
 mod origin;
 mod peers;
 mod pubsub;
-mod reach;
 mod replicas;
 mod reply;
 mod script;
@@ -27,6 +26,7 @@ mod sentinel;
 mod slots;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
+mod topology;
 mod url;
 
 use std::sync::Arc;
@@ -36,21 +36,21 @@ use redis::{Cmd, Value};
 use tokio::sync::watch;
 
 use super::errand::Errand;
-use super::{Boxed, Clock, Events, Flight, Introduction, Outcome};
+use super::{Boxed, Clock, EventHandler, InFlight, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
-use crate::model::{Examined, Moment, Name, Origin};
+use crate::model::{Examined, Name, ServerEpoch, Timestamp};
 use crate::op::{Operation, Raw, Script};
 use crate::planted::{Fault, planted};
 use crate::store::url::StoreUrl;
 
+use connection::Connection;
 use courier::{Parcel, Typed};
 use dial::Endpoint;
-use error::{Elsewhere, Verdict};
+use error::{ErrorClass, Redirect};
 use examine::Examiner;
-use line::Line;
-use reach::Reach;
+use topology::Topology;
 
-pub(crate) use tls::Trust;
+pub(crate) use tls::TlsConfig;
 
 /// How often a call follows the words of servers that have not its key.
 const MOVES: u32 = 5;
@@ -67,7 +67,7 @@ pub(crate) struct Settings {
     /// How many replicas must have a hold before it counts.
     pub(crate) replicas: u32,
     /// For TLS.
-    pub(crate) trust: Trust,
+    pub(crate) trust: TlsConfig,
     /// Where servers say that they are, and where they are reached.
     pub(crate) addresses: Vec<(String, String)>,
     /// Whether a cluster's releases are announced on channels with slots, if that was said.
@@ -76,7 +76,7 @@ pub(crate) struct Settings {
     pub(crate) lazy: bool,
     /// How the connections are called.
     pub(crate) name: String,
-    pub(crate) introduction: Arc<Introduction>,
+    pub(crate) introduction: Arc<SharedClientInfo>,
 }
 
 /// One of these is the master, as far as is known. It changes when another one is.
@@ -97,7 +97,7 @@ struct Question<'a> {
 #[derive(Clone, Copy, Debug)]
 struct Weight {
     /// A hold is given up by it.
-    denies: bool,
+    reports_loss: bool,
     /// Somebody counts from now on on what was written.
     counts: bool,
 }
@@ -105,7 +105,7 @@ struct Weight {
 /// One client's connections. Dropping it closes them.
 #[derive(Debug)]
 pub(crate) struct RedisStore {
-    reach: Reach,
+    topology: Topology,
     response_timeout: Duration,
     replicas: u32,
     examiner: Examiner,
@@ -116,19 +116,19 @@ impl RedisStore {
     pub(crate) async fn connect(
         url: &StoreUrl,
         settings: Settings,
-        events: Arc<dyn Events>,
+        events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let store = Self {
-            reach: Reach::connect(url, &settings, events).await?,
+            topology: Topology::connect(url, &settings, events).await?,
             response_timeout: settings.response_timeout,
             replicas: settings.replicas,
             examiner: Examiner::new(url, &settings)?,
         };
         if store.replicas > 0 {
             let limit = store.response_timeout;
-            let until = Clock::Boot.now().after(limit);
-            for line in store.reach.present() {
-                replicas::probe(&line, until, limit).await?;
+            let deadline = Clock::Boot.now().after(limit);
+            for line in store.topology.present() {
+                replicas::probe(&line, deadline, limit).await?;
             }
         }
         Ok(store)
@@ -152,19 +152,19 @@ impl RedisStore {
     pub(crate) async fn run<O: Operation>(
         &self,
         op: &O,
-        flight: &Flight,
-        until: Moment,
+        in_flight: &InFlight,
+        deadline: Timestamp,
     ) -> Outcome<O::Reply> {
-        let call = match script::call(op, self.reach.kind()) {
+        let call = match script::call(op, self.topology.kind()) {
             Ok(call) => call,
-            Err(error) => return Outcome::Refused(error),
+            Err(error) => return Outcome::NotExecuted(error),
         };
         let mut said = None;
         let mut read = |raw| {
             let reply = O::parse(raw)?;
             let weight = Weight {
-                denies: op.denies(&reply),
-                counts: op.is_counted_on(&reply),
+                reports_loss: op.reports_loss(&reply),
+                counts: op.needs_replication(&reply),
             };
             said = Some(reply);
             Ok(weight)
@@ -174,39 +174,43 @@ impl RedisStore {
             script: O::SCRIPT,
             call,
             keys: &keys,
-            idempotent: O::REPEATABLE,
+            idempotent: O::IDEMPOTENT,
             read: &mut read,
         };
-        let outcome = self.put(question, flight, until).await;
+        let outcome = self.put(question, in_flight, deadline).await;
         match (outcome, said) {
             (Outcome::Done(()), Some(reply)) => Outcome::Done(reply),
             (Outcome::Done(()), None) => {
-                Outcome::Refused(Error::protocol("the reply was not parsed"))
+                Outcome::NotExecuted(Error::protocol("the reply was not parsed"))
             }
-            (Outcome::Refused(error), _) => Outcome::Refused(error),
+            (Outcome::NotExecuted(error), _) => Outcome::NotExecuted(error),
             (Outcome::Unknown(error), _) => Outcome::Unknown(error),
         }
     }
 
     /// Whether one server has all keys, and no replica is waited for.
     pub(crate) fn takes_errands(&self) -> bool {
-        self.replicas == 0 && matches!(self.reach, Reach::Master { .. })
+        self.replicas == 0 && matches!(self.topology, Topology::Master { .. })
     }
 
     pub(crate) fn has(&self, line: u64) -> bool {
-        self.reach.master().is_some_and(|now| now.number == line)
+        self.topology.master().is_some_and(|now| now.number == line)
     }
 
     pub(crate) fn send<O: Operation>(
         &self,
         op: O,
-        flight: Arc<Flight>,
-        until: Moment,
+        in_flight: Arc<InFlight>,
+        deadline: Timestamp,
         errand: impl Errand<O::Reply>,
     ) {
-        if let Some(line) = self.reach.master().filter(|_| self.takes_errands()) {
-            let load = Typed { op, flight, errand };
-            line.post(Parcel::new(until, self.response_timeout, load));
+        if let Some(line) = self.topology.master().filter(|_| self.takes_errands()) {
+            let load = Typed {
+                op,
+                in_flight,
+                errand,
+            };
+            line.post(Parcel::new(deadline, self.response_timeout, load));
         }
     }
 
@@ -214,39 +218,41 @@ impl RedisStore {
     fn put<'a>(
         &'a self,
         question: Question<'a>,
-        flight: &'a Flight,
-        until: Moment,
+        in_flight: &'a InFlight,
+        deadline: Timestamp,
     ) -> Boxed<'a, Outcome<()>> {
-        Box::pin(self.follow(question, flight, until))
+        Box::pin(self.follow(question, in_flight, deadline))
     }
 
     /// Goes from server to server until one answers that has the keys.
     async fn follow(
         &self,
         mut question: Question<'_>,
-        flight: &Flight,
-        until: Moment,
+        in_flight: &InFlight,
+        deadline: Timestamp,
     ) -> Outcome<()> {
-        let slot = self.reach.slot_of(question.keys);
-        let mut line = self.reach.line(slot, until).await;
+        let slot = self.topology.slot_of(question.keys);
+        let mut line = self.topology.line(slot, deadline).await;
         let (mut asking, mut moves) = (false, 0);
         loop {
             let at = match line {
-                Ok(line) if Clock::Boot.now() < until => line,
+                Ok(line) if Clock::Boot.now() < deadline => line,
                 Ok(_) => {
                     let late = Error::unavailable("timed out before the request could be sent");
-                    return Outcome::Refused(late);
+                    return Outcome::NotExecuted(late);
                 }
-                Err(error) => return Outcome::Refused(error),
+                Err(error) => return Outcome::NotExecuted(error),
             };
-            let answer = self.call(&at, &mut question, asking, flight, until).await;
-            let denies = matches!(&answer, Ok(Outcome::Done(weight)) if weight.denies);
-            if denies && let Err(error) = self.vouch(&at, until).await {
+            let answer = self
+                .call(&at, &mut question, asking, in_flight, deadline)
+                .await;
+            let reports_loss = matches!(&answer, Ok(Outcome::Done(weight)) if weight.reports_loss);
+            if reports_loss && let Err(error) = self.vouch(&at, deadline).await {
                 // It has changed nothing, so it may be asked again as if it had never been.
-                return Outcome::Refused(error);
+                return Outcome::NotExecuted(error);
             }
             if let Ok(Outcome::Done(weight)) = &answer {
-                let killed = self.kill_earlier_attempts(&at, flight, until).await;
+                let killed = self.kill_earlier_attempts(&at, in_flight, deadline).await;
                 if weight.counts
                     && let Err(error) = killed
                 {
@@ -258,46 +264,52 @@ impl RedisStore {
                     let outcome = match self.replicas {
                         0 => Outcome::Done(()),
                         // Boxed, to keep the future small for clients without replicas.
-                        _ => Box::pin(self.spread(&at, question.keys, asking, flight, until)).await,
+                        _ => {
+                            Box::pin(self.spread(&at, question.keys, asking, in_flight, deadline))
+                                .await
+                        }
                     };
                     if !question.idempotent {
                         return outcome;
                     }
-                    return reject_if_stale(outcome, &at, flight);
+                    return reject_if_stale(outcome, &at, in_flight);
                 }
                 Ok(outcome) => return outcome.map(|_| ()),
-                Err(verdict) => verdict,
+                Err(class) => class,
             };
-            let Some(word) = refused.elsewhere else {
-                return Outcome::Refused(refused.error);
+            let Some(word) = refused.redirect else {
+                return Outcome::NotExecuted(refused.error);
             };
             if moves == MOVES {
                 let error = Error::unavailable(
                     "too many redirects: the cluster nodes disagree on which one serves the key's \
                      slot",
                 );
-                return Outcome::Refused(error);
+                return Outcome::NotExecuted(error);
             }
             moves += 1;
-            asking = matches!(word, Elsewhere::Ask(..));
-            line = self.reach.elsewhere(&at, &word, refused.error, until).await;
+            asking = matches!(word, Redirect::Ask(..));
+            line = self
+                .topology
+                .redirect(&at, &word, refused.error, deadline)
+                .await;
         }
     }
 
     /// Keeps the server from executing attempts that are unanswered on an earlier connection.
     async fn kill_earlier_attempts(
         &self,
-        line: &Line,
-        flight: &Flight,
-        until: Moment,
+        line: &Connection,
+        in_flight: &InFlight,
+        deadline: Timestamp,
     ) -> Result<()> {
-        let Some(oldest) = flight.unanswered() else {
+        let Some(oldest) = in_flight.unanswered() else {
             return Ok(());
         };
         // Boxed to keep the future of an ordinary request small.
         Box::pin(
             line.peers
-                .kill_since(oldest, line, until, self.response_timeout),
+                .kill_since(oldest, line, deadline, self.response_timeout),
         )
         .await
     }
@@ -305,27 +317,27 @@ impl RedisStore {
     /// Waits until enough replicas have what was written, so that the next master knows of it.
     async fn spread(
         &self,
-        line: &Line,
+        line: &Connection,
         keys: &[&str],
         asking: bool,
-        flight: &Flight,
-        until: Moment,
+        in_flight: &InFlight,
+        deadline: Timestamp,
     ) -> Outcome<()> {
         // Whoever does not wait for the end of this leaves something to be given back.
-        flight.sent(line.number);
+        in_flight.sent(line.number);
         let request = replicas::Request {
             write: replicas::noop_write(keys),
             asking,
             replicas: self.replicas,
             response_timeout: self.response_timeout,
-            until,
+            deadline,
         };
         match request.confirm(line).await {
             Err(missing) if !planted(Fault::ReplicasAreNotAwaited) => {
                 Outcome::Unknown(missing.after_silence())
             }
             _ => {
-                flight.answered(line.number);
+                in_flight.answered(line.number);
                 Outcome::Done(())
             }
         }
@@ -333,9 +345,9 @@ impl RedisStore {
 
     /// Sees to it that the server still is a master. A replica, too, answers scripts that write
     /// nothing.
-    async fn vouch(&self, line: &Line, until: Moment) -> Result<()> {
+    async fn vouch(&self, line: &Connection, deadline: Timestamp) -> Result<()> {
         let ask = redis::cmd("ROLE");
-        let role = line.ask(&ask, until, self.response_timeout).await?;
+        let role = line.send(&ask, deadline, self.response_timeout).await?;
         if master::is_replica(&role) {
             line.end();
             let words = format!(
@@ -350,49 +362,49 @@ impl RedisStore {
     /// Calls the script at one server. The error says why that one did not run it.
     async fn call(
         &self,
-        line: &Line,
+        line: &Connection,
         question: &mut Question<'_>,
         asking: bool,
-        flight: &Flight,
-        until: Moment,
-    ) -> Result<Outcome<Weight>, Verdict> {
-        let earlier = flight.unanswered();
-        flight.sent(line.number);
+        in_flight: &InFlight,
+        deadline: Timestamp,
+    ) -> Result<Outcome<Weight>, ErrorClass> {
+        let earlier = in_flight.unanswered();
+        in_flight.sent(line.number);
         let asked = (question.script, &question.call);
-        let verdict = match self.evaluate(line, asked, asking, until).await {
+        let class = match self.evaluate(line, asked, asking, deadline).await {
             Err(error) => {
-                self.reach.doubt();
+                self.topology.doubt();
                 return Ok(Outcome::Unknown(error));
             }
             Ok(Ok(reply)) => {
                 return Ok(match script::raw(reply).and_then(&mut *question.read) {
                     Ok(weight) => {
                         // Replies come in order, so this one also settles what was sent before.
-                        flight.answered(line.number);
+                        in_flight.answered(line.number);
                         Outcome::Done(weight)
                     }
                     // Asking again would bring the same reply, so it counts as refused. But what
                     // it means is not known, so the flight stays open for whoever cleans up.
-                    Err(error) => Outcome::Refused(error),
+                    Err(error) => Outcome::NotExecuted(error),
                 });
             }
-            Ok(Err(verdict)) => verdict,
+            Ok(Err(class)) => class,
         };
-        if verdict.redial {
+        if class.redial {
             line.end();
         }
-        if verdict.apart {
-            self.reach.keep_apart();
+        if class.apart {
+            self.topology.keep_apart();
         }
         // A refusal says nothing about what was sent before it and may have run.
-        if verdict.untouched && earlier.is_none() {
-            flight.answered(line.number);
+        if class.no_effect && earlier.is_none() {
+            in_flight.answered(line.number);
         }
         // Whoever may ask again must know that it may have run.
-        if !verdict.untouched && verdict.error.is_retryable() {
-            return Ok(Outcome::Unknown(verdict.error));
+        if !class.no_effect && class.error.is_retryable() {
+            return Ok(Outcome::Unknown(class.error));
         }
-        Err(verdict)
+        Err(class)
     }
 
     /// Calls the script, and loads it first where the server does not have it.
@@ -400,16 +412,18 @@ impl RedisStore {
     /// An outer error leaves open whether the script ran.
     async fn evaluate(
         &self,
-        line: &Line,
+        line: &Connection,
         (script, call): (Script, &Cmd),
         asking: bool,
-        until: Moment,
-    ) -> Result<Result<Value, Verdict>> {
+        deadline: Timestamp,
+    ) -> Result<Result<Value, ErrorClass>> {
         let mut reply = match asking {
-            false => line.ask(call, until, self.response_timeout).await?,
+            false => line.send(call, deadline, self.response_timeout).await?,
             true => {
                 let both = script::asking(call);
-                let replies = line.ask_all(&both, until, self.response_timeout).await?;
+                let replies = line
+                    .send_pipeline(&both, deadline, self.response_timeout)
+                    .await?;
                 replies.into_iter().next_back().unwrap_or_default()
             }
         };
@@ -419,7 +433,7 @@ impl RedisStore {
         if script::is_missing(&reply) {
             let all = script::load_and_call(script, call, asking);
             let mut replies = line
-                .ask_all(&all, until, self.response_timeout)
+                .send_pipeline(&all, deadline, self.response_timeout)
                 .await?
                 .into_iter();
             let loaded = replies.next().unwrap_or_default();
@@ -435,54 +449,58 @@ impl RedisStore {
     }
 
     pub(crate) fn is_there(&self) -> bool {
-        !self.reach.present().is_empty()
+        !self.topology.present().is_empty()
     }
 
-    pub(crate) fn known_origin(&self) -> Option<Origin> {
-        self.reach.master()?.known_origin()
+    pub(crate) fn known_epoch(&self) -> Option<ServerEpoch> {
+        self.topology.master()?.known_epoch()
     }
 
     /// Where the memory of the server begins that has the key of that name.
-    pub(crate) async fn origin(&self, name: &Name, until: Moment) -> Origin {
+    pub(crate) async fn origin(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
         let limit = self.response_timeout;
-        match self.reach.line(self.reach.slot_of_name(name), until).await {
-            Ok(line) => line.origin(until, limit).await,
+        match self
+            .topology
+            .line(self.topology.slot_of_name(name), deadline)
+            .await
+        {
+            Ok(line) => line.origin(deadline, limit).await,
             Err(_) => origin::unknown(),
         }
     }
 
-    pub(crate) fn listen(&self, channel: &str) {
-        self.reach.listen(channel);
+    pub(crate) fn subscribe(&self, channel: &str) {
+        self.topology.subscribe(channel);
     }
 
-    pub(crate) fn unlisten(&self, channel: &str) {
-        self.reach.unlisten(channel);
+    pub(crate) fn unsubscribe(&self, channel: &str) {
+        self.topology.unsubscribe(channel);
     }
 
     /// Names of hashes that match `pattern`; one may come twice.
-    pub(crate) async fn names(&self, pattern: &str, until: Moment) -> Result<Vec<String>> {
+    pub(crate) async fn names(&self, pattern: &str, deadline: Timestamp) -> Result<Vec<String>> {
         if !pattern.contains(['*', '?']) {
             return Ok(vec![pattern.to_owned()]);
         }
-        let mut names = self.walk("hash", pattern, until).await?;
+        let mut names = self.walk("hash", pattern, deadline).await?;
         // Of a semaphore whose permits have leases, only these say what the number is.
-        let permits = self.walk("zset", "*:timeout", until).await?;
+        let permits = self.walk("zset", "*:timeout", deadline).await?;
         let semaphores = permits.iter().flat_map(|key| Name::of_permits(key));
         names.extend(semaphores.filter(|name| super::glob(pattern, name)));
         Ok(names)
     }
 
     /// The keys of that type that match `pattern`.
-    async fn walk(&self, of: &str, pattern: &str, until: Moment) -> Result<Vec<String>> {
+    async fn walk(&self, of: &str, pattern: &str, deadline: Timestamp) -> Result<Vec<String>> {
         let wide = server_pattern(pattern);
         let mut names = Vec::new();
-        for line in self.reach.lines(until).await? {
+        for line in self.topology.lines(deadline).await? {
             let mut cursor = "0".to_owned();
             loop {
                 let mut scan = redis::cmd("SCAN");
                 scan.arg(&cursor).arg("MATCH").arg(&wide);
                 scan.arg("TYPE").arg(of).arg("COUNT").arg(STEP);
-                let reply = line.ask(&scan, until, self.response_timeout).await?;
+                let reply = line.send(&scan, deadline, self.response_timeout).await?;
                 let keys;
                 (cursor, keys) = page(reply)?;
                 names.extend(keys.into_iter().filter(|key| super::glob(pattern, key)));
@@ -496,7 +514,7 @@ impl RedisStore {
 
     /// Keys of equal slot may go in one operation.
     pub(crate) fn slot(&self, name: &Name) -> u64 {
-        self.reach.slot(name)
+        self.topology.slot(name)
     }
 }
 
@@ -504,12 +522,12 @@ impl RedisStore {
 ///
 /// The server may have lost its data since. The watchdog revalidates holds after a reconnect, but
 /// it may have done so before it knew of this grant.
-fn reject_if_stale(outcome: Outcome<()>, line: &Line, flight: &Flight) -> Outcome<()> {
+fn reject_if_stale(outcome: Outcome<()>, line: &Connection, in_flight: &InFlight) -> Outcome<()> {
     if !matches!(outcome, Outcome::Done(())) || line.is_usable() {
         return outcome;
     }
     // The server may also still have the hold, so a caller that gives up must release it.
-    flight.sent(line.number);
+    in_flight.sent(line.number);
     let message = format!(
         "the connection to {} ended before its reply was read",
         line.server
@@ -535,7 +553,7 @@ fn server_pattern(pattern: &str) -> String {
 fn page(reply: Value) -> Result<(String, Vec<String>)> {
     let items = match reply {
         Value::Array(items) => items,
-        Value::ServerError(refused) => return Err(error::judge(&refused, "").error),
+        Value::ServerError(refused) => return Err(error::classify(&refused, "").error),
         other => return Err(Error::protocol(format!("SCAN returned {other:?}"))),
     };
     let [cursor, Value::Array(keys)] = items.as_slice() else {

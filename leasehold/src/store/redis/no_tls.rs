@@ -9,9 +9,9 @@ use crate::store::url::Options;
 
 /// Nothing can be set.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Trust {}
+pub(crate) struct TlsConfig {}
 
-impl Trust {
+impl TlsConfig {
     /// Certificate files require a TLS URL, which [`Tls::new`] rejects.
     pub(crate) fn with_files(&self, _options: &Options) -> Result<Self> {
         Ok(self.clone())
@@ -28,7 +28,7 @@ impl Trust {
 pub(super) enum Tls {}
 
 impl Tls {
-    pub(super) fn new(_host: &str, _trust: &Trust) -> Result<Self> {
+    pub(super) fn new(_host: &str, _trust: &TlsConfig) -> Result<Self> {
         Err(Error::config(
             "the URL requires TLS, but leasehold was built without the Cargo feature \"tls\"",
         ))

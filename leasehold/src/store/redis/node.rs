@@ -7,14 +7,14 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
-use super::dial::{Connection, Endpoint};
-use super::line::Line;
+use super::connection::Connection;
+use super::dial::{Endpoint, RawConnection};
 use super::master::{Dialled, demoted, dial};
 use super::peers::Peers;
 use super::{Masters, courier, replicas};
 use crate::error::{Error, Result};
-use crate::model::Moment;
-use crate::store::{Clock, Event, Events, observe};
+use crate::model::Timestamp;
+use crate::store::{Clock, Event, EventHandler, observe};
 
 /// A master and the connection to it. Dropping it ends both.
 #[derive(Debug)]
@@ -28,13 +28,13 @@ pub(super) struct Node {
 enum State {
     /// It was not tried yet.
     New,
-    Up(Arc<Line>),
+    Up(Arc<Connection>),
     /// Why there is no connection.
     Down(Error),
 }
 
 impl State {
-    fn line(&self) -> Result<Arc<Line>> {
+    fn line(&self) -> Result<Arc<Connection>> {
         match self {
             Self::New => Err(Error::unavailable("not connected to the server yet")),
             Self::Up(line) => Ok(Arc::clone(line)),
@@ -45,10 +45,13 @@ impl State {
 
 impl Node {
     /// Dials once; from then on the connection is kept up by a task.
-    pub(super) async fn connect(mut masters: Masters, events: Arc<dyn Events>) -> Result<Self> {
+    pub(super) async fn connect(
+        mut masters: Masters,
+        events: Arc<dyn EventHandler>,
+    ) -> Result<Self> {
         let known = masters.borrow_and_update().clone();
         let dialled = dial(&known).await?;
-        observe::Connection::Commands.connected(&dialled.endpoint);
+        observe::ConnectionKind::Commands.connected(&dialled.endpoint);
         let endpoint = Arc::clone(&dialled.endpoint);
         let told = (events, Arc::default());
         Ok(Self::start(endpoint, masters, told, Some(dialled)))
@@ -59,7 +62,7 @@ impl Node {
     pub(super) fn lazy(
         first: Arc<Endpoint>,
         masters: Masters,
-        events: Arc<dyn Events>,
+        events: Arc<dyn EventHandler>,
         doubt: Arc<Notify>,
     ) -> Self {
         Self::start(first, masters, (events, doubt), None)
@@ -68,7 +71,7 @@ impl Node {
     fn start(
         endpoint: Arc<Endpoint>,
         masters: Masters,
-        (events, doubt): (Arc<dyn Events>, Arc<Notify>),
+        (events, doubt): (Arc<dyn EventHandler>, Arc<Notify>),
         dialled: Option<Dialled>,
     ) -> Self {
         let (place, server) = watch::channel(endpoint);
@@ -101,7 +104,7 @@ impl Node {
     }
 
     /// The connection, if there is one.
-    pub(super) fn up(&self) -> Option<Arc<Line>> {
+    pub(super) fn up(&self) -> Option<Arc<Connection>> {
         match &*self.state.borrow() {
             State::Up(line) if line.is_usable() => Some(Arc::clone(line)),
             _ => None,
@@ -114,7 +117,7 @@ impl Node {
     }
 
     /// The connection, waited for until `until` unless waiting cannot help.
-    pub(super) async fn line(&self, until: Moment) -> Result<Arc<Line>> {
+    pub(super) async fn line(&self, deadline: Timestamp) -> Result<Arc<Connection>> {
         if let Some(line) = self.up() {
             return Ok(line);
         }
@@ -124,7 +127,7 @@ impl Node {
             State::Down(error) => !error.is_retryable(),
             State::New => false,
         });
-        match Clock::Boot.limit(until, decided).await {
+        match Clock::Boot.timeout_at(deadline, decided).await {
             Some(Ok(state)) => state.line(),
             Some(Err(_)) => Err(Error::Closed("the runtime that created it has shut down")),
             None => {
@@ -145,7 +148,7 @@ struct Supervisor {
     masters: Masters,
     /// Where the connection is, or was last.
     place: watch::Sender<Arc<Endpoint>>,
-    events: Arc<dyn Events>,
+    events: Arc<dyn EventHandler>,
     /// Hears when another server may be the master by now.
     doubt: Arc<Notify>,
     peers: Arc<Peers>,
@@ -165,7 +168,7 @@ impl Supervisor {
                 backoff.connected();
                 let line = state.borrow().line().ok();
                 let why = self.lost(&mut driver, line).await;
-                observe::Connection::Commands.disconnected(&server, why);
+                observe::ConnectionKind::Commands.disconnected(&server, why);
                 let words = format!("the connection to {server} was lost: {why}");
                 state.send_replace(State::Down(Error::unavailable(words)));
                 self.doubt.notify_one();
@@ -189,7 +192,7 @@ impl Supervisor {
                     Ok(dialled) => break dialled,
                     Err(error) => {
                         if !std::mem::replace(&mut told, true) {
-                            observe::Connection::Commands.unreachable(&server, &error);
+                            observe::ConnectionKind::Commands.unreachable(&server, &error);
                         }
                         state.send_replace(State::Down(error));
                     }
@@ -200,22 +203,26 @@ impl Supervisor {
             let (line, drives) = self.line(dialled);
             driver = Some(drives);
             match again {
-                true => observe::Connection::Commands.reconnected(&server),
-                false => observe::Connection::Commands.connected(&server),
+                true => observe::ConnectionKind::Commands.reconnected(&server),
+                false => observe::ConnectionKind::Commands.connected(&server),
             }
             if !again {
                 // A new server of a cluster: it may be there because another one has failed.
-                self.events.heard(Event::Reset);
+                self.events.on_event(Event::Reconnected);
             }
             state.send_replace(State::Up(line));
             if again {
-                self.events.heard(Event::Reset);
+                self.events.on_event(Event::Reconnected);
             }
         }
     }
 
     /// Returns when the connection has ended, or is to end since another server is the master.
-    async fn lost(&mut self, driver: &mut JoinSet<()>, line: Option<Arc<Line>>) -> &'static str {
+    async fn lost(
+        &mut self,
+        driver: &mut JoinSet<()>,
+        line: Option<Arc<Connection>>,
+    ) -> &'static str {
         // Nobody tells when those of a list change their places.
         let is_list = self.masters.borrow().len() > 1;
         let demoted = demoted(line.filter(|_| is_list));
@@ -238,8 +245,8 @@ impl Supervisor {
         }
     }
 
-    fn line(&self, dialled: Dialled) -> (Arc<Line>, JoinSet<()>) {
-        let Connection {
+    fn line(&self, dialled: Dialled) -> (Arc<Connection>, JoinSet<()>) {
+        let RawConnection {
             handle,
             mut driver,
             abort,
@@ -253,7 +260,7 @@ impl Supervisor {
         let doubt = Arc::clone(&self.doubt);
         let (replication, pending) = mpsc::unbounded_channel();
         let peers = Arc::clone(&self.peers);
-        let line = Line::new(
+        let line = Connection::new(
             number,
             &server,
             handle,

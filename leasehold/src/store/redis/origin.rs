@@ -4,10 +4,10 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use super::line::Line;
+use super::connection::Connection;
 use super::reply::{lines, pairs};
 use crate::error::Result;
-use crate::model::{Moment, Origin};
+use crate::model::{ServerEpoch, Timestamp};
 use crate::store::Clock;
 
 /// What decides whether a server remembers after a restart, and the value with which it does.
@@ -16,25 +16,25 @@ const DURABLE: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "alwa
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Of a server that cannot be asked now.
-pub(super) fn unknown() -> Origin {
+pub(super) fn unknown() -> ServerEpoch {
     let since = Some(Clock::Boot.now());
-    Origin { since, store: None }
+    ServerEpoch { since, store: None }
 }
 
 /// Asks the server. What its user may not see counts as forgetful: then it remembers since the
 /// connection was `made`, which a restart would have ended.
 pub(super) async fn ask(
-    line: &Line,
-    made: Moment,
-    until: Moment,
+    line: &Connection,
+    made: Timestamp,
+    deadline: Timestamp,
     limit: Duration,
-) -> Result<Origin> {
+) -> Result<ServerEpoch> {
     let mut questions = redis::pipe();
     questions.cmd("INFO").arg("server");
     for (setting, _) in DURABLE {
         questions.cmd("CONFIG").arg("GET").arg(setting);
     }
-    let replies = line.ask_all(&questions, until, limit).await?;
+    let replies = line.send_pipeline(&questions, deadline, limit).await?;
     let now = Clock::Boot.now();
     let info = replies.first().map(lines).unwrap_or_default();
     let mut settings = replies.iter().skip(1).flat_map(pairs);
@@ -49,7 +49,7 @@ pub(super) async fn ask(
         run.hash(&mut hasher);
         hasher.finish()
     });
-    Ok(Origin {
+    Ok(ServerEpoch {
         since: (!remembers).then(|| started.map_or(made, |started| started.min(made))),
         store,
     })

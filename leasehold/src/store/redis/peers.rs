@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::line::Line;
+use super::connection::Connection;
 use super::master::Peer;
 use crate::error::Result;
-use crate::model::Moment;
+use crate::model::Timestamp;
 
 /// How many connections are remembered.
 const REMEMBERED: usize = 256;
@@ -37,8 +37,8 @@ impl Peers {
     pub(super) async fn kill_since(
         &self,
         oldest: u64,
-        line: &Line,
-        deadline: Moment,
+        line: &Connection,
+        deadline: Timestamp,
         timeout: Duration,
     ) -> Result<()> {
         let (mut kills, mut numbers) = (redis::pipe(), vec![]);
@@ -51,7 +51,7 @@ impl Peers {
         if numbers.is_empty() {
             return Ok(());
         }
-        let replies = line.ask_all(&kills, deadline, timeout).await?;
+        let replies = line.send_pipeline(&kills, deadline, timeout).await?;
         for (number, reply) in numbers.iter().zip(replies) {
             if matches!(reply, Value::Int(_)) {
                 self.lock().remove(number);

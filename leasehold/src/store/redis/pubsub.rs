@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
 use super::desk::{Desk, Order, Standing};
-use super::dial::{Connection, Endpoint};
+use super::dial::{Endpoint, RawConnection};
 use super::error;
 use super::reply::text;
 use crate::error::Result;
-use crate::model::{Moment, Name};
-use crate::store::{Clock, Events, observe};
+use crate::model::{Name, Timestamp};
+use crate::store::{Clock, EventHandler, observe};
 
 /// So many commands are out at a time, so that many channels cost few round trips.
 const ABREAST: usize = 64;
@@ -40,7 +40,7 @@ pub(super) enum Kind {
 impl Kind {
     /// The kind of one channel.
     fn of(self, channel: &str) -> Self {
-        match Name::is_astray(channel) {
+        match Name::is_cross_slot(channel) {
             true => Self::Global,
             false => self,
         }
@@ -86,7 +86,7 @@ impl PubSub {
     pub(super) fn start(
         server: watch::Receiver<Arc<Endpoint>>,
         limit: Duration,
-        events: Arc<dyn Events>,
+        events: Arc<dyn EventHandler>,
         channels: Channels,
     ) -> Self {
         let (sender, orders) = mpsc::unbounded_channel();
@@ -105,11 +105,11 @@ impl PubSub {
         }
     }
 
-    pub(super) fn listen(&self, channel: &str) {
+    pub(super) fn subscribe(&self, channel: &str) {
         let _ = self.orders.send(Order::Listen(channel.to_owned()));
     }
 
-    pub(super) fn unlisten(&self, channel: &str) {
+    pub(super) fn unsubscribe(&self, channel: &str) {
         let _ = self.orders.send(Order::Unlisten(channel.to_owned()));
     }
 }
@@ -125,11 +125,11 @@ struct Session {
     ended: Vec<String>,
     limit: Duration,
     /// When the server was last heard.
-    heard: Moment,
+    heard: Timestamp,
     /// The number of the last heartbeat, and whether it is out.
     beat: (u64, bool),
     refused: HashSet<String>,
-    retry: Moment,
+    retry: Timestamp,
     warned: bool,
     _driver: JoinSet<()>,
 }
@@ -151,7 +151,7 @@ impl Session {
     fn new(
         server: Arc<Endpoint>,
         channels: Channels,
-        connection: Connection,
+        connection: RawConnection,
         pushes: UnboundedReceiver<PushInfo>,
         limit: Duration,
     ) -> Self {
@@ -166,7 +166,7 @@ impl Session {
             heard: Clock::Boot.now(),
             beat: (0, false),
             refused: HashSet::new(),
-            retry: Moment::NEVER,
+            retry: Timestamp::NEVER,
             warned: false,
             _driver: connection.driver,
         }
@@ -177,7 +177,7 @@ impl Session {
         let end = Clock::Boot.now().after(self.limit);
         self.out.spawn(async move {
             let sent = handle.send_packed_command(&command);
-            let reply = Clock::Boot.limit(end, sent).await;
+            let reply = Clock::Boot.timeout_at(end, sent).await;
             Answer { to, reply }
         });
     }
@@ -202,9 +202,9 @@ impl Session {
     }
 
     /// When something is to be done although nothing is heard.
-    fn due(&self) -> Moment {
+    fn due(&self) -> Timestamp {
         let beat = if self.beat.1 {
-            Moment::NEVER
+            Timestamp::NEVER
         } else {
             self.heard.after(BEAT)
         };
@@ -214,7 +214,7 @@ impl Session {
     fn timer(&mut self, desk: &mut Desk) {
         let now = Clock::Boot.now();
         if now >= self.retry {
-            self.retry = Moment::NEVER;
+            self.retry = Timestamp::NEVER;
             desk.retry(self.refused.drain());
         }
         if !self.beat.1 && now >= self.heard.after(BEAT) {
@@ -326,7 +326,7 @@ impl Supervisor {
             let Err(reason) = self.serve(&mut session).await else {
                 return;
             };
-            observe::Connection::Announcements.disconnected(&session.server, &reason);
+            observe::ConnectionKind::Announcements.disconnected(&session.server, &reason);
             drop(session);
             // What another server is listened to for by now is not told of.
             while let Ok(order) = self.orders.try_recv() {
@@ -364,7 +364,7 @@ impl Supervisor {
                         return Session::new(endpoint, channels, connection, pushes, *limit);
                     }
                     Err(error) if !std::mem::replace(&mut told, true) => {
-                        observe::Connection::Announcements.unreachable(&endpoint, &error);
+                        observe::ConnectionKind::Announcements.unreachable(&endpoint, &error);
                     }
                     Err(_) => {}
                 }
@@ -379,8 +379,8 @@ impl Supervisor {
             tokio::select! {
                 session = &mut dialling => {
                     match again {
-                        true => observe::Connection::Announcements.reconnected(&session.server),
-                        false => observe::Connection::Announcements.connected(&session.server),
+                        true => observe::ConnectionKind::Announcements.reconnected(&session.server),
+                        false => observe::ConnectionKind::Announcements.connected(&session.server),
                     }
                     return Some(session);
                 }

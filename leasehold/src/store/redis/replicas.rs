@@ -12,10 +12,10 @@ use std::time::Duration;
 use redis::{Cmd, Value};
 use tokio::sync::{mpsc, watch};
 
-use super::line::Line;
+use super::connection::Connection;
 use super::{error, script};
 use crate::error::{Error, Refusal, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::Clock;
 
 const SCRIPT: &str = include_str!("replicas.lua");
@@ -36,7 +36,7 @@ pub(super) struct Request {
     pub(super) asking: bool,
     pub(super) replicas: u32,
     pub(super) response_timeout: Duration,
-    pub(super) until: Moment,
+    pub(super) deadline: Timestamp,
 }
 
 /// A request that the connection's task has taken over.
@@ -50,8 +50,8 @@ pub(super) struct Pending {
 
 impl Request {
     /// Returns once enough replicas have everything that the master did before this call.
-    pub(super) async fn confirm(self, line: &Line) -> Result<()> {
-        let (wanted, until) = (u64::from(self.replicas), self.until);
+    pub(super) async fn confirm(self, line: &Connection) -> Result<()> {
+        let (wanted, deadline) = (u64::from(self.replicas), self.deadline);
         let (acknowledged, mut progress) = watch::channel(Ok(None));
         // If the connection has ended, this drops the sender, which ends the loop below.
         let _ = line.replication.send(Pending {
@@ -60,7 +60,7 @@ impl Request {
             acknowledged,
         });
         let finished = async { while progress.changed().await.is_ok() {} };
-        let _ = Clock::Boot.limit(until, finished).await;
+        let _ = Clock::Boot.timeout_at(deadline, finished).await;
         let count = match progress.borrow().clone()? {
             Some(count) if count >= wanted => return Ok(()),
             Some(count) => format!("only {count} of {wanted}"),
@@ -82,7 +82,7 @@ impl Pending {
         let wanted = Some(u64::from(self.request.replicas));
         matches!(*self.acknowledged.borrow(), Ok(count) if count < wanted)
             && !self.acknowledged.is_closed()
-            && Clock::Boot.is_before(self.request.until)
+            && Clock::Boot.is_before(self.request.deadline)
     }
 
     fn report(&self, result: Result<u64>) {
@@ -91,7 +91,7 @@ impl Pending {
 }
 
 /// Serves the requests of one connection for as long as it lasts.
-pub(super) async fn run(line: Arc<Line>, mut requests: mpsc::UnboundedReceiver<Pending>) {
+pub(super) async fn run(line: Arc<Connection>, mut requests: mpsc::UnboundedReceiver<Pending>) {
     let (mut pending, mut loaded) = (vec![], false);
     while let Some(first) = requests.recv().await {
         pending.push(first);
@@ -110,9 +110,13 @@ pub(super) async fn run(line: Arc<Line>, mut requests: mpsc::UnboundedReceiver<P
 }
 
 /// Sends the outstanding writes and one `WAIT` in a pipeline, and reports the results.
-async fn write_and_wait(line: &Line, pending: &mut [Pending], loaded: &mut bool) -> Result<()> {
+async fn write_and_wait(
+    line: &Connection,
+    pending: &mut [Pending],
+    loaded: &mut bool,
+) -> Result<()> {
     let requests = pending.iter().map(|one| &one.request);
-    let Some(latest) = requests.max_by_key(|request| request.until) else {
+    let Some(latest) = requests.max_by_key(|request| request.deadline) else {
         return Ok(());
     };
     let mut pipeline = redis::pipe();
@@ -131,10 +135,12 @@ async fn write_and_wait(line: &Line, pending: &mut [Pending], loaded: &mut bool)
     // Other commands advance the offset that the next `WAIT` requires, so a single one must cover
     // the replicas' lag. The remaining quarter is for the requests that are queued behind it.
     let limit = latest.response_timeout;
-    let timeout = latest.until.since(Clock::Boot.now()).min(limit / 4 * 3);
+    let timeout = latest.deadline.since(Clock::Boot.now()).min(limit / 4 * 3);
     // A timeout of 0 would block for ever.
     pipeline.add_command(wait(latest.replicas, timeout.as_millis() + 1));
-    let mut replies = line.ask_all(&pipeline, Moment::NEVER, limit).await?;
+    let mut replies = line
+        .send_pipeline(&pipeline, Timestamp::NEVER, limit)
+        .await?;
     let count = read(replies.pop().unwrap_or_default())?;
     for (one, position) in pending.iter_mut().filter(|one| !one.written).zip(positions) {
         match replies.get(position).unwrap_or(&Value::Nil) {
@@ -149,7 +155,7 @@ async fn write_and_wait(line: &Line, pending: &mut [Pending], loaded: &mut bool)
     Ok(())
 }
 
-fn write_failed(line: &Line, reply: &Value) -> Error {
+fn write_failed(line: &Connection, reply: &Value) -> Error {
     let reason = match reply {
         Value::ServerError(refused) => error::words(refused),
         _ => "the ACL user needs HSET and HDEL".to_owned(),
@@ -161,8 +167,8 @@ fn write_failed(line: &Line, reply: &Value) -> Error {
 }
 
 /// Finds out whether a server can be asked for its replicas.
-pub(super) async fn probe(line: &Line, until: Moment, limit: Duration) -> Result<()> {
-    match read(line.ask(&wait(0, 0), until, limit).await?) {
+pub(super) async fn probe(line: &Connection, deadline: Timestamp, limit: Duration) -> Result<()> {
+    match read(line.send(&wait(0, 0), deadline, limit).await?) {
         Ok(_) => Ok(()),
         Err(Error::Refused(Refusal::ScriptsDisabled(_))) => Err(Error::config(
             "`replicas` requires the WAIT command, which is disabled or unsupported on the server",
@@ -180,7 +186,7 @@ fn wait(replicas: u32, millis: u128) -> Cmd {
 fn read(reply: Value) -> Result<u64> {
     match reply {
         Value::Int(have) => Ok(have.unsigned_abs()),
-        Value::ServerError(refused) => Err(error::judge(&refused, "").error),
+        Value::ServerError(refused) => Err(error::classify(&refused, "").error),
         other => Err(Error::protocol(format!("WAIT returned {other:?}"))),
     }
 }

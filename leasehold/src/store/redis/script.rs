@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use redis::{Cmd, Pipeline, ServerError, ServerErrorKind, Value};
 
-use super::error::{self, Verdict};
+use super::error::{self, ErrorClass};
 use super::pubsub::Kind;
 use crate::error::{Error, Refusal, Result};
 use crate::op::{Args, Operation, Raw, SCRIPTS, Script, check};
@@ -78,13 +78,13 @@ fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
 }
 
 /// Why the server refused a call. Many servers say that a right is missing, but not which one.
-pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> Verdict {
+pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> ErrorClass {
     let keys = keys(call);
-    let mut verdict = error::judge(error, keys.first().map_or("", |key| key));
+    let mut class = error::classify(error, keys.first().map_or("", |key| key));
     if let Some(damaged) = check::parse_error(&error::words(error), &keys) {
-        verdict.error = damaged;
+        class.error = damaged;
     }
-    if let Error::Refused(Refusal::Permission(words)) = &mut verdict.error {
+    if let Error::Refused(Refusal::Permission(words)) = &mut class.error {
         if words.contains(" key") {
             *words = format!("{words}: {}", keys.join(" "));
         } else if words.contains("this command or subcommand") {
@@ -93,7 +93,7 @@ pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> Verdic
                 format!("the ACL user must be allowed to run all of these commands: {commands}");
         }
     }
-    verdict
+    class
 }
 
 /// The commands that a script calls.
@@ -133,23 +133,23 @@ pub(super) fn is_missing(reply: &Value) -> bool {
 }
 
 /// Why a script that could not be called could not be loaded either.
-pub(super) fn load_failed(reply: &Value) -> Verdict {
+pub(super) fn load_failed(reply: &Value) -> ErrorClass {
     let Value::ServerError(error) = reply else {
         // Loaded, and flushed before the call: to be tried again.
-        return Verdict {
+        return ErrorClass {
             error: Error::unavailable("the server replied NOSCRIPT right after SCRIPT LOAD"),
-            untouched: true,
+            no_effect: true,
             redial: false,
-            elsewhere: None,
+            redirect: None,
             apart: false,
         };
     };
-    let mut verdict = error::judge(error, "");
-    verdict.untouched = true;
-    if matches!(verdict.error, Error::Protocol(_)) {
-        verdict.error = Error::Refused(Refusal::ScriptsDisabled(error::words(error)));
+    let mut class = error::classify(error, "");
+    class.no_effect = true;
+    if matches!(class.error, Error::Protocol(_)) {
+        class.error = Error::Refused(Refusal::ScriptsDisabled(error::words(error)));
     }
-    verdict
+    class
 }
 
 /// A reply in no client library's terms. An error inside a list is no reply of our scripts.

@@ -18,7 +18,7 @@ use super::dial::{Address, Endpoint};
 use super::reply::text;
 use super::{Masters, error};
 use crate::error::{Error, Refusal, Result};
-use crate::model::Moment;
+use crate::model::Timestamp;
 use crate::store::{Clock, observe};
 
 /// How often each sentinel is asked, should an announcement be missed.
@@ -66,8 +66,8 @@ impl Watch {
         }
         drop(first);
         let mut failed = Error::config("the URL does not specify a sentinel");
-        let (mut known, mut end) = (false, Moment::NEVER);
-        while let Some(Some(outcome)) = Clock::Boot.limit(end, outcomes.recv()).await {
+        let (mut known, mut end) = (false, Timestamp::NEVER);
+        while let Some(Some(outcome)) = Clock::Boot.timeout_at(end, outcomes.recv()).await {
             match outcome {
                 Err(error) => failed = error,
                 // The first to answer may be the last to hear of a change.
@@ -161,7 +161,7 @@ impl Board {
             }
             let next = Clock::Boot.now().after(POLL);
             loop {
-                match Clock::Boot.limit(next, pushes.recv()).await {
+                match Clock::Boot.timeout_at(next, pushes.recv()).await {
                     Some(Some(push)) if push.kind == PushKind::Message => break,
                     Some(Some(push)) if push.kind != PushKind::Disconnection => {}
                     Some(_) => {
@@ -181,7 +181,7 @@ impl Board {
         asked: impl Future<Output = Result<T, RedisError>>,
     ) -> Result<T> {
         let end = Clock::Boot.now().after(self.limit);
-        match Clock::Boot.limit(end, asked).await {
+        match Clock::Boot.timeout_at(end, asked).await {
             Some(answer) => answer.map_err(|cause| {
                 Error::unavailable(format!(
                     "the connection to sentinel {sentinel} was lost: {cause}"
@@ -204,7 +204,7 @@ impl Board {
                 "the sentinels do not monitor a master named {:?}; check the name in the URL",
                 self.service
             )),
-            false => error::judge(refused, "").error,
+            false => error::classify(refused, "").error,
         })
     }
 

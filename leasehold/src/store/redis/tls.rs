@@ -21,12 +21,12 @@ use crate::store::url::Options;
 
 /// Whom a client trusts and how it shows who it is, as it was set. Shows no key.
 #[derive(Clone, Default)]
-pub(crate) struct Trust {
+pub(crate) struct TlsConfig {
     authority: Option<Vec<u8>>,
     identity: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Trust {
+impl TlsConfig {
     pub(crate) fn set_authority(&mut self, pem: Vec<u8>) {
         self.authority = Some(pem);
     }
@@ -105,7 +105,7 @@ impl Trust {
     }
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TlsConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Trust")
             .field("authority", &self.authority.is_some())
@@ -155,7 +155,7 @@ pub(super) struct Tls {
 
 impl Tls {
     /// The certificate of the server must be for `host`, a name or an address.
-    pub(super) fn new(host: &str, trust: &Trust) -> Result<Self> {
+    pub(super) fn new(host: &str, trust: &TlsConfig) -> Result<Self> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| Error::config("the host in the URL is not a valid TLS server name"))?;
         let config = Arc::new(trust.config()?);
@@ -191,7 +191,7 @@ impl Tls {
 
 /// What the two sides could not agree on, if that is why something failed.
 pub(super) fn refusal(failed: &(dyn StdError + 'static), server: &str) -> Option<Error> {
-    let why = match verdict(failed)? {
+    let why = match class(failed)? {
         TlsError::InvalidCertificate(bad) => certificate(bad),
         TlsError::AlertReceived(alert) => alerted(*alert),
         TlsError::InvalidMessage(_) => {
@@ -203,7 +203,7 @@ pub(super) fn refusal(failed: &(dyn StdError + 'static), server: &str) -> Option
 }
 
 /// The reason of TLS inside an error: it may stand in an I/O error, which may stand in another.
-fn verdict<'a>(failed: &'a (dyn StdError + 'static)) -> Option<&'a TlsError> {
+fn class<'a>(failed: &'a (dyn StdError + 'static)) -> Option<&'a TlsError> {
     let mut next = Some(failed);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref() {

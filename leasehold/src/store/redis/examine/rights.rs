@@ -70,7 +70,7 @@ impl Access {
             questions.add_command(command(words, key));
         }
         questions.add_command(command("DEL KEY", key));
-        let answers = talk.ask_all(&questions).await?;
+        let answers = talk.send_pipeline(&questions).await?;
         for ((right, _), answer) in TRIALS.iter().zip(&answers) {
             self.command(right, answer);
         }
@@ -109,7 +109,7 @@ impl Access {
                 questions.add_command(command(&words, &place[1..]));
             }
         }
-        let answers = talk.ask_all(&questions).await?;
+        let answers = talk.send_pipeline(&questions).await?;
         for (right, answer) in rights.iter().zip(&answers) {
             self.place(right, answer);
             if right.starts_with('&') {
@@ -123,7 +123,7 @@ impl Access {
         let name = trial.name.clone();
         let call = script::call(&Inspect { name }, trial.kind)?;
         let both = script::load_and_call(Inspect::SCRIPT, &call, false);
-        let answers = talk.ask_all(&both).await?;
+        let answers = talk.send_pipeline(&both).await?;
         for (right, answer) in ["script|load", "evalsha"].iter().zip(&answers) {
             // What a script is refused was found already.
             let word = right.split('|').next().unwrap_or_default();

@@ -83,7 +83,7 @@ async fn hear(talk: &mut Talk, sentinel: String, service: &str) -> Result<Said> 
     for question in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
         questions.add_command(command(&format!("SENTINEL {question} KEY"), service));
     }
-    let answers = talk.ask_all(&questions).await?;
+    let answers = talk.send_pipeline(&questions).await?;
     let [state, place, quorum] = answers.as_slice() else {
         return Err(Error::protocol(format!(
             "sentinel {sentinel} sent {} replies to 3 commands",
@@ -97,7 +97,7 @@ async fn hear(talk: &mut Talk, sentinel: String, service: &str) -> Result<Said> 
                 "sentinel {sentinel} monitors no master named {service:?}; check the master name \
                  in the URL"
             )),
-            false => error::judge(refused, "").error,
+            false => error::classify(refused, "").error,
         });
     }
     let state = pairs(state);

@@ -41,7 +41,7 @@ impl Talk {
     }
 
     /// Asks several questions in one piece.
-    pub(super) async fn ask_all(&mut self, questions: &Pipeline) -> Result<Vec<Value>> {
+    pub(super) async fn send_pipeline(&mut self, questions: &Pipeline) -> Result<Vec<Value>> {
         let mut handle = self.handle.clone();
         let sent = handle.send_packed_commands(questions, 0, questions.len());
         self.answer(sent).await
@@ -49,7 +49,7 @@ impl Talk {
 
     async fn answer<T>(&self, sent: impl Future<Output = Result<T, RedisError>>) -> Result<T> {
         let end = Clock::Boot.now().after(self.limit);
-        match Clock::Boot.limit(end, sent).await {
+        match Clock::Boot.timeout_at(end, sent).await {
             Some(answer) => answer.map_err(|cause| error::broken(&self.server, cause)),
             None => Err(Error::Timeout(self.limit)),
         }

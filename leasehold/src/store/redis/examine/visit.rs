@@ -63,7 +63,7 @@ impl Visit {
         for setting in SETTINGS {
             questions.cmd("CONFIG").arg("GET").arg(setting);
         }
-        let answers = talk.ask_all(&questions).await?;
+        let answers = talk.send_pipeline(&questions).await?;
         let refused = |at: usize| matches!(answers.get(at), None | Some(Value::ServerError(_)));
         let mut unseen = vec![];
         unseen.extend(refused(0).then_some("INFO"));

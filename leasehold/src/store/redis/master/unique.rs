@@ -50,7 +50,7 @@ pub(super) async fn select(mut candidates: Vec<Dialled>) -> Result<Dialled> {
         };
         let is_master = match set {
             Value::Nil => false,
-            Value::ServerError(refused) => match error::judge(refused, &key).error {
+            Value::ServerError(refused) => match error::classify(refused, &key).error {
                 Error::Refused(Refusal::ReadOnly(_)) => continue,
                 cluster @ Error::Config(_) => return Err(cluster),
                 _ => reports_master(role),
@@ -86,7 +86,7 @@ async fn send(dialled: &mut Dialled, pipeline: &Pipeline) -> Option<Vec<Value>> 
     let deadline = Clock::Boot.now().after(dialled.endpoint.connect_timeout());
     let handle = &mut dialled.connection.handle;
     let replies = handle.send_packed_commands(pipeline, 0, pipeline.len());
-    Clock::Boot.limit(deadline, replies).await?.ok()
+    Clock::Boot.timeout_at(deadline, replies).await?.ok()
 }
 
 fn reports_master(role: &Value) -> bool {

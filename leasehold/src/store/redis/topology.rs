@@ -7,21 +7,21 @@ use tokio::sync::{Notify, watch};
 
 use super::Settings;
 use super::cluster::Cluster;
-use super::error::Elsewhere;
-use super::line::Line;
+use super::connection::Connection;
+use super::error::Redirect;
 use super::node::Node;
 use super::pubsub::{Kind, PubSub};
 use super::sentinel::Watch;
 use super::slots;
 use super::url::Servers;
 use crate::error::{Error, Result};
-use crate::model::{Moment, Name};
-use crate::store::Events;
+use crate::model::{Name, Timestamp};
+use crate::store::EventHandler;
 use crate::store::url::StoreUrl;
 
 /// Dropping it closes all connections.
 #[derive(Debug)]
-pub(super) enum Reach {
+pub(super) enum Topology {
     Master {
         node: Node,
         pubsub: PubSub,
@@ -34,11 +34,11 @@ pub(super) enum Reach {
     Cluster(Cluster),
 }
 
-impl Reach {
+impl Topology {
     pub(super) async fn connect(
         url: &StoreUrl,
         settings: &Settings,
-        events: Arc<dyn Events>,
+        events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let limit = settings.response_timeout;
         let (masters, sentinels) = match Servers::new(url, settings)? {
@@ -92,7 +92,7 @@ impl Reach {
     }
 
     /// The connection to the only master, if it is there.
-    pub(super) fn master(&self) -> Option<Arc<Line>> {
+    pub(super) fn master(&self) -> Option<Arc<Connection>> {
         match self {
             Self::Master { node, .. } => node.up(),
             Self::Cluster(_) => None,
@@ -100,23 +100,23 @@ impl Reach {
     }
 
     /// The connection for calls on keys of that slot.
-    pub(super) async fn line(&self, slot: u16, until: Moment) -> Result<Arc<Line>> {
+    pub(super) async fn line(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Connection>> {
         match self {
-            Self::Master { node, .. } => node.line(until).await,
-            Self::Cluster(cluster) => cluster.line(slot, until).await,
+            Self::Master { node, .. } => node.line(deadline).await,
+            Self::Cluster(cluster) => cluster.line(slot, deadline).await,
         }
     }
 
     /// The connections to all who have keys.
-    pub(super) async fn lines(&self, until: Moment) -> Result<Vec<Arc<Line>>> {
+    pub(super) async fn lines(&self, deadline: Timestamp) -> Result<Vec<Arc<Connection>>> {
         match self {
-            Self::Master { node, .. } => Ok(vec![node.line(until).await?]),
-            Self::Cluster(cluster) => cluster.lines(until).await,
+            Self::Master { node, .. } => Ok(vec![node.line(deadline).await?]),
+            Self::Cluster(cluster) => cluster.lines(deadline).await,
         }
     }
 
     /// The same, but for those that are away.
-    pub(super) fn present(&self) -> Vec<Arc<Line>> {
+    pub(super) fn present(&self) -> Vec<Arc<Connection>> {
         match self {
             Self::Master { node, .. } => node.up().into_iter().collect(),
             Self::Cluster(cluster) => cluster.present(),
@@ -124,16 +124,16 @@ impl Reach {
     }
 
     /// The connection to whom a server sent us; the error is its word, where there is no other.
-    pub(super) async fn elsewhere(
+    pub(super) async fn redirect(
         &self,
-        by: &Line,
-        word: &Elsewhere,
+        by: &Connection,
+        word: &Redirect,
         refused: Error,
-        until: Moment,
-    ) -> Result<Arc<Line>> {
+        deadline: Timestamp,
+    ) -> Result<Arc<Connection>> {
         match self {
             Self::Master { .. } => Err(refused),
-            Self::Cluster(cluster) => cluster.elsewhere(by, word, until).await,
+            Self::Cluster(cluster) => cluster.redirect(by, word, deadline).await,
         }
     }
 
@@ -167,17 +167,17 @@ impl Reach {
         }
     }
 
-    pub(super) fn listen(&self, channel: &str) {
+    pub(super) fn subscribe(&self, channel: &str) {
         match self {
-            Self::Master { pubsub, .. } => pubsub.listen(channel),
-            Self::Cluster(cluster) => cluster.listen(channel),
+            Self::Master { pubsub, .. } => pubsub.subscribe(channel),
+            Self::Cluster(cluster) => cluster.subscribe(channel),
         }
     }
 
-    pub(super) fn unlisten(&self, channel: &str) {
+    pub(super) fn unsubscribe(&self, channel: &str) {
         match self {
-            Self::Master { pubsub, .. } => pubsub.unlisten(channel),
-            Self::Cluster(cluster) => cluster.unlisten(channel),
+            Self::Master { pubsub, .. } => pubsub.unsubscribe(channel),
+            Self::Cluster(cluster) => cluster.unsubscribe(channel),
         }
     }
 }

@@ -19,19 +19,19 @@ pub(crate) type Fields = BTreeMap<String, String>;
 ///
 /// The serde names in this file are part of local store format 1 and must not change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct State {
+pub(crate) struct Keyspace {
     #[serde(rename = "keys")]
     keys: BTreeMap<String, Entry>,
     /// Announcements in the order in which they were made, for the store to deliver.
     #[serde(skip)]
-    outbox: Vec<Announcement>,
+    outbox: Vec<Notification>,
     /// Nothing expires before then, so that not every operation walks over all keys.
     #[serde(skip)]
     soonest: u64,
 }
 
 /// States are equal when their keys are: the rest is not kept.
-impl PartialEq for State {
+impl PartialEq for Keyspace {
     fn eq(&self, other: &Self) -> bool {
         self.keys == other.keys
     }
@@ -39,7 +39,7 @@ impl PartialEq for State {
 
 /// A message to everybody who listens on a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Announcement {
+pub(crate) struct Notification {
     pub(crate) channel: String,
     pub(crate) payload: Cow<'static, str>,
 }
@@ -67,7 +67,7 @@ pub(crate) enum Value {
     Sorted(BTreeMap<String, i64>),
 }
 
-impl State {
+impl Keyspace {
     /// Forgets every key whose time has come.
     pub(crate) fn expire(&mut self, now_ms: u64) {
         if now_ms < self.soonest {
@@ -256,7 +256,7 @@ impl State {
     }
 
     /// Lets the key live for `ttl_ms` at least. Never shortens a life that has an end.
-    pub(crate) fn prolong(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
+    pub(crate) fn extend_ttl(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
         if let Some(entry) = self.keys.get_mut(key) {
             let end = now_ms.saturating_add(ttl_ms);
             let before = entry.expires.filter(|_| !planted(Fault::LeaseIsCutShort));
@@ -293,10 +293,10 @@ impl State {
 
     pub(crate) fn publish(&mut self, channel: String, payload: impl Into<Cow<'static, str>>) {
         let payload = payload.into();
-        self.outbox.push(Announcement { channel, payload });
+        self.outbox.push(Notification { channel, payload });
     }
 
-    pub(crate) fn take_outbox(&mut self) -> Vec<Announcement> {
+    pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
         std::mem::take(&mut self.outbox)
     }
 }

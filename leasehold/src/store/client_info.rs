@@ -9,13 +9,13 @@ use crate::op::record::WriteRecord;
 /// The record of this client, as it would be written now. The store writes it with the handshake
 /// of every connection, the engine lets it live on.
 #[derive(Debug)]
-pub(crate) struct Introduction {
+pub(crate) struct SharedClientInfo {
     record: Mutex<Option<WriteRecord>>,
     /// Whether somebody has asked for it, to write it.
     asked: AtomicBool,
 }
 
-impl Introduction {
+impl SharedClientInfo {
     pub(crate) fn new(record: WriteRecord) -> Self {
         Self {
             record: Mutex::new(Some(record)),

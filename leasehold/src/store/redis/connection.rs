@@ -15,7 +15,7 @@ use super::peers::Peers;
 use super::replicas::Pending;
 use super::{error, origin};
 use crate::error::{Error, Result};
-use crate::model::{Moment, Origin};
+use crate::model::{ServerEpoch, Timestamp};
 use crate::store::{Clock, observe};
 
 /// So many silences in a row, and the connection is replaced.
@@ -25,7 +25,7 @@ const LATE: Duration = Duration::from_millis(250);
 
 /// One connection for commands. Later lines have higher numbers.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct Connection {
     pub(super) number: u64,
     pub(super) server: Arc<str>,
     handle: MultiplexedConnection,
@@ -38,8 +38,8 @@ pub(super) struct Line {
     pub(super) peers: Arc<Peers>,
     /// The queue of the task that sends `WAIT`.
     pub(super) replication: mpsc::UnboundedSender<Pending>,
-    made: Moment,
-    origin: OnceCell<Origin>,
+    made: Timestamp,
+    origin: OnceCell<ServerEpoch>,
     /// What the connection's courier takes along.
     parcels: mpsc::UnboundedSender<Parcel>,
 }
@@ -50,10 +50,10 @@ struct Silences {
     /// How long requests were out without an answer, all together.
     time: Duration,
     /// Until when that is counted: no time counts twice.
-    last: Moment,
+    last: Timestamp,
 }
 
-impl Line {
+impl Connection {
     pub(super) fn new(
         number: u64,
         server: &str,
@@ -97,28 +97,28 @@ impl Line {
     }
 
     /// Sends one command. An error of the server is a reply here.
-    pub(super) async fn ask(
+    pub(super) async fn send(
         &self,
         command: &redis::Cmd,
-        until: Moment,
+        deadline: Timestamp,
         limit: Duration,
     ) -> Result<Value> {
         let mut handle = self.handle.clone();
         let sent = pin!(handle.send_packed_command(command));
-        self.exchange(sent, until, limit).await
+        self.exchange(sent, deadline, limit).await
     }
 
     /// Sends several commands in one piece.
-    pub(super) async fn ask_all(
+    pub(super) async fn send_pipeline(
         &self,
         commands: &redis::Pipeline,
-        until: Moment,
+        deadline: Timestamp,
         limit: Duration,
     ) -> Result<Vec<Value>> {
         let mut handle = self.handle.clone();
         // Boxed, so that a call which is sent alone has no room for it.
         let sent = Box::pin(handle.send_packed_commands(commands, 0, commands.len()));
-        self.exchange(sent, until, limit).await
+        self.exchange(sent, deadline, limit).await
     }
 
     /// Hands over what is sent as soon as that can be done, and not waited for.
@@ -128,20 +128,24 @@ impl Line {
     }
 
     /// The same as [`origin`](Self::origin), if the server has said it.
-    pub(super) fn known_origin(&self) -> Option<Origin> {
+    pub(super) fn known_epoch(&self) -> Option<ServerEpoch> {
         self.origin.get().copied()
     }
 
     /// Where the memory of the server begins, by what it says itself. A server that restarts ends
     /// the connection, so it is asked once.
-    pub(super) async fn origin(self: Arc<Self>, until: Moment, limit: Duration) -> Origin {
-        if let Some(origin) = self.known_origin() {
+    pub(super) async fn origin(
+        self: Arc<Self>,
+        deadline: Timestamp,
+        limit: Duration,
+    ) -> ServerEpoch {
+        if let Some(origin) = self.known_epoch() {
             return origin;
         }
         // In a task, because other callers wait for the cell even if this one is no longer polled.
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let ask = || origin::ask(&self, self.made, until, limit);
+            let ask = || origin::ask(&self, self.made, deadline, limit);
             self.origin.get_or_try_init(ask).await.copied()
         });
         match task.join_next().await {
@@ -155,11 +159,11 @@ impl Line {
     async fn exchange<T>(
         &self,
         sent: impl Future<Output = Result<T, RedisError>>,
-        until: Moment,
+        deadline: Timestamp,
         limit: Duration,
     ) -> Result<T> {
         let begun = Clock::Boot.now();
-        let end = begun.after(limit).min(until);
+        let end = begun.after(limit).min(deadline);
         let answer = self.answer(sent, begun, end).await;
         let Some(sent) = answer else {
             self.silent_since(begun, limit);
@@ -177,8 +181,8 @@ impl Line {
     async fn answer<T>(
         &self,
         sent: impl Future<Output = T>,
-        now: Moment,
-        end: Moment,
+        now: Timestamp,
+        end: Timestamp,
     ) -> Option<T> {
         let mut sent = pin!(sent);
         let mut late = now.after(LATE);
@@ -196,7 +200,7 @@ impl Line {
         }
     }
 
-    fn silent_since(&self, begun: Moment, limit: Duration) {
+    fn silent_since(&self, begun: Timestamp, limit: Duration) {
         let now = Clock::Boot.now();
         let mut silences = self.silences();
         let counted = silences.last;
