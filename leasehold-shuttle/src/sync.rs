@@ -3,7 +3,22 @@
 //! Locks are shuttle's: before each of their steps another thread may run. What the engine uses of
 //! `tokio::sync` is the real thing, which works with any executor, and counts as one step.
 
-pub(crate) use shuttle::sync::{Mutex, MutexGuard};
+pub(crate) use shuttle::sync::MutexGuard;
+
+#[derive(Debug, Default)]
+pub(crate) struct Mutex<T>(shuttle::sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self(shuttle::sync::Mutex::new(value))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
+    }
+}
 
 /// Runs `scenario` in as many orders of steps as `times` says, all of which follow from `seed`.
 ///

@@ -4,7 +4,7 @@
 //! is somebody's turn who was not told.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -85,7 +85,7 @@ impl Drop for Place {
 
 impl Attendance {
     fn lock(&self) -> MutexGuard<'_, HashMap<Key, Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// In how many queues somebody stands.

@@ -1,7 +1,7 @@
 //! Answers that come by themselves, for one who waits for enough of them.
 
 use std::future::poll_fn;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use crate::sync::{Mutex, MutexGuard};
@@ -45,7 +45,7 @@ impl<T> Ballot<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Open<T>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! What is of use only together: when a part of it is lost, the rest is given back.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
@@ -58,7 +58,7 @@ impl<T> Kept<T> {
 
     /// What `change` takes out is dropped outside the mutex.
     pub(crate) fn with<U>(&self, change: impl FnOnce(&mut Option<T>) -> U) -> U {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.0.lock())
     }
 }
 

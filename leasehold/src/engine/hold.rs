@@ -1,6 +1,6 @@
 //! A hold that this client has: its lease as far as it is known, and the signal of its end.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -73,7 +73,7 @@ impl Hold {
 
     fn with<T>(&self, change: impl FnOnce(&mut Inner, Timestamp) -> T) -> T {
         let now = self.clock.now();
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let result = change(&mut inner, now);
         let ended = inner.tracker.ended(now);
         let over = ended.is_some() && std::mem::take(&mut inner.holding);
@@ -94,7 +94,7 @@ impl Hold {
 
     /// What the passing of time does not change, so that no clock is read.
     fn peek<T>(&self, read: impl FnOnce(&Inner) -> T) -> T {
-        read(&self.inner.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&self.inner.lock())
     }
 
     pub(crate) fn state(&self) -> LeaseState {

@@ -1,7 +1,7 @@
 //! The hub: which channels are listened to, and who is to be woken.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -72,16 +72,12 @@ impl Hub {
     }
 
     fn turnstile(&self) -> Option<MutexGuard<'_, ()>> {
-        let enter = || {
-            self.turnstile
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let enter = || self.turnstile.lock();
         (!planted(Fault::NoTurnstile)).then(enter)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Channel>> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.channels.lock()
     }
 
     fn signal(&self, channel: &str, change: impl FnOnce(&mut Signal)) {

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, hash_map};
 use std::hash::{Hash, Hasher};
 use std::pin::pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedMutexGuard};
@@ -143,11 +143,7 @@ impl Queue {
     /// How many locks are waited for.
     #[cfg(feature = "test-util")]
     pub(crate) fn len(&self) -> usize {
-        self.lines
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .len()
+        self.lines.0.lock().len()
     }
 }
 
@@ -158,7 +154,7 @@ impl Lines {
             let (lines, line) = (Arc::clone(self), Arc::new(Line::new(key)));
             return Place { lines, line };
         }
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.0.lock();
         let entry = lines.entry(key).or_insert_with_key(|key| Entry {
             line: Arc::new(Line::new(key.clone())),
             places: 0,
@@ -220,7 +216,7 @@ impl Line {
     }
 
     fn word(&self) -> MutexGuard<'_, Word> {
-        self.word.lock().unwrap_or_else(PoisonError::into_inner)
+        self.word.lock()
     }
 }
 
@@ -235,7 +231,7 @@ impl Word {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut lines = self.lines.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.0.lock();
         if let hash_map::Entry::Occupied(mut entry) = lines.entry(self.line.key.clone()) {
             entry.get_mut().places -= 1;
             // The line itself goes with this place, when the mutex is free again.

@@ -1,7 +1,7 @@
 //! Several holds that are one for whoever works under them, as long as enough of them last.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -81,7 +81,7 @@ impl Quorum {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Hold>>> {
-        self.holds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holds.lock()
     }
 
     /// All that are counted now.

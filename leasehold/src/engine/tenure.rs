@@ -5,7 +5,7 @@
 //! there, and the one that frees it may come at any time, so a step that arrives late does no harm.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use tokio::sync::watch;
 
@@ -113,7 +113,7 @@ impl Tenures {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Key, Weak<Post>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -203,7 +203,7 @@ impl Post {
 
 impl Tenure {
     fn stakes(&self) -> MutexGuard<'_, u64> {
-        self.stakes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stakes.lock()
     }
 
     fn is_open(&self) -> bool {

@@ -1,10 +1,10 @@
 //! What a client says of itself, shared by whoever writes it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::model::Ttl;
 use crate::op::record::WriteRecord;
+use crate::sync::{Mutex, MutexGuard};
 
 /// The record of this client, as it would be written now. The store writes it with the handshake
 /// of every connection, the engine lets it live on.
@@ -54,6 +54,6 @@ impl SharedClientInfo {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<WriteRecord>> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock()
     }
 }

@@ -1,7 +1,7 @@
 //! The memory store: one mutex around a [`Keyspace`]. The executable specification of the others.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::clock::time_of_day;
@@ -60,11 +60,7 @@ impl Memory {
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Keyspace, Now) -> T) -> T {
         let now = self.now();
         let (result, outbox) = {
-            let mut state = self
-                .shared
-                .state
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.shared.state.lock();
             state.expire(now.mono_ms);
             let result = change(&mut state, now);
             (result, state.take_notifications())
@@ -90,11 +86,7 @@ impl Memory {
 
     fn deliver(&self, notification: &Notification) {
         let listeners: Vec<_> = {
-            let all = self
-                .shared
-                .listeners
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let all = self.shared.listeners.lock();
             let here = all
                 .get(&notification.channel)
                 .map_or(&[][..], Vec::as_slice);
@@ -174,19 +166,12 @@ impl MemoryStore {
     /// Lets something happen between the next operation and its reply.
     #[cfg(feature = "test-util")]
     pub(crate) fn meanwhile(&self, event: Meanwhile) {
-        *self
-            .meanwhile
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(event);
+        *self.meanwhile.lock() = Some(event);
     }
 
     #[cfg(feature = "test-util")]
     fn happen(&self) {
-        let event = self
-            .meanwhile
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let event = self.meanwhile.lock().take();
         if let Some(event) = event {
             event();
         }
@@ -211,9 +196,7 @@ impl MemoryStore {
     }
 
     fn held_back(&self) -> MutexGuard<'_, Option<Vec<String>>> {
-        self.held_back
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.held_back.lock()
     }
 
     fn add_subscriber(&self, channel: &str) {
@@ -256,14 +239,7 @@ impl MemoryStore {
     }
 
     fn listeners<T>(&self, change: impl FnOnce(&mut HashMap<String, Vec<Listener>>) -> T) -> T {
-        change(
-            &mut self
-                .memory
-                .shared
-                .listeners
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        change(&mut self.memory.shared.listeners.lock())
     }
 }
 

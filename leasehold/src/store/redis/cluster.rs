@@ -5,7 +5,7 @@
 //! long as the cluster needs to choose another master, and no longer.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
@@ -24,6 +24,7 @@ use super::slots::{Slots, places, slot_of};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, Event, EventHandler};
+use crate::sync::{Mutex, MutexGuard};
 
 /// How often the slots are asked for although nothing is wrong.
 const SELDOM: Duration = Duration::from_secs(5);
@@ -125,6 +126,11 @@ impl Cluster {
 
     pub(super) fn kind(&self) -> Kind {
         self.shared.kind
+    }
+
+    /// Returns the connection to the slot's master, if it is connected.
+    pub(super) fn up(&self, slot: u16) -> Option<Arc<Connection>> {
+        self.shared.up(slot)
     }
 
     /// The connection to who has the slot, waited for until `until`.
@@ -238,7 +244,7 @@ impl Cluster {
 
 impl Shared {
     fn channels(&self) -> MutexGuard<'_, HashMap<String, Option<Arc<Server>>>> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.channels.lock()
     }
 
     fn server_of(&self, channel: &str) -> Option<Arc<Server>> {

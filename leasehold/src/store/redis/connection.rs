@@ -1,8 +1,8 @@
 //! One connection for commands, and what is sent over it.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
@@ -17,6 +17,7 @@ use super::{error, origin};
 use crate::error::{Error, Result};
 use crate::model::{ServerEpoch, Timestamp};
 use crate::store::{Clock, observe};
+use crate::sync::{Mutex, MutexGuard};
 
 /// So many silences in a row, and the connection is replaced.
 const SILENCES: u32 = 2;
@@ -215,6 +216,6 @@ impl Connection {
     }
 
     fn silences(&self) -> MutexGuard<'_, Silences> {
-        self.silences.lock().unwrap_or_else(PoisonError::into_inner)
+        self.silences.lock()
     }
 }

@@ -4,7 +4,6 @@
 //! could execute them long after their retry succeeded, and acquire a lock that nobody releases.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redis::Value;
@@ -13,6 +12,7 @@ use super::connection::Connection;
 use super::master::Peer;
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::sync::{Mutex, MutexGuard};
 
 /// How many connections are remembered.
 const REMEMBERED: usize = 256;
@@ -61,6 +61,6 @@ impl Peers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

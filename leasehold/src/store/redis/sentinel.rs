@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use redis::{PushKind, RedisError, Value};
@@ -20,6 +20,7 @@ use super::{Masters, error};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, observe};
+use crate::sync::{Mutex, MutexGuard};
 
 /// How often each sentinel is asked, should an announcement be missed.
 const POLL: Duration = Duration::from_secs(1);
@@ -209,7 +210,7 @@ impl Board {
     }
 
     fn said(&self) -> MutexGuard<'_, BTreeMap<String, Said>> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+        self.said.lock()
     }
 
     fn hear(&self, sentinel: &Endpoint, answer: Said) -> Result<()> {
