@@ -32,7 +32,7 @@ mod platform;
 #[path = "../../leasehold/src/store/mod.rs"]
 mod store;
 mod sync;
-#[path = "../../leasehold/src/testing.rs"]
+#[path = "../../leasehold/src/testing/mod.rs"]
 pub mod testing;
 
 pub use shuttle;

@@ -1,6 +1,6 @@
 //! Raw operations on fair locks.
 
-use super::{Call, Reply, acquired, run, said};
+use super::call::{Call, Reply, acquired, run, said};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{Name, Ttl};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Reply, acquired, renewals, run, said};
+use super::call::{Reply, acquired, renewals, run, said};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};

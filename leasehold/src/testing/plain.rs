@@ -1,6 +1,6 @@
 //! Raw operations on locks in the plain key format.
 
-use super::{Call, Reply, acquired, renewals, run, said};
+use super::call::{Call, Reply, acquired, renewals, run, said};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{Name, Ttl};

@@ -1,40 +1,13 @@
-//! Test utilities for running raw operations and inspecting stores and clients. Requires the
-//! `test-util` feature.
+//! Runs raw store operations.
 
-// Their paths are given, since the crate for interleavings includes this file from elsewhere.
-#[path = "testing/counts.rs"]
-mod counts;
-#[path = "testing/fair.rs"]
-mod fair;
-#[path = "testing/memory.rs"]
-mod memory;
-#[path = "testing/permits.rs"]
-mod permits;
-#[path = "testing/plain.rs"]
-mod plain;
-#[path = "testing/quorum.rs"]
-pub mod quorum;
-#[path = "testing/rw.rs"]
-mod rw;
-
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::{Count, PermitCall, RwCall, counts, fair, permits, plain, rw};
 use crate::client::Client;
-use crate::engine::Kind;
 use crate::error::{Error, Result};
-use crate::lock::Lease;
-use crate::model::{HoldId, Name, Token, Ttl, Wire};
+use crate::model::{HoldId, Name, Token, Ttl};
 use crate::op::{Operation, SCRIPTS, any, multi, mutex, renew};
 use crate::store::{InFlight, Outcome};
-
-pub use counts::Count;
-pub use memory::{
-    age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
-    records, write,
-};
-pub use permits::PermitCall;
-pub use rw::RwCall;
 
 /// A raw store operation, including the arguments that the client normally chooses.
 #[derive(Clone, Debug)]
@@ -236,7 +209,9 @@ async fn acquire(
     run(client, &op, acquired).await
 }
 
-fn renewals(holds: Vec<(String, HoldId, Option<Duration>)>) -> Result<Vec<renew::Renewal>> {
+pub(super) fn renewals(
+    holds: Vec<(String, HoldId, Option<Duration>)>,
+) -> Result<Vec<renew::Renewal>> {
     let renewal = |(name, hold, ttl): (String, HoldId, Option<Duration>)| {
         let ttl = ttl.map(Ttl::fixed).transpose()?;
         let name = Name::new(&name)?;
@@ -245,7 +220,7 @@ fn renewals(holds: Vec<(String, HoldId, Option<Duration>)>) -> Result<Vec<renew:
     holds.into_iter().map(renewal).collect()
 }
 
-fn acquired(reply: &mutex::Acquired) -> Reply {
+pub(super) fn acquired(reply: &mutex::Acquired) -> Reply {
     let (text, time, token) = match reply {
         mutex::Acquired::Held(token) => ("Held", None, *token),
         mutex::Acquired::Busy(left) => ("Busy", *left, None),
@@ -274,7 +249,7 @@ fn look(seen: &Option<any::Inspected>) -> Reply {
     }
 }
 
-fn said(reply: &impl std::fmt::Debug) -> Reply {
+pub(super) fn said(reply: &impl std::fmt::Debug) -> Reply {
     Reply {
         text: format!("{reply:?}"),
         time: None,
@@ -283,7 +258,7 @@ fn said(reply: &impl std::fmt::Debug) -> Reply {
     }
 }
 
-async fn run<O: Operation>(
+pub(super) async fn run<O: Operation>(
     client: &Client,
     op: &O,
     read: impl FnOnce(&O::Reply) -> Reply,
@@ -304,92 +279,6 @@ async fn run<O: Operation>(
         }),
         Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
     }
-}
-
-/// A snapshot of a client's internal counters and resource usage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Stats {
-    /// The number of waiter wakeups caused by a notification.
-    pub woken_by_message: u64,
-    /// The number of waiter wakeups caused by possibly missed notifications.
-    pub woken_by_gap: u64,
-    /// The number of waiter wakeups caused by the lease expiry timer.
-    pub woken_by_timer: u64,
-    /// The number of waiter wakeups to poll a lock whose holder may not publish notifications.
-    pub woken_to_look: u64,
-    /// The number of renewal batches sent.
-    pub renewal_batches: u64,
-    /// The number of holds registered with the watchdog.
-    pub watched: usize,
-    /// The number of pub/sub channels that have subscribers.
-    pub listening: usize,
-    /// The number of channels whose subscription is confirmed and active.
-    pub live: usize,
-    /// The number of wait queues, including those tracked for fair lock heartbeats.
-    pub lines: usize,
-    /// The number of owners that hold or are acquiring a lock.
-    pub owners: usize,
-    /// The number of background releases that have not received a reply.
-    pub owed: usize,
-}
-
-impl Stats {
-    /// Returns the number of internal resources in use, which is 0 once all calls have finished and
-    /// all guards are released.
-    #[must_use]
-    pub fn left(&self) -> usize {
-        self.watched + self.listening + self.lines + self.owners + self.owed
-    }
-}
-
-/// Returns a snapshot of the client's internal counters.
-#[must_use]
-pub fn stats(client: &Client) -> Stats {
-    let core = client.core();
-    let counts = &core.shared.counts;
-    Stats {
-        woken_by_message: counts.woken_by_message.load(Ordering::Relaxed),
-        woken_by_gap: counts.woken_by_gap.load(Ordering::Relaxed),
-        woken_by_timer: counts.woken_by_timer.load(Ordering::Relaxed),
-        woken_to_look: counts.woken_to_look.load(Ordering::Relaxed),
-        renewal_batches: counts.renewal_batches.load(Ordering::Relaxed),
-        watched: core.shared.watchdog.len(),
-        listening: core.shared.hub.listening(),
-        live: core.shared.hub.live(),
-        lines: core.queue.len() + core.shared.attendance.len(),
-        owners: core.tenures.len(),
-        owed: core.debts.tally().owed,
-    }
-}
-
-/// Returns the last known validity deadline of `lease`, even if the lease has ended.
-///
-/// The deadline is on the clock that the client uses for its store. For Redis and the local store,
-/// that is the time since this host booted.
-#[must_use]
-pub fn deadline(lease: &Lease) -> Duration {
-    lease.deadline().since_origin()
-}
-
-/// Sets the default key format and fencing mode for the mutexes of this client and its clones.
-///
-/// Settings on a handle take precedence. Only the first call to this function, [`make_fair`] or
-/// [`make_side`] has an effect.
-pub fn flavour(client: &Client, wire: Wire, fenced: bool) {
-    let _ = client.core().flavour.set((Kind::of_mutex(wire), fenced));
-}
-
-/// Makes this client's mutexes fair by default. See [`flavour`].
-pub fn make_fair(client: &Client) {
-    let _ = client.core().flavour.set((Kind::Fair, false));
-}
-
-/// Makes this client's mutexes act as write locks if `writes` is `true`, or as read locks
-/// otherwise. See [`flavour`].
-pub fn make_side(client: &Client, writes: bool) {
-    let kind = if writes { Kind::Write } else { Kind::Read };
-    let _ = client.core().flavour.set((kind, false));
 }
 
 /// Returns the name and source of every Lua script.

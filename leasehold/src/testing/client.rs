@@ -1,0 +1,95 @@
+//! Inspects and configures a client's internals.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::client::Client;
+use crate::engine::Kind;
+use crate::lock::Lease;
+use crate::model::Wire;
+
+/// A snapshot of a client's internal counters and resource usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// The number of waiter wakeups caused by a notification.
+    pub woken_by_message: u64,
+    /// The number of waiter wakeups caused by possibly missed notifications.
+    pub woken_by_gap: u64,
+    /// The number of waiter wakeups caused by the lease expiry timer.
+    pub woken_by_timer: u64,
+    /// The number of waiter wakeups to poll a lock whose holder may not publish notifications.
+    pub woken_to_look: u64,
+    /// The number of renewal batches sent.
+    pub renewal_batches: u64,
+    /// The number of holds registered with the watchdog.
+    pub watched: usize,
+    /// The number of pub/sub channels that have subscribers.
+    pub listening: usize,
+    /// The number of channels whose subscription is confirmed and active.
+    pub live: usize,
+    /// The number of wait queues, including those tracked for fair lock heartbeats.
+    pub lines: usize,
+    /// The number of owners that hold or are acquiring a lock.
+    pub owners: usize,
+    /// The number of background releases that have not received a reply.
+    pub owed: usize,
+}
+
+impl Stats {
+    /// Returns the number of internal resources in use, which is 0 once all calls have finished and
+    /// all guards are released.
+    #[must_use]
+    pub fn left(&self) -> usize {
+        self.watched + self.listening + self.lines + self.owners + self.owed
+    }
+}
+
+/// Returns a snapshot of the client's internal counters.
+#[must_use]
+pub fn stats(client: &Client) -> Stats {
+    let core = client.core();
+    let counts = &core.shared.counts;
+    Stats {
+        woken_by_message: counts.woken_by_message.load(Ordering::Relaxed),
+        woken_by_gap: counts.woken_by_gap.load(Ordering::Relaxed),
+        woken_by_timer: counts.woken_by_timer.load(Ordering::Relaxed),
+        woken_to_look: counts.woken_to_look.load(Ordering::Relaxed),
+        renewal_batches: counts.renewal_batches.load(Ordering::Relaxed),
+        watched: core.shared.watchdog.len(),
+        listening: core.shared.hub.listening(),
+        live: core.shared.hub.live(),
+        lines: core.queue.len() + core.shared.attendance.len(),
+        owners: core.tenures.len(),
+        owed: core.debts.tally().owed,
+    }
+}
+
+/// Returns the last known validity deadline of `lease`, even if the lease has ended.
+///
+/// The deadline is on the clock that the client uses for its store. For Redis and the local store,
+/// that is the time since this host booted.
+#[must_use]
+pub fn deadline(lease: &Lease) -> Duration {
+    lease.deadline().since_origin()
+}
+
+/// Sets the default key format and fencing mode for the mutexes of this client and its clones.
+///
+/// Settings on a handle take precedence. Only the first call to this function, [`make_fair`] or
+/// [`make_side`] has an effect.
+pub fn flavour(client: &Client, wire: Wire, fenced: bool) {
+    let _ = client.core().flavour.set((Kind::of_mutex(wire), fenced));
+}
+
+/// Makes this client's mutexes fair by default. See [`flavour`].
+pub fn make_fair(client: &Client) {
+    let _ = client.core().flavour.set((Kind::Fair, false));
+}
+
+/// Makes this client's mutexes act as write locks if `writes` is `true`, or as read locks
+/// otherwise. See [`flavour`].
+pub fn make_side(client: &Client, writes: bool) {
+    let kind = if writes { Kind::Write } else { Kind::Read };
+    let _ = client.core().flavour.set((kind, false));
+}

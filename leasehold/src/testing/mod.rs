@@ -1,0 +1,22 @@
+//! Test utilities for running raw operations and inspecting stores and clients. Requires the
+//! `test-util` feature.
+
+mod call;
+mod client;
+mod counts;
+mod fair;
+mod memory;
+mod permits;
+mod plain;
+pub mod quorum;
+mod rw;
+
+pub use call::{Call, Reply, call, scripts};
+pub use client::{Stats, deadline, flavour, make_fair, make_side, stats};
+pub use counts::Count;
+pub use memory::{
+    age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
+    records, write,
+};
+pub use permits::PermitCall;
+pub use rw::RwCall;
