@@ -11,9 +11,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::dir::FILE_MODE;
+use super::format::Slots;
 use super::hold::{failed, is_at};
 use super::reserve::TransientFile;
-use super::slots::Slots;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::op::Keyspace;

@@ -1,21 +1,21 @@
 //! The local store: this machine only, several processes, no server.
 //!
-//! The state of each hash tag is in a small file, changed under an OS lock ([`file`], [`slots`]).
+//! The state of each hash tag is in a small file, changed under an OS lock ([`file`], [`format`]).
 //! A hold is tied to its process by an OS lock on a file of its own ([`hold`]). Waiters are woken
-//! by datagrams, and look for themselves a few times a second ([`wake`]). Unused files are removed
+//! by datagrams, and look for themselves a few times a second ([`notify`]). Unused files are removed
 //! by [`sweep`].
 
 #[cfg(test)]
 mod compat;
 mod dir;
 mod file;
+mod format;
 mod hold;
+mod notify;
 mod reserve;
-mod slots;
 mod standby;
 mod sweep;
 mod tokens;
-mod wake;
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -31,9 +31,9 @@ use tokio::task::AbortHandle;
 use self::dir::Directory;
 use self::file::{Entry, Record, Session, Unkept};
 use self::hold::{Holds, failed};
+use self::notify::{Bell, Listening, News, Ringer, Seen};
 use self::reserve::Reservation;
 use self::sweep::Sweeper;
-use self::wake::{Bell, Listening, News, Ringer, Seen};
 use super::{Clock, Event, EventHandler, InFlight, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
@@ -457,7 +457,7 @@ async fn hear(inner: Arc<Inner>, mut socket: UnixDatagram) {
     loop {
         let received = tokio::select! {
             biased;
-            received = wake::heard(&socket, &mut buffer) => received,
+            received = notify::heard(&socket, &mut buffer) => received,
             () = inner.rebind.notified() => {
                 // Until this succeeds, waiters notice releases by polling.
                 if inner.bell.is_unlinked() && inner.dir.is_current() {
