@@ -1,4 +1,4 @@
-//! The directory: which one, and whether it can be trusted.
+//! Selects, creates and validates the lock directory.
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
@@ -6,19 +6,19 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
-use super::hold::{failed, is_at};
 use super::reserve;
+use super::sys::{io_error, is_at};
 use crate::error::{Error, Result};
 use crate::platform;
+use crate::sync::Mutex;
 
-/// The environment variable that names another directory.
-const VARIABLE: &str = "LEASEHOLD_DIR";
-/// Where the machine keeps lock files; cleared at boot, as the holders are.
-const PREFERRED: &str = "/run/lock";
-const FALLBACK: &str = "/tmp";
-/// The longest path of the directory. The addresses of the sockets in it need 28 more bytes.
+/// The environment variable that overrides the default directory.
+const DIR_ENV_VAR: &str = "LEASEHOLD_DIR";
+/// The system's location for lock files, which is cleared at boot.
+const PREFERRED_PARENT: &str = "/run/lock";
+const FALLBACK_PARENT: &str = "/tmp";
+/// The maximum length of the directory's path. The socket addresses in it need 28 more bytes.
 const MAX_PATH_LEN: usize = platform::SOCKET_PATH_LEN - 28;
 
 /// The mode of new files. systemd-tmpfiles does not remove files that have the sticky bit, which
@@ -49,9 +49,9 @@ impl Directory {
         &self.path
     }
 
-    /// Whether the path still leads to the directory that passed the checks.
+    /// Returns `true` if the path still refers to the directory that was validated.
     pub(super) fn is_current(&self) -> bool {
-        let mut handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handle = self.handle.lock();
         // A cleaner may have had the directory locked when it was opened.
         handle.locked = handle.locked || handle.file.try_lock_shared().is_ok();
         is_at(&handle.file, &self.path)
@@ -64,7 +64,7 @@ impl Directory {
             Error::Config(message) => Error::unavailable(message),
             other => other,
         })?;
-        *self.handle.lock().unwrap_or_else(PoisonError::into_inner) = Handle::open(&self.path)?;
+        *self.handle.lock() = Handle::open(&self.path)?;
         Ok(())
     }
 }
@@ -72,125 +72,130 @@ impl Directory {
 impl Handle {
     fn open(path: &Path) -> Result<Self> {
         let file = reserve::open_unreserved(|| File::open(path))
-            .map_err(|error| failed(&format!("cannot open {}", path.display()), error))?;
+            .map_err(|error| io_error(&format!("cannot open {}", path.display()), error))?;
         let locked = file.try_lock_shared().is_ok();
         Ok(Self { file, locked })
     }
 }
 
-/// Finds, makes and checks the directory; makes what belongs in it.
+/// Selects, creates and validates the directory, and creates its subdirectories.
 fn open(explicit: Option<&Path>) -> Result<PathBuf> {
-    let dir = choose(explicit, std::env::var_os(VARIABLE).as_deref())?;
-    for part in [holds(&dir), sockets(&dir)] {
-        make(&part).map_err(|error| refused(&part, &format!("cannot be created: {error}")))?;
+    let dir = choose(explicit, std::env::var_os(DIR_ENV_VAR).as_deref())?;
+    for subdir in [holds_dir(&dir), sockets_dir(&dir)] {
+        create(&subdir)
+            .map_err(|error| invalid_dir(&subdir, &format!("cannot be created: {error}")))?;
     }
     Ok(dir)
 }
 
-/// Where the hold files are.
-pub(super) fn holds(dir: &Path) -> PathBuf {
+/// Returns the subdirectory for hold files.
+pub(super) fn holds_dir(dir: &Path) -> PathBuf {
     dir.join("holds")
 }
 
-/// Where the waiters' sockets are.
-pub(super) fn sockets(dir: &Path) -> PathBuf {
+/// Returns the subdirectory for the waiters' sockets.
+pub(super) fn sockets_dir(dir: &Path) -> PathBuf {
     dir.join("w")
 }
 
-fn choose(explicit: Option<&Path>, variable: Option<&OsStr>) -> Result<PathBuf> {
-    let named = explicit.or_else(|| variable.map(Path::new));
-    if let Some(path) = named.filter(|path| !path.as_os_str().is_empty()) {
+fn choose(explicit: Option<&Path>, from_env: Option<&OsStr>) -> Result<PathBuf> {
+    let configured = explicit.or_else(|| from_env.map(Path::new));
+    if let Some(path) = configured.filter(|path| !path.as_os_str().is_empty()) {
         let dir = std::path::absolute(path)
-            .map_err(|error| refused(path, &format!("cannot be resolved: {error}")))?;
-        return have(&dir, make);
+            .map_err(|error| invalid_dir(path, &format!("cannot be resolved: {error}")))?;
+        return prepare(&dir, create);
     }
-    let own = format!("leasehold-{}", rustix::process::geteuid().as_raw());
-    settle(
-        &Path::new(PREFERRED).join(&own),
-        &Path::new(FALLBACK).join(&own),
+    let name = format!("leasehold-{}", rustix::process::geteuid().as_raw());
+    choose_default(
+        &Path::new(PREFERRED_PARENT).join(&name),
+        &Path::new(FALLBACK_PARENT).join(&name),
     )
 }
 
-/// A function of machine and user only, so that cron and a shell meet. So what may pass, as a full
-/// disk, is no reason to go elsewhere: others would hold the same locks in the first directory.
-fn settle(preferred: &Path, fallback: &Path) -> Result<PathBuf> {
+/// Uses `preferred`, or `fallback` if `preferred` is permanently unavailable.
+///
+/// The choice must depend only on the host and user, so that a cron job and a shell agree. After a
+/// transient error such as a full disk, falling back would let this process acquire locks that
+/// others hold in `preferred`.
+fn choose_default(preferred: &Path, fallback: &Path) -> Result<PathBuf> {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem};
-    match make(preferred) {
+    match create(preferred) {
         Err(error)
             if matches!(
                 error.kind(),
                 NotFound | NotADirectory | PermissionDenied | ReadOnlyFilesystem
             ) =>
         {
-            have(fallback, make)
+            prepare(fallback, create)
         }
-        made => have(preferred, |_| made),
+        created => prepare(preferred, |_| created),
     }
 }
 
-/// The directory, once it is there and has passed the checks.
-fn have(dir: &Path, make: impl FnOnce(&Path) -> io::Result<()>) -> Result<PathBuf> {
+/// Checks the length of the path, calls `create`, and validates the result.
+fn prepare(dir: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<PathBuf> {
     if dir.as_os_str().as_bytes().len() > MAX_PATH_LEN {
-        let why = format!(
+        let reason = format!(
             "has a path longer than {MAX_PATH_LEN} bytes, which is too long for the Unix sockets \
              in it; use a shorter path"
         );
-        return Err(refused(dir, &why));
+        return Err(invalid_dir(dir, &reason));
     }
-    make(dir).map_err(|error| refused(dir, &format!("cannot be created: {error}")))?;
+    create(dir).map_err(|error| invalid_dir(dir, &format!("cannot be created: {error}")))?;
     check(dir)?;
     Ok(dir.to_owned())
 }
 
-/// Makes a directory for this user alone, unless something of that name is there.
-pub(super) fn make(dir: &Path) -> io::Result<()> {
+/// Creates a directory with mode 700, unless the path already exists.
+pub(super) fn create(dir: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        // On a read-only file system that is the answer even when the directory is there.
+        // A read-only file system can report `EROFS` even if the directory exists.
         Err(_) if fs::symlink_metadata(dir).is_ok() => Ok(()),
-        made => made,
+        created => created,
     }
 }
 
-/// Whoever could write here could take, free and forge every lock.
+/// Checks that `dir` is private and on a local disk. Any user who can write to it can acquire,
+/// release or forge every lock.
 fn check(dir: &Path) -> Result<()> {
-    let seen = fs::symlink_metadata(dir)
-        .map_err(|error| refused(dir, &format!("cannot be accessed: {error}")))?;
-    if seen.is_symlink() {
-        return Err(refused(
+    let metadata = fs::symlink_metadata(dir)
+        .map_err(|error| invalid_dir(dir, &format!("cannot be accessed: {error}")))?;
+    if metadata.is_symlink() {
+        return Err(invalid_dir(
             dir,
             "must not be a symbolic link; use the path of its target",
         ));
     }
-    if !seen.is_dir() {
-        return Err(refused(dir, "exists but is not a directory"));
+    if !metadata.is_dir() {
+        return Err(invalid_dir(dir, "exists but is not a directory"));
     }
     let user = rustix::process::geteuid().as_raw();
     // Advising chown or chmod would break the host if the directory is shared, like /tmp.
     let fix = "use a private directory, or a new path, which is created with mode 700";
-    if seen.uid() != user {
-        let owner = seen.uid();
-        let why = format!("is owned by UID {owner}, but this process runs as UID {user}; {fix}");
-        return Err(refused(dir, &why));
+    if metadata.uid() != user {
+        let owner = metadata.uid();
+        let reason = format!("is owned by UID {owner}, but this process runs as UID {user}; {fix}");
+        return Err(invalid_dir(dir, &reason));
     }
-    let mode = seen.mode() & 0o7777;
+    let mode = metadata.mode() & 0o7777;
     if mode & 0o077 != 0 {
-        let why = format!("is accessible to other users (mode {mode:o}); {fix}");
-        return Err(refused(dir, &why));
+        let reason = format!("is accessible to other users (mode {mode:o}); {fix}");
+        return Err(invalid_dir(dir, &reason));
     }
     let network = platform::network_file_system(dir)
-        .map_err(|error| refused(dir, &format!("cannot be accessed: {error}")))?;
+        .map_err(|error| invalid_dir(dir, &format!("cannot be accessed: {error}")))?;
     match network {
         Some(name) => {
-            let why = format!("is on {name}, where file locks are unreliable; use a local disk");
-            Err(refused(dir, &why))
+            let reason = format!("is on {name}, where file locks are unreliable; use a local disk");
+            Err(invalid_dir(dir, &reason))
         }
         None => Ok(()),
     }
 }
 
-fn refused(dir: &Path, why: &str) -> Error {
-    Error::config(format!("lock directory {dir:?} {why}"))
+fn invalid_dir(dir: &Path, reason: &str) -> Error {
+    Error::config(format!("lock directory {dir:?} {reason}"))
 }
 
 #[cfg(test)]
@@ -206,17 +211,17 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_made_for_its_owner_alone() {
+    fn creates_directories_with_mode_700() {
         let base = tempfile::tempdir().unwrap();
         let dir = open(Some(&base.path().join("locks"))).unwrap();
-        for part in [dir.clone(), holds(&dir), sockets(&dir)] {
-            assert_eq!(fs::metadata(part).unwrap().mode() & 0o777, 0o700);
+        for subdir in [dir.clone(), holds_dir(&dir), sockets_dir(&dir)] {
+            assert_eq!(fs::metadata(subdir).unwrap().mode() & 0o777, 0o700);
         }
         assert_eq!(open(Some(&dir)).unwrap(), dir);
     }
 
     #[test]
-    fn a_directory_that_others_can_reach_is_refused() {
+    fn rejects_a_directory_accessible_to_other_users() {
         let base = tempfile::tempdir().unwrap();
         for mode in [0o701, 0o710, 0o777, 0o1777] {
             fs::set_permissions(base.path(), fs::Permissions::from_mode(mode)).unwrap();
@@ -227,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn links_files_and_long_paths_are_refused() {
+    fn rejects_symlinks_files_and_long_paths() {
         let base = tempfile::tempdir().unwrap();
         let (link, file) = (base.path().join("link"), base.path().join("file"));
         symlink(base.path(), &link).unwrap();
@@ -239,25 +244,25 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_is_heard_only_without_a_path() {
+    fn explicit_path_overrides_the_environment() {
         let base = tempfile::tempdir().unwrap();
         let (one, two) = (base.path().join("one"), base.path().join("two"));
-        let variable = Some(two.as_os_str());
-        assert_eq!(choose(Some(&one), variable).unwrap(), one);
-        assert_eq!(choose(None, variable).unwrap(), two);
+        let from_env = Some(two.as_os_str());
+        assert_eq!(choose(Some(&one), from_env).unwrap(), one);
+        assert_eq!(choose(None, from_env).unwrap(), two);
     }
 
     #[test]
-    fn only_a_place_that_cannot_be_had_is_left_for_another() {
+    fn falls_back_only_on_permanent_errors() {
         let base = tempfile::tempdir().unwrap();
         let (good, other) = (base.path().join("good"), base.path().join("other"));
-        assert_eq!(settle(&good, &other).unwrap(), good);
+        assert_eq!(choose_default(&good, &other).unwrap(), good);
         assert!(!other.exists());
         let missing = base.path().join("missing/own");
-        assert_eq!(settle(&missing, &other).unwrap(), other);
-        // As a full disk does, a loop says nothing about what others will find there.
-        let circle = base.path().join("loop");
-        symlink(&circle, &circle).unwrap();
-        assert!(message(settle(&circle.join("own"), &other)).contains("created"));
+        assert_eq!(choose_default(&missing, &other).unwrap(), other);
+        // Like a full disk, a symlink loop does not imply that other processes use the fallback.
+        let symlink_loop = base.path().join("loop");
+        symlink(&symlink_loop, &symlink_loop).unwrap();
+        assert!(message(choose_default(&symlink_loop.join("own"), &other)).contains("created"));
     }
 }

@@ -1,4 +1,4 @@
-//! Lock files: entering one, reading it, replacing what stands in it.
+//! Locks, reads and updates lock files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions, Permissions, TryLockError};
@@ -11,34 +11,34 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::dir::FILE_MODE;
-use super::format::Slots;
-use super::hold::{failed, is_at};
+use super::format::Header;
 use super::reserve::TransientFile;
+use super::sys::{io_error, is_at};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::op::Keyspace;
 use crate::store::{Clock, Outcome};
 
-/// How often a busy file is tried again at once. Most are busy for some microseconds.
-const AT_ONCE: u32 = 8;
-/// The pause between two tries after that: the shortest that a timer of the runtime can do.
-const PAUSE: Duration = Duration::from_millis(1);
-/// How much of a name is seen in the name of its file.
-const READABLE: usize = 40;
+/// The number of retries before sleeping. A file is usually locked for only microseconds.
+const MAX_IMMEDIATE_RETRIES: u32 = 8;
+/// The delay between later retries, which is the resolution of tokio's timer.
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
+/// The maximum number of characters of a hash tag that appear in its file name.
+const MAX_NAME_PREFIX_LEN: usize = 40;
 
-/// What a lock file holds.
+/// The contents of a lock file.
 ///
 /// The serde names are part of local store format 1 and must not change.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Record {
-    /// The boot in which it was written. Its times mean nothing in another, nor do its holders
-    /// live; its numbers stand.
+    /// The boot during which the record was written. A reboot invalidates its timestamps and holds,
+    /// but not its counters or tokens.
     #[serde(rename = "boot")]
-    boot: String,
+    boot_id: String,
     #[serde(rename = "state")]
     pub(super) state: Keyspace,
-    /// The sockets of those who listen, by channel.
+    /// The socket names of the subscribers to each channel.
     #[serde(
         rename = "waiters",
         default,
@@ -53,8 +53,8 @@ pub(super) struct Record {
 
 impl Record {
     /// Reads a file without locking it. A concurrent write can cause a `Protocol` error.
-    pub(super) fn peek(path: &Path, boot: &str) -> Result<Option<Self>> {
-        let read = |file| Session::load(path, file)?.record(boot);
+    pub(super) fn peek(path: &Path, boot_id: &str) -> Result<Option<Self>> {
+        let read = |file| LockedFile::load(path, file)?.read_record(boot_id);
         open(path, false)?.map(read).transpose()
     }
 
@@ -62,24 +62,24 @@ impl Record {
         self.state.is_empty() && self.waiters.is_empty()
     }
 
-    /// Whether the socket was not listening to the channel before.
+    /// Subscribes `socket` to `channel`. Returns `true` if it was not already subscribed.
     pub(super) fn register(&mut self, channel: &str, socket: &str) -> bool {
-        let here = self.waiters.entry(channel.to_owned()).or_default();
-        here.insert(socket.to_owned())
+        let sockets = self.waiters.entry(channel.to_owned()).or_default();
+        sockets.insert(socket.to_owned())
     }
 
-    /// Takes sockets that are `gone` from every channel.
-    pub(super) fn forget(&mut self, gone: impl Fn(&str) -> bool) {
+    /// Unsubscribes dead sockets from every channel.
+    pub(super) fn remove_sockets(&mut self, is_dead: impl Fn(&str) -> bool) {
         self.waiters.retain(|_, sockets| {
-            sockets.retain(|socket| !gone(socket));
+            sockets.retain(|socket| !is_dead(socket));
             !sockets.is_empty()
         });
     }
 
-    /// Takes the socket from every channel but those that are `kept`.
-    pub(super) fn unregister(&mut self, socket: &str, kept: impl Fn(&str) -> bool) {
+    /// Unsubscribes `socket` from every channel for which `keep` returns `false`.
+    pub(super) fn unregister(&mut self, socket: &str, keep: impl Fn(&str) -> bool) {
         self.waiters.retain(|channel, sockets| {
-            if !kept(channel) {
+            if !keep(channel) {
                 sockets.remove(socket);
             }
             !sockets.is_empty()
@@ -87,122 +87,130 @@ impl Record {
     }
 }
 
-/// Where the state under a hash tag stands: a readable part, and a checksum that tells apart what
-/// that leaves out. Tags that share a file do no harm to each other.
-pub(super) fn name_for(tag: &str) -> String {
-    let plain = |c: char| match c {
+/// Returns the file name for a hash tag: a readable prefix, and a checksum of the whole tag.
+///
+/// Collisions are harmless, because one file can store the keys of several tags.
+pub(super) fn lock_file_name(tag: &str) -> String {
+    let sanitize = |c: char| match c {
         'a'..='z' | 'A'..='Z' | '0'..='9' | '-' | '_' => c,
         '.' => '.',
         _ => '_',
     };
-    let readable: String = tag.chars().take(READABLE).map(plain).collect();
-    let hidden = readable.strip_prefix('.').map(|rest| format!("_{rest}"));
-    let readable = hidden.unwrap_or(readable);
-    format!("{readable}-{:08x}", crc32fast::hash(tag.as_bytes()))
+    let prefix: String = tag
+        .chars()
+        .take(MAX_NAME_PREFIX_LEN)
+        .map(sanitize)
+        .collect();
+    let unhidden = prefix.strip_prefix('.').map(|rest| format!("_{rest}"));
+    let prefix = unhidden.unwrap_or(prefix);
+    format!("{prefix}-{:08x}", crc32fast::hash(tag.as_bytes()))
 }
 
-/// Whether a file in the directory may be a lock file.
+/// Returns `true` if `name` has the form of a lock file name.
 pub(super) fn is_lock_file(name: &str) -> bool {
     name.rsplit_once('-')
         .is_some_and(|(_, crc)| crc.len() == 8 && crc.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-/// A lock file that is locked: what stands in it, until this is dropped.
+/// A lock file and its contents, under an exclusive OS lock that is released on drop.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct LockedFile {
     path: PathBuf,
     file: TransientFile,
     bytes: Vec<u8>,
-    slots: Slots,
+    header: Header,
 }
 
-/// What came of trying to enter a lock file.
-pub(super) enum Entry {
-    Entered(Session),
-    /// Somebody is in it.
+/// The result of [`LockedFile::try_lock`].
+pub(super) enum LockAttempt {
+    Locked(LockedFile),
+    /// Another thread or process has locked the file.
     Busy,
-    /// There is no such file, and none was to be made.
+    /// The file does not exist, and `create` was `false`.
     Missing,
 }
 
-/// Why a record could not be kept.
+/// The error from [`LockedFile::commit`].
 #[derive(Debug)]
-pub(super) enum Unkept {
-    /// The old one stands.
-    Refused(Error),
-    /// The old or the new one stands.
+pub(super) enum CommitError {
+    /// The file still contains the old record.
+    NotWritten(Error),
+    /// The file contains either the old or the new record.
     Unknown(Error),
 }
 
-impl Unkept {
+impl CommitError {
     pub(super) fn into_error(self) -> Error {
-        let (Self::Refused(error) | Self::Unknown(error)) = self;
+        let (Self::NotWritten(error) | Self::Unknown(error)) = self;
         error
     }
 }
 
-impl Session {
-    /// Enters if nobody is in the file.
-    pub(super) fn try_enter(path: &Path, create: bool) -> Result<Entry> {
+impl LockedFile {
+    /// Locks and reads the file without waiting.
+    pub(super) fn try_lock(path: &Path, create: bool) -> Result<LockAttempt> {
         loop {
             let Some(file) = open(path, create)? else {
-                return Ok(Entry::Missing);
+                return Ok(LockAttempt::Missing);
             };
             match file.try_lock() {
-                Ok(()) if is_at(&file, path) => return Self::load(path, file).map(Entry::Entered),
-                // It was removed before it was locked.
+                Ok(()) if is_at(&file, path) => {
+                    return Self::load(path, file).map(LockAttempt::Locked);
+                }
+                // Another process removed the file between our open and lock, so open it again.
                 Ok(()) => {}
-                Err(TryLockError::WouldBlock) => return Ok(Entry::Busy),
-                Err(TryLockError::Error(error)) => return Err(trouble(path, error)),
+                Err(TryLockError::WouldBlock) => return Ok(LockAttempt::Busy),
+                Err(TryLockError::Error(error)) => return Err(file_error(path, error)),
             }
         }
     }
 
-    /// Enters, waiting no longer than `until`. Dropping the future leaves the file alone.
+    /// Locks and reads the file, retrying until `deadline`. Returns `None` if it is missing.
     ///
-    /// The OS lock is had within one poll only, and nobody waits for it in the kernel: a worker
-    /// that is blocked when it gets the lock would shut every other process out.
-    pub(super) async fn enter(
+    /// Cancel safe. This polls instead of blocking in `flock`: a task that was granted the lock
+    /// while its worker thread was blocked would stall every other process. For the same reason,
+    /// callers must not hold the result across an `await`.
+    pub(super) async fn lock(
         path: &Path,
         create: bool,
         deadline: Timestamp,
     ) -> Result<Option<Self>> {
-        let mut tries = 0;
+        let mut attempts = 0;
         loop {
-            match Self::try_enter(path, create)? {
-                Entry::Entered(session) => return Ok(Some(session)),
-                Entry::Missing => return Ok(None),
-                Entry::Busy => {}
+            match Self::try_lock(path, create)? {
+                LockAttempt::Locked(locked) => return Ok(Some(locked)),
+                LockAttempt::Missing => return Ok(None),
+                LockAttempt::Busy => {}
             }
             let now = Clock::Boot.now();
             if now >= deadline {
-                let why = format!(
+                let message = format!(
                     "timed out waiting for another process to unlock {path:?}; \
                      check for a stopped process that has the file open"
                 );
-                return Err(Error::unavailable(why));
+                return Err(Error::unavailable(message));
             }
-            tries += 1;
-            if tries <= AT_ONCE {
+            attempts += 1;
+            if attempts <= MAX_IMMEDIATE_RETRIES {
                 tokio::task::yield_now().await;
             } else {
                 Clock::Boot
-                    .sleep_until(now.after(PAUSE).min(deadline))
+                    .sleep_until(now.after(RETRY_INTERVAL).min(deadline))
                     .await;
             }
         }
     }
 
     fn load(path: &Path, file: TransientFile) -> Result<Self> {
-        let metadata = file.metadata().map_err(|error| trouble(path, error))?;
+        let metadata = file.metadata().map_err(|error| file_error(path, error))?;
         if !metadata.is_file() {
             return Err(Error::protocol(format!("{path:?} is not a regular file")));
         }
         let mut bytes = vec![];
         (&*file)
             .read_to_end(&mut bytes)
-            .map_err(|error| trouble(path, error))?;
-        let slots = Slots::read(&bytes).map_err(|error| located(path, error))?;
+            .map_err(|error| file_error(path, error))?;
+        let header = Header::parse(&bytes).map_err(|error| with_path(path, error))?;
         if metadata.permissions().mode() & 0o7777 == 0o600 {
             // Released clients create files without the sticky bit. Some systems refuse to set it.
             let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
@@ -211,15 +219,16 @@ impl Session {
             path: path.to_owned(),
             file,
             bytes,
-            slots,
+            header,
         })
     }
 
-    /// What stands in the file; of what was written before this boot, what outlives that.
-    pub(super) fn record(&self, boot: &str) -> Result<Record> {
+    /// Decodes the record. If it is from an earlier boot, keeps only the keys that survive a
+    /// reboot.
+    pub(super) fn read_record(&self, boot_id: &str) -> Result<Record> {
         let uses_floor = self.payload().last().is_none_or(|last| *last == b'\n');
         let fresh = || Record {
-            boot: boot.to_owned(),
+            boot_id: boot_id.to_owned(),
             uses_floor,
             ..Record::default()
         };
@@ -227,8 +236,8 @@ impl Session {
             return Ok(fresh());
         }
         let record: Record = serde_json::from_slice(self.payload())
-            .map_err(|error| located(&self.path, Error::protocol(error.to_string())))?;
-        Ok(if record.boot == boot {
+            .map_err(|error| with_path(&self.path, Error::protocol(error.to_string())))?;
+        Ok(if record.boot_id == boot_id {
             Record {
                 uses_floor,
                 ..record
@@ -245,41 +254,38 @@ impl Session {
         &self.path
     }
 
-    /// Which write of the file stands.
-    fn generation(&self) -> u64 {
-        self.slots.generation
-    }
-
-    /// Puts `record` into the file if it is another one, or removes the file if it is empty.
-    /// Which write of the file stands then.
-    pub(super) fn keep(self, record: &Record) -> Result<u64, Unkept> {
-        // A file that cannot be removed can still be written.
+    /// Writes `record` if it changed, or removes the file if `record` is empty. Returns the
+    /// resulting generation, which is 0 for a removed file.
+    pub(super) fn commit(self, record: &Record) -> Result<u64, CommitError> {
+        // If the removal fails, write the empty record instead.
         if record.is_empty() && fs::remove_file(&self.path).is_ok() {
             return Ok(0);
         }
         let mut payload = serde_json::to_vec(record)
-            .map_err(|error| Unkept::Refused(Error::protocol(error.to_string())))?;
+            .map_err(|error| CommitError::NotWritten(Error::protocol(error.to_string())))?;
         if record.uses_floor {
             payload.push(b'\n');
         }
         if payload == self.payload() {
-            return Ok(self.generation());
+            return Ok(self.header.generation);
         }
-        let [(at, body), (pointer, descriptor)] = self.slots.replace(&payload);
-        self.write(at, &body)
-            .map_err(|error| Unkept::Refused(trouble(&self.path, error)))?;
-        self.write(pointer, &descriptor).map_err(|error| {
-            Unkept::Unknown(Error::Unavailable {
-                message: format!("{}: {error}", self.path.display()),
-                source: Some(Arc::new(error)),
-                outcome_unknown: true,
-            })
-        })?;
-        Ok(self.generation().max(1) + 1)
+        let [(payload_offset, body), (descriptor_offset, descriptor)] =
+            self.header.plan_writes(&payload);
+        self.write(payload_offset, &body)
+            .map_err(|error| CommitError::NotWritten(file_error(&self.path, error)))?;
+        self.write(descriptor_offset, &descriptor)
+            .map_err(|error| {
+                CommitError::Unknown(Error::Unavailable {
+                    message: format!("{}: {error}", self.path.display()),
+                    source: Some(Arc::new(error)),
+                    outcome_unknown: true,
+                })
+            })?;
+        Ok(self.header.generation.max(1) + 1)
     }
 
-    /// Ends the session without a change, and removes the file if it never had a record.
-    pub(super) fn refuse<T>(self, error: Error) -> Outcome<T> {
+    /// Unlocks the file without writing, and removes it if it has never had a record.
+    pub(super) fn abort<T>(self, error: Error) -> Outcome<T> {
         if self.payload().is_empty() {
             let _ = fs::remove_file(&self.path);
         }
@@ -292,35 +298,35 @@ impl Session {
     }
 
     fn payload(&self) -> &[u8] {
-        self.slots.payload(&self.bytes)
+        self.header.payload(&self.bytes)
     }
 }
 
 fn open(path: &Path, create: bool) -> Result<Option<TransientFile>> {
-    let no_link = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
+    let no_follow = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
     let mut options = OpenOptions::new();
     options
         .read(true)
         .write(true)
         .create(create)
         .mode(FILE_MODE);
-    match TransientFile::open(path, options.custom_flags(no_link)) {
+    match TransientFile::open(path, options.custom_flags(no_follow)) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound && !create => Ok(None),
         Err(error) if path.is_symlink() || path.is_dir() => {
-            Err(located(path, Error::protocol(error.to_string())))
+            Err(with_path(path, Error::protocol(error.to_string())))
         }
-        Err(error) => Err(trouble(path, error)),
+        Err(error) => Err(file_error(path, error)),
     }
 }
 
-fn trouble(path: &Path, error: io::Error) -> Error {
-    failed(&path.display().to_string(), error)
+fn file_error(path: &Path, error: io::Error) -> Error {
+    io_error(&path.display().to_string(), error)
 }
 
-fn located(path: &Path, error: Error) -> Error {
+fn with_path(path: &Path, error: Error) -> Error {
     match error {
-        Error::Protocol(why) => Error::protocol(format!("{}: {why}", path.display())),
+        Error::Protocol(message) => Error::protocol(format!("{}: {message}", path.display())),
         other => other,
     }
 }
@@ -330,139 +336,139 @@ mod tests {
     use super::*;
     use crate::op::keyspace::Value;
 
-    fn entered(path: &Path) -> Session {
-        match Session::try_enter(path, true).unwrap() {
-            Entry::Entered(session) => session,
-            Entry::Busy | Entry::Missing => panic!("not entered"),
+    fn lock_now(path: &Path) -> LockedFile {
+        match LockedFile::try_lock(path, true).unwrap() {
+            LockAttempt::Locked(locked) => locked,
+            LockAttempt::Busy | LockAttempt::Missing => panic!("the file is busy or missing"),
         }
     }
 
-    fn some(session: &Session, boot: &str) -> Record {
-        let mut record = session.record(boot).unwrap();
+    fn sample_record(locked: &LockedFile, boot_id: &str) -> Record {
+        let mut record = locked.read_record(boot_id).unwrap();
         record.state.set_field("key", "field", 1).unwrap();
         record
     }
 
     #[test]
-    fn a_record_reads_back_within_one_boot_only() {
+    fn record_round_trips_only_within_one_boot() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let session = entered(&path);
-        let record = some(&session, "boot");
-        assert_eq!(session.keep(&record).unwrap(), 2);
-        assert_eq!(entered(&path).record("boot").unwrap(), record);
-        assert!(entered(&path).record("another").unwrap().is_empty());
-        let generation = entered(&path).keep(&record).unwrap();
-        assert_eq!(generation, 2, "what is the same is not written");
+        let locked = lock_now(&path);
+        let record = sample_record(&locked, "boot");
+        assert_eq!(locked.commit(&record).unwrap(), 2);
+        assert_eq!(lock_now(&path).read_record("boot").unwrap(), record);
+        assert!(lock_now(&path).read_record("another").unwrap().is_empty());
+        let generation = lock_now(&path).commit(&record).unwrap();
+        assert_eq!(generation, 2, "an unchanged record is not rewritten");
     }
 
     #[test]
-    fn a_token_outlives_the_boot_and_a_hold_does_not() {
+    fn reboot_keeps_tokens_and_drops_holds() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let session = entered(&path);
-        let mut record = some(&session, "boot");
+        let locked = lock_now(&path);
+        let mut record = sample_record(&locked, "boot");
         let number = Value::Text("1901234567890123".to_owned());
         record.state.put("token", number.clone());
         record.state.put("plain", Value::Text("a:1".to_owned()));
         record.state.put("leased", number.clone());
         record.state.extend_ttl("leased", 1_000, 0);
-        session.keep(&record).unwrap();
-        let after = entered(&path).record("another").unwrap();
+        locked.commit(&record).unwrap();
+        let after = lock_now(&path).read_record("another").unwrap();
         assert_eq!(after.state.names().collect::<Vec<_>>(), ["token"]);
         assert_eq!(after.state.value("token"), Some(&number));
-        entered(&path).keep(&after).unwrap();
-        assert_eq!(entered(&path).record("another").unwrap(), after);
+        lock_now(&path).commit(&after).unwrap();
+        assert_eq!(lock_now(&path).read_record("another").unwrap(), after);
     }
 
     #[test]
-    fn no_permit_is_out_after_the_boot_and_none_is_missing() {
+    fn reboot_returns_all_acquired_permits() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let session = entered(&path);
-        let mut record = some(&session, "boot");
-        let out = (1..=3).map(|id| (format!("{id:032x}"), 1_000));
+        let locked = lock_now(&path);
+        let mut record = sample_record(&locked, "boot");
+        let acquired = (1..=3).map(|id| (format!("{id:032x}"), 1_000));
         record.state.put("s", Value::Text("2".to_owned()));
         record
             .state
-            .put("{s}:timeout", Value::Sorted(out.collect()));
-        session.keep(&record).unwrap();
-        let after = entered(&path).record("another").unwrap();
+            .put("{s}:timeout", Value::Sorted(acquired.collect()));
+        locked.commit(&record).unwrap();
+        let after = lock_now(&path).read_record("another").unwrap();
         assert_eq!(after.state.names().collect::<Vec<_>>(), ["s"]);
         assert_eq!(after.state.text("s").unwrap(), Some("5"));
     }
 
     #[test]
-    fn an_empty_record_leaves_no_file() {
+    fn empty_record_removes_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let session = entered(&path);
-        let record = session.record("boot").unwrap();
+        let locked = lock_now(&path);
+        let record = locked.read_record("boot").unwrap();
         assert!(path.exists());
-        session.keep(&record).unwrap();
+        locked.commit(&record).unwrap();
         assert!(!path.exists());
     }
 
     #[test]
-    fn a_file_is_entered_by_one_at_a_time() {
+    fn file_lock_is_exclusive() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let session = entered(&path);
-        let busy = Session::try_enter(&path, true).unwrap();
-        assert!(matches!(busy, Entry::Busy));
-        drop(session);
-        entered(&path);
+        let locked = lock_now(&path);
+        let busy = LockedFile::try_lock(&path, true).unwrap();
+        assert!(matches!(busy, LockAttempt::Busy));
+        drop(locked);
+        lock_now(&path);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn who_waited_for_a_removed_file_enters_the_new_one() {
+    async fn waiter_on_a_removed_file_locks_its_replacement() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let session = entered(&path);
-        let nothing = session.record("boot").unwrap();
-        let waits = path.clone();
+        let locked = lock_now(&path);
+        let empty = locked.read_record("boot").unwrap();
+        let waiter_path = path.clone();
         let waiter = tokio::spawn(async move {
-            Session::enter(&waits, true, Timestamp::NEVER)
+            LockedFile::lock(&waiter_path, true, Timestamp::NEVER)
                 .await
                 .unwrap()
         });
-        session.keep(&nothing).unwrap();
-        let session = waiter.await.unwrap().unwrap();
-        let record = some(&session, "boot");
-        session.keep(&record).unwrap();
-        assert_eq!(entered(&path).record("boot").unwrap(), record);
+        locked.commit(&empty).unwrap();
+        let locked = waiter.await.unwrap().unwrap();
+        let record = sample_record(&locked, "boot");
+        locked.commit(&record).unwrap();
+        assert_eq!(lock_now(&path).read_record("boot").unwrap(), record);
     }
 
     #[tokio::test]
-    async fn a_busy_file_is_given_up_in_time() {
+    async fn locking_a_busy_file_times_out() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        let _session = entered(&path);
+        let _locked = lock_now(&path);
         let deadline = Clock::Boot.now().after(Duration::from_millis(5));
-        let error = Session::enter(&path, true, deadline).await.unwrap_err();
+        let error = LockedFile::lock(&path, true, deadline).await.unwrap_err();
         assert!(error.is_retryable() && !error.outcome_is_unknown());
     }
 
     #[test]
-    fn what_is_no_lock_file_is_reported_and_left() {
+    fn foreign_files_are_rejected_and_not_modified() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a-00000000");
-        fs::write(&path, "somebody's notes").unwrap();
+        fs::write(&path, "unrelated content").unwrap();
         let link = dir.path().join("b-00000000");
         std::os::unix::fs::symlink(&path, &link).unwrap();
         for path in [&path, &link, &dir.path().to_owned()] {
-            let error = Session::try_enter(path, true).err();
+            let error = LockedFile::try_lock(path, true).err();
             assert!(matches!(error, Some(Error::Protocol(_))), "{error:?}");
         }
-        assert_eq!(fs::read_to_string(&path).unwrap(), "somebody's notes");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "unrelated content");
     }
 
     #[test]
-    fn file_names_are_readable_and_tell_tags_apart() {
-        assert_eq!(name_for("orders:42"), "orders_42-0cff44c5");
-        assert_ne!(name_for("a/b"), name_for("a:b"));
-        for odd in ["..", ".hidden", "/", "\u{1F512}", &"x".repeat(300)] {
-            let name = name_for(odd);
+    fn file_names_are_readable_and_distinct() {
+        assert_eq!(lock_file_name("orders:42"), "orders_42-0cff44c5");
+        assert_ne!(lock_file_name("a/b"), lock_file_name("a:b"));
+        for tag in ["..", ".hidden", "/", "\u{1F512}", &"x".repeat(300)] {
+            let name = lock_file_name(tag);
             assert!(is_lock_file(&name) && !name.starts_with('.') && !name.contains('/'));
             assert!(name.len() < 60);
         }

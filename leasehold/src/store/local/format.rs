@@ -1,30 +1,31 @@
-//! The bytes of a lock file: two slots, of which a kill at any byte leaves one valid.
+//! The binary format of a lock file, which stays valid if a writer is killed at any byte.
 //!
-//! The file begins with two descriptors of 32 bytes. A new payload goes where it does not touch
-//! the newest one; then the older descriptor is overwritten to point to it.
+//! The file starts with two 32-byte descriptors, each of which points to a payload. A writer stores
+//! the new payload where it does not overlap the current one, then overwrites the older descriptor
+//! to point to it.
 
 use std::ops::Range;
 
 use crate::error::{Error, Result};
 
-/// The first bytes of a descriptor. The last one is the version of the format.
+/// The first bytes of a descriptor. The last byte is the format version.
 const MAGIC: [u8; 4] = *b"LSH\x01";
-const DESCRIPTOR: usize = 32;
-/// Both descriptors; payloads stand behind.
-const HEADER: usize = 2 * DESCRIPTOR;
+const DESCRIPTOR_LEN: usize = 32;
+/// The length of both descriptors. Payloads follow them.
+const HEADER_LEN: usize = 2 * DESCRIPTOR_LEN;
 
-/// What stands in a file.
+/// The parsed header of a lock file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Slots {
-    /// Which of the two descriptors is the newest; none in a file that is being made.
+pub(super) struct Header {
+    /// The index of the newest descriptor, or `None` if the header is not fully written yet.
     newest: Option<usize>,
-    /// Grows by one with each write.
+    /// Incremented by each write.
     pub(super) generation: u64,
-    /// Where the newest payload stands; empty for a file that never had one.
+    /// The byte range of the current payload. Empty if the file has never had one.
     payload: Range<usize>,
 }
 
-/// Bytes to be written, in this order.
+/// Offsets and the bytes to write there, in order.
 pub(super) type Writes = [(usize, Vec<u8>); 2];
 
 #[derive(Clone, Copy)]
@@ -35,22 +36,22 @@ struct Descriptor {
     crc: u32,
 }
 
-impl Slots {
-    /// Reads a file's bytes. Whatever no kill of a writer of ours leaves is an error.
-    pub(super) fn read(bytes: &[u8]) -> Result<Self> {
-        if bytes.len() < HEADER {
-            return match initial().starts_with(bytes) {
-                true => Ok(Self {
-                    newest: None,
-                    generation: 0,
-                    payload: HEADER..HEADER,
-                }),
-                false => Err(Error::protocol("truncated, or not a Leasehold lock file")),
-            };
+impl Header {
+    /// Parses and validates a file. Fails on any content that an interrupted write cannot explain.
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self> {
+        if bytes.len() < HEADER_LEN {
+            if !initial_header().starts_with(bytes) {
+                return Err(Error::protocol("truncated, or not a Leasehold lock file"));
+            }
+            return Ok(Self {
+                newest: None,
+                generation: 0,
+                payload: HEADER_LEN..HEADER_LEN,
+            });
         }
         let found = [
-            Descriptor::read(&bytes[..DESCRIPTOR])?,
-            Descriptor::read(&bytes[DESCRIPTOR..HEADER])?,
+            Descriptor::parse(&bytes[..DESCRIPTOR_LEN])?,
+            Descriptor::parse(&bytes[DESCRIPTOR_LEN..HEADER_LEN])?,
         ];
         let newest = (0..2)
             .filter_map(|index| found[index].map(|descriptor| (index, descriptor)))
@@ -58,15 +59,15 @@ impl Slots {
         let Some((index, newest)) = newest else {
             return Err(Error::protocol("damaged, or not a Leasehold lock file"));
         };
-        // A payload is whole before its descriptor is written, so this is no torn write, and to
-        // go back to the older slot would be to forget holds.
+        // A payload is complete before its descriptor is written, so a mismatch is corruption and
+        // not a torn write. Falling back to the older descriptor would lose holds.
         let end = newest.offset.saturating_add(newest.length);
         let payload = newest.offset..end;
-        let whole = newest.offset >= HEADER
+        let intact = newest.offset >= HEADER_LEN
             && bytes
                 .get(payload.clone())
                 .is_some_and(|payload| crc32fast::hash(payload) == newest.crc);
-        if !whole {
+        if !intact {
             return Err(Error::protocol(
                 "the lock file is damaged: checksum mismatch",
             ));
@@ -78,15 +79,15 @@ impl Slots {
         })
     }
 
-    /// The newest payload in the bytes that were read.
+    /// Returns the current payload from the `bytes` that this header was parsed from.
     pub(super) fn payload<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         bytes.get(self.payload.clone()).unwrap_or_default()
     }
 
-    /// What to write, and in which order, to put `payload` in place.
-    pub(super) fn replace(&self, payload: &[u8]) -> Writes {
-        let offset = if payload.len() <= self.payload.start - HEADER {
-            HEADER
+    /// Returns the writes that replace the current payload with `payload`.
+    pub(super) fn plan_writes(&self, payload: &[u8]) -> Writes {
+        let offset = if payload.len() <= self.payload.start - HEADER_LEN {
+            HEADER_LEN
         } else {
             self.payload.end
         };
@@ -96,38 +97,40 @@ impl Slots {
             length: payload.len(),
             crc: crc32fast::hash(payload),
         };
-        let descriptor = descriptor.bytes();
+        let descriptor = descriptor.encode();
         match self.newest {
             Some(newest) => [
                 (offset, payload.to_vec()),
-                ((1 - newest) * DESCRIPTOR, descriptor),
+                ((1 - newest) * DESCRIPTOR_LEN, descriptor),
             ],
-            // The header of a new file goes along, so that no prefix is taken for a foreign file.
-            None => [(0, [&initial(), payload].concat()), (0, descriptor)],
+            // Write the header with the payload, so that a partial write is not mistaken for
+            // another application's file.
+            None => [(0, [&initial_header(), payload].concat()), (0, descriptor)],
         }
     }
 }
 
-/// The header of a new file: the first descriptor is void, the second has an empty payload. So a
-/// file with a state differs from a file in the making in its first byte.
-fn initial() -> [u8; HEADER] {
-    let mut header = [0; HEADER];
+/// Returns the header of a new file: a zeroed descriptor, then one with an empty payload.
+///
+/// The first byte therefore distinguishes an unfinished file from a truncated one that had data.
+fn initial_header() -> [u8; HEADER_LEN] {
+    let mut header = [0; HEADER_LEN];
     let empty = Descriptor {
         generation: 1,
-        offset: HEADER,
+        offset: HEADER_LEN,
         length: 0,
         crc: crc32fast::hash(&[]),
     };
-    header[DESCRIPTOR..].copy_from_slice(&empty.bytes());
+    header[DESCRIPTOR_LEN..].copy_from_slice(&empty.encode());
     header
 }
 
 impl Descriptor {
-    /// None for one that is void or torn; an error for one of a version that we cannot read.
-    fn read(bytes: &[u8]) -> Result<Option<Self>> {
+    /// Returns `None` for a zeroed or torn descriptor, and an error for an unsupported version.
+    fn parse(bytes: &[u8]) -> Result<Option<Self>> {
         let number = |range: Range<usize>| {
-            let wide = bytes[range].iter().rev();
-            wide.fold(0_u64, |sum, byte| (sum << 8) | u64::from(*byte))
+            let big_endian = bytes[range].iter().rev();
+            big_endian.fold(0_u64, |sum, byte| (sum << 8) | u64::from(*byte))
         };
         if number(28..32) != u64::from(crc32fast::hash(&bytes[..28])) || bytes[..3] != MAGIC[..3] {
             return Ok(None);
@@ -147,7 +150,7 @@ impl Descriptor {
         }))
     }
 
-    fn bytes(self) -> Vec<u8> {
+    fn encode(self) -> Vec<u8> {
         let length = u32::try_from(self.length).unwrap_or(u32::MAX);
         let offset = u64::try_from(self.offset).unwrap_or(u64::MAX);
         let mut bytes = [
@@ -167,7 +170,7 @@ impl Descriptor {
 mod tests {
     use super::*;
 
-    fn put(bytes: &mut Vec<u8>, offset: usize, part: &[u8]) {
+    fn write_at(bytes: &mut Vec<u8>, offset: usize, part: &[u8]) {
         if bytes.len() < offset + part.len() {
             bytes.resize(offset + part.len(), 0);
         }
@@ -175,51 +178,51 @@ mod tests {
     }
 
     fn write(bytes: &mut Vec<u8>, payload: &[u8]) {
-        for (offset, part) in Slots::read(bytes).unwrap().replace(payload) {
-            put(bytes, offset, &part);
+        for (offset, part) in Header::parse(bytes).unwrap().plan_writes(payload) {
+            write_at(bytes, offset, &part);
         }
     }
 
     fn payload(bytes: &[u8]) -> Result<Vec<u8>> {
-        Slots::read(bytes).map(|slots| slots.payload(bytes).to_vec())
+        Header::parse(bytes).map(|header| header.payload(bytes).to_vec())
     }
 
-    /// Files after each number of writes, with what stands in them and stood before.
-    fn histories() -> Vec<(Vec<u8>, Vec<u8>, Vec<u8>)> {
-        let (mut bytes, mut before) = (vec![], vec![]);
+    /// Returns the file's bytes, current payload and previous payload after each of several writes.
+    fn snapshots() -> Vec<(Vec<u8>, Vec<u8>, Vec<u8>)> {
+        let (mut bytes, mut previous) = (vec![], vec![]);
         let mut all = vec![];
         for length in [10, 30, 31, 5, 200, 199, 64, 0, 1] {
-            let now = vec![u8::try_from(length).unwrap(); length];
-            write(&mut bytes, &now);
-            all.push((bytes.clone(), now.clone(), before));
-            before = now;
+            let current = vec![u8::try_from(length).unwrap(); length];
+            write(&mut bytes, &current);
+            all.push((bytes.clone(), current.clone(), previous));
+            previous = current;
         }
         all
     }
 
     #[test]
-    fn what_was_written_last_is_read() {
-        for (bytes, now, _) in histories() {
-            assert_eq!(payload(&bytes).unwrap(), now);
-            assert!(bytes.len() < HEADER + 3 * 200);
+    fn reads_the_last_written_payload() {
+        for (bytes, current, _) in snapshots() {
+            assert_eq!(payload(&bytes).unwrap(), current);
+            assert!(bytes.len() < HEADER_LEN + 3 * 200);
         }
     }
 
     #[test]
-    fn a_write_that_stops_at_any_byte_leaves_the_old_or_the_new() {
-        let mut starts = histories();
+    fn torn_write_leaves_the_old_or_new_payload() {
+        let mut starts = snapshots();
         starts.push((vec![], vec![], vec![]));
         for (bytes, old, _) in starts {
             for new in [vec![7; 3], vec![8; 50], vec![9; 500]] {
-                let writes = Slots::read(&bytes).unwrap().replace(&new);
+                let writes = Header::parse(&bytes).unwrap().plan_writes(&new);
                 let mut written = bytes.clone();
                 for (index, (offset, part)) in writes.iter().enumerate() {
                     for done in 0..part.len() {
                         let mut torn = written.clone();
-                        put(&mut torn, *offset, &part[..done]);
+                        write_at(&mut torn, *offset, &part[..done]);
                         assert_eq!(payload(&torn).unwrap(), old, "write {index}, byte {done}");
                     }
-                    put(&mut written, *offset, part);
+                    write_at(&mut written, *offset, part);
                 }
                 assert_eq!(payload(&written).unwrap(), new);
             }
@@ -227,15 +230,15 @@ mod tests {
     }
 
     #[test]
-    fn a_write_after_a_torn_write_works() {
-        for (bytes, _, _) in histories() {
-            let writes = Slots::read(&bytes).unwrap().replace(&[1; 40]);
+    fn write_succeeds_after_a_torn_write() {
+        for (bytes, _, _) in snapshots() {
+            let writes = Header::parse(&bytes).unwrap().plan_writes(&[1; 40]);
             for (torn, (offset, part)) in writes.iter().enumerate() {
                 let mut bytes = bytes.clone();
                 for (offset, part) in &writes[..torn] {
-                    put(&mut bytes, *offset, part);
+                    write_at(&mut bytes, *offset, part);
                 }
-                put(&mut bytes, *offset, &part[..part.len() / 2]);
+                write_at(&mut bytes, *offset, &part[..part.len() / 2]);
                 write(&mut bytes, &[2; 41]);
                 assert_eq!(payload(&bytes).unwrap(), [2; 41]);
             }
@@ -243,14 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_byte_leaves_the_old_or_the_new_or_is_reported() {
-        for (bytes, now, before) in histories() {
+    fn corrupt_byte_yields_a_written_payload_or_an_error() {
+        for (bytes, current, previous) in snapshots() {
             for index in 0..bytes.len() {
                 for flip in [1, 0x80, 0xFF] {
-                    let mut bad = bytes.clone();
-                    bad[index] ^= flip;
-                    match payload(&bad) {
-                        Ok(found) => assert!(found == now || found == before, "byte {index}"),
+                    let mut damaged = bytes.clone();
+                    damaged[index] ^= flip;
+                    match payload(&damaged) {
+                        Ok(found) => assert!(found == current || found == previous, "byte {index}"),
                         Err(Error::Protocol(_)) => {}
                         Err(other) => panic!("{other:?}"),
                     }
@@ -260,29 +263,29 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_short_is_never_taken_for_an_empty_one() {
-        for (bytes, now, before) in histories() {
+    fn truncated_file_is_not_read_as_empty() {
+        for (bytes, current, previous) in snapshots() {
             for length in 1..bytes.len() {
                 match payload(&bytes[..length]) {
-                    Ok(found) => assert!(found == now || found == before, "{length}"),
+                    Ok(found) => assert!(found == current || found == previous, "{length}"),
                     Err(Error::Protocol(_)) => {}
                     Err(other) => panic!("{other:?}"),
                 }
             }
-            assert!(payload(&bytes[..HEADER - 1]).is_err());
+            assert!(payload(&bytes[..HEADER_LEN - 1]).is_err());
         }
     }
 
     #[test]
-    fn foreign_content_and_other_versions_are_reported() {
+    fn rejects_foreign_content_and_unknown_versions() {
         for foreign in [&b"x"[..], &[0; 64], &[0; 500], &[b'x'; 63], &[b'x'; 100]] {
-            assert!(matches!(Slots::read(foreign), Err(Error::Protocol(_))));
+            assert!(matches!(Header::parse(foreign), Err(Error::Protocol(_))));
         }
-        let (mut bytes, _, _) = histories().remove(3);
+        let (mut bytes, _, _) = snapshots().remove(3);
         bytes[3] = 2;
         let crc = crc32fast::hash(&bytes[..28]).to_le_bytes();
         bytes[28..32].copy_from_slice(&crc);
-        let error = Slots::read(&bytes).unwrap_err().to_string();
+        let error = Header::parse(&bytes).unwrap_err().to_string();
         assert!(error.contains("version 2"), "{error}");
     }
 }

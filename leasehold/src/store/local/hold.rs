@@ -1,52 +1,57 @@
-//! Hold files: an OS lock that the kernel frees when the last process with it has ended.
+//! Hold files, which tie each hold to the lifetime of its process.
+//!
+//! The holder keeps an OS lock on the file. The kernel releases that lock when the last process
+//! with the descriptor exits, so other processes can detect a dead holder without waiting for a
+//! TTL.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File, FileTimes, OpenOptions, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::dir::{self, FILE_MODE};
 use super::file::is_lock_file;
-use super::reserve::{self, TransientFile};
-use super::standby::Standby;
+use super::reserve::{self, Standby, TransientFile};
+use super::sys::{io_error, is_at, is_exhausted};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Now, Ttl};
 use crate::op::keyspace::Value;
 use crate::op::queue::Keys;
 use crate::op::{Keyspace, Operation, fair, mutex, permit, plain, rw};
+use crate::sync::Mutex;
 
-/// How a hold file is called until it is locked.
-const UNFINISHED: &str = ".new";
-/// How often a hold file is made anew when a sweep takes it away before it is locked.
-const TRIES: usize = 100;
+/// The suffix of a hold file's name until the file is locked.
+const TEMP_SUFFIX: &str = ".new";
+/// The maximum number of attempts to create a hold file. A sweep can remove it before it is locked.
+const MAX_CREATE_ATTEMPTS: usize = 100;
 /// The length of a hold file's first line. The second line is the name of its lock file.
-const BOND_LEN: u64 = 41;
+const STATE_LINE_LEN: u64 = 41;
 /// The minimum time between two checks that a hold file still exists.
 const REFRESH_INTERVAL_MS: u64 = 1_000;
 
-/// The holds that a client has or is acquiring.
+/// The holds that a client owns or is acquiring.
 type Registry = Mutex<HashMap<HoldId, Weak<HoldFile>>>;
 
 /// The hold files of a directory.
 #[derive(Clone, Debug)]
-pub(super) struct Holds {
+pub(super) struct HoldFiles {
     dir: PathBuf,
     own: Arc<Registry>,
 }
 
 /// The file whose OS lock keeps a hold alive.
 ///
-/// Dropping it closes it and leaves it in its place, as the end of the process would: whoever
-/// looks next frees the hold.
+/// Dropping it closes the file without removing it, as a process exit would. The next process that
+/// checks the file releases the hold.
 #[derive(Debug)]
 pub(crate) struct HoldFile {
     id: HoldId,
     registry: Arc<Registry>,
     path: PathBuf,
-    bond: Bond,
+    file_state: HoldFileState,
     phase: Mutex<Phase>,
 }
 
@@ -69,30 +74,32 @@ enum Phase {
 
 /// A hold file that no process has locked.
 #[derive(Debug)]
-pub(super) struct Stale {
+pub(super) struct StaleHoldFile {
     /// The lock file that may list the hold. Released clients do not record it.
     pub(super) lock_file: Option<String>,
 }
 
-/// What the OS lock means for the lease; stands in the hold file.
+/// The first line of a hold file, which tells other processes how to interpret its OS lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Bond {
-    /// The TTL that a living holder is always given anew; none if the lease runs out by itself.
-    renewed: Option<u64>,
-    /// The OS lock changes hands at this moment: that nobody has it means nothing.
-    yielding: bool,
+struct HoldFileState {
+    /// The TTL to restore while the holder is alive, or `None` if other processes must not extend
+    /// the lease.
+    renewed_ttl_ms: Option<u64>,
+    /// The hold is being transferred, so an unlocked file does not imply a dead holder. Stored as
+    /// `yielding`.
+    transferring: bool,
 }
 
-/// What a hold file tells.
+/// The status of a holder according to its hold file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Pulse {
-    /// No file, or it changes hands: the TTL decides.
+enum Liveness {
+    /// The file is missing or is being transferred, so only the TTL applies.
     Unbound,
-    Alive(Bond),
+    Alive(HoldFileState),
     Dead,
 }
 
-impl Holds {
+impl HoldFiles {
     pub(super) fn new(dir: PathBuf) -> Self {
         Self {
             dir,
@@ -102,15 +109,15 @@ impl Holds {
 
     /// Registers a hold that is about to be requested. [`Self::sync_files`] creates its file when
     /// it is granted, so a waiter uses no descriptor.
-    pub(super) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Arc<HoldFile> {
+    pub(super) fn register(&self, hold: &HoldId, term: LeaseTerm) -> Arc<HoldFile> {
         let file = Arc::new(HoldFile {
             id: hold.clone(),
             registry: Arc::clone(&self.own),
             path: self.path(hold),
-            bond: Bond::new(term),
+            file_state: HoldFileState::new(term),
             phase: Mutex::new(Phase::Pending),
         });
-        lock(&self.own).insert(hold.clone(), Arc::downgrade(&file));
+        self.own.lock().insert(hold.clone(), Arc::downgrade(&file));
         file
     }
 
@@ -133,8 +140,8 @@ impl Holds {
                     Err(error) => {
                         created.iter().for_each(|hold| hold.unlink(Phase::Pending));
                         let dir = self.dir.display();
-                        let what = format!("cannot create a hold file for {key:?} in {dir}");
-                        return Err(failed(&what, error));
+                        let context = format!("cannot create a hold file for {key:?} in {dir}");
+                        return Err(io_error(&context, error));
                     }
                 }
             }
@@ -143,38 +150,37 @@ impl Holds {
     }
 
     fn find_own(&self, hold: &HoldId) -> Option<Arc<HoldFile>> {
-        lock(&self.own).get(hold)?.upgrade()
+        self.own.lock().get(hold)?.upgrade()
     }
 
-    /// Brings the state up to what the kernel knows of the holders, then up to `now`: prolongs
-    /// what living holders have, frees and announces what dead ones had, forgets what ran out.
+    /// Extends the leases of live holders, releases the holds of dead ones, and expires keys.
     ///
-    /// Returns the holds of the dead; their files are to be removed once the state is written.
+    /// Returns the dead holds. The caller must remove their files after it has committed `state`.
     ///
-    /// Where the kernel cannot be asked about a holder, nothing can be said of the lock: to go by
-    /// the TTL would be to free what a living process has that renews nothing itself.
+    /// Fails if a holder's liveness cannot be determined. Relying on the TTL instead could release
+    /// the lock of a process that is alive but paused.
     pub(super) fn reclaim(&self, state: &mut Keyspace, now: Now) -> Result<Vec<HoldId>> {
         let mut dead = vec![];
         let keys: Vec<_> = state.names().map(str::to_owned).collect();
         for key in keys {
             for hold in state.holds(&key) {
-                let pulse = self.pulse(&hold).map_err(|error| {
-                    failed(
+                let liveness = self.liveness(&hold).map_err(|error| {
+                    io_error(
                         &format!("cannot check if the holder of {key:?} is alive"),
                         error,
                     )
                 })?;
-                match pulse {
-                    Pulse::Unbound => {}
-                    Pulse::Alive(bond) => {
+                match liveness {
+                    Liveness::Unbound => {}
+                    Liveness::Alive(file_state) => {
                         let name = Name::new(&key);
-                        let own = name.map(|name| rw::read_keys(state, &name, &hold));
-                        for key in own.unwrap_or_default().iter().chain([&key]) {
-                            bond.extend_ttl(state, key, &hold, now);
+                        let read_keys = name.map(|name| rw::read_keys(state, &name, &hold));
+                        for key in read_keys.unwrap_or_default().iter().chain([&key]) {
+                            file_state.extend_ttl(state, key, &hold, now);
                         }
                     }
-                    Pulse::Dead => {
-                        free(state, &key, &hold, now);
+                    Liveness::Dead => {
+                        release_dead_hold(state, &key, &hold, now);
                         dead.push(hold);
                     }
                 }
@@ -189,7 +195,7 @@ impl Holds {
         let _ = fs::remove_file(self.path(hold));
     }
 
-    /// The paths of all hold files, including unfinished ones.
+    /// Returns the paths of all hold files, including temporary ones.
     pub(super) fn files(&self) -> io::Result<Vec<PathBuf>> {
         let entries = reserve::open_unreserved(|| fs::read_dir(&self.dir))?;
         entries.map(|entry| Ok(entry?.path())).collect()
@@ -199,26 +205,27 @@ impl Holds {
         self.dir.join(hold.as_str())
     }
 
-    fn pulse(&self, hold: &HoldId) -> io::Result<Pulse> {
+    fn liveness(&self, hold: &HoldId) -> io::Result<Liveness> {
         if let Some(own) = self.find_own(hold)
-            && matches!(*lock(&own.phase), Phase::Locked { .. })
+            && matches!(*own.phase.lock(), Phase::Locked { .. })
         {
-            return Ok(Pulse::Alive(own.bond));
+            return Ok(Liveness::Alive(own.file_state));
         }
         let path = self.path(hold);
         let file = match TransientFile::open(&path, OpenOptions::new().read(true)) {
             // Failing would also fail the renewals of our own holds in the same lock file.
-            Err(error) if reserve::is_exhausted(&error) => {
+            Err(error) if is_exhausted(&error) => {
                 return Ok(if path.try_exists()? {
-                    Pulse::Alive(Bond::ASSUMED)
+                    Liveness::Alive(HoldFileState::ASSUMED_ALIVE)
                 } else {
-                    Pulse::Unbound
+                    Liveness::Unbound
                 });
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Pulse::Unbound),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Liveness::Unbound),
             opened => opened?,
         };
-        // Shared, so that two who look never take each other for the holder.
+        // Use a shared lock, so that two concurrent checks do not mistake each other for the
+        // holder.
         let alive = match file.try_lock_shared() {
             Ok(()) => false,
             Err(TryLockError::WouldBlock) => true,
@@ -226,45 +233,52 @@ impl Holds {
         };
         let mut text = vec![];
         (&*file).read_to_end(&mut text)?;
-        let bond = Bond::parse(&String::from_utf8_lossy(&text));
-        Ok(match alive {
-            true => Pulse::Alive(bond),
-            // A holder that forgets its hold unlinks and closes the file, possibly after our open.
-            false if bond.yielding || file.metadata()?.nlink() == 0 => Pulse::Unbound,
-            false => Pulse::Dead,
-        })
+        let file_state = HoldFileState::parse(&String::from_utf8_lossy(&text));
+        if alive {
+            return Ok(Liveness::Alive(file_state));
+        }
+        // A holder that forgets its hold unlinks and closes the file, possibly after our open.
+        if file_state.transferring || file.metadata()?.nlink() == 0 {
+            return Ok(Liveness::Unbound);
+        }
+        Ok(Liveness::Dead)
     }
 }
 
 /// Reads a hold file, unless a process has it locked or it cannot be read.
-pub(super) fn read_stale(path: &Path) -> Option<Stale> {
+pub(super) fn read_stale(path: &Path) -> Option<StaleHoldFile> {
     let file = reserve::open_unreserved(|| File::open(path)).ok()?;
     file.try_lock_shared().ok()?;
     let text = io::read_to_string(file).unwrap_or_default();
     let is_valid = |name: &&str| is_lock_file(name) && !name.contains('/');
     let lock_file = text.lines().nth(1).filter(is_valid).map(str::to_owned);
-    Some(Stale { lock_file })
+    Some(StaleHoldFile { lock_file })
 }
 
-/// Locks a hold file and gives it its name. False if a sweep came in between.
-fn finish(file: &File, unfinished: &Path, path: &Path, bond: Bond) -> io::Result<bool> {
+/// Locks a new hold file and moves it to `path`. Returns `false` if a concurrent sweep interfered.
+fn lock_and_rename(
+    file: &File,
+    temp_path: &Path,
+    path: &Path,
+    file_state: HoldFileState,
+) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => {}
-        // A sweep looks at it, and is about to take it away.
+        // A sweep has locked the file and is about to remove it.
         Err(TryLockError::WouldBlock) => return Ok(false),
         Err(TryLockError::Error(error)) => return Err(error),
     }
-    bond.write(file)?;
-    match fs::rename(unfinished, path) {
+    file_state.write(file)?;
+    match fs::rename(temp_path, path) {
         Ok(()) => Ok(is_at(file, path)),
-        // A sweep took it away before it was locked.
+        // A sweep removed the file before we locked it.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Frees what a dead holder had, as its own release would.
-fn free(state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
+/// Applies the release that the dead holder would have sent.
+fn release_dead_hold(state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
     let Ok(name) = Name::new(key) else { return };
     let hold = hold.clone();
     let released = match state.value(key) {
@@ -276,7 +290,7 @@ fn free(state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
         Some(Value::Hash(fields)) if rw::has_mode(fields) => rw::free(state, &name, &hold, now),
         _ => {
             let (leave, ttl) = (0, Ttl::DEFAULT);
-            // Whoever waits, in the queue of a fair lock or without one, is told.
+            // The fair release notifies both queued and unqueued waiters, so it suits either mutex.
             let keys = Keys::new(&name);
             let mutex = mutex::Release {
                 name,
@@ -294,7 +308,7 @@ fn free(state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
 
 impl Drop for HoldFile {
     fn drop(&mut self) {
-        lock(&self.registry).remove(&self.id);
+        self.registry.lock().remove(&self.id);
     }
 }
 
@@ -302,7 +316,7 @@ impl HoldFile {
     /// Creates the file of a newly granted hold and returns `true`, or protects an existing file
     /// from cleaners.
     fn sync(&self, lock_file: &Path, now: Now) -> io::Result<bool> {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         match &mut *phase {
             Phase::Pending => {
                 *phase = Phase::Locked {
@@ -340,33 +354,33 @@ impl HoldFile {
         let lock_file = lock_file.file_name().unwrap_or_default().as_encoded_bytes();
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).mode(FILE_MODE);
-        for attempt in 0..TRIES {
-            let mut unfinished = self.path.as_os_str().to_owned();
-            unfinished.push(format!(".{attempt}{UNFINISHED}"));
-            let file = match reserve::open_unreserved(|| options.open(&unfinished)) {
+        for attempt in 0..MAX_CREATE_ATTEMPTS {
+            let mut temp_path = self.path.as_os_str().to_owned();
+            temp_path.push(format!(".{attempt}{TEMP_SUFFIX}"));
+            let file = match reserve::open_unreserved(|| options.open(&temp_path)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    dir::make(self.path.parent().ok_or(error)?)?;
+                    dir::create(self.path.parent().ok_or(error)?)?;
                     continue;
                 }
                 opened => opened?,
             };
-            let finished = file
-                .write_all_at(lock_file, BOND_LEN)
-                .and_then(|()| finish(&file, Path::new(&unfinished), &self.path, self.bond));
-            if matches!(finished, Ok(true)) {
+            let renamed = file.write_all_at(lock_file, STATE_LINE_LEN).and_then(|()| {
+                lock_and_rename(&file, Path::new(&temp_path), &self.path, self.file_state)
+            });
+            if matches!(renamed, Ok(true)) {
                 return Ok(file);
             }
-            let _ = fs::remove_file(&unfinished);
-            finished?;
+            let _ = fs::remove_file(&temp_path);
+            renamed?;
         }
         Err(io::Error::other(
             "another process keeps removing the new file",
         ))
     }
 
-    /// A copy of the descriptor, for a child process to inherit.
+    /// Duplicates the descriptor for a child process to inherit.
     pub(crate) fn share(&self) -> Result<File> {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         let Phase::Locked { file, shared, .. } = &mut *phase else {
             return Err(Error::unavailable(format!(
                 "cannot share hold file {:?}: the lock was already released or transferred",
@@ -374,9 +388,9 @@ impl HoldFile {
             )));
         };
         let copy = reserve::open_unreserved(|| file.try_clone())
-            .map_err(|error| failed(&format!("cannot duplicate {:?}", self.path), error))?;
+            .map_err(|error| io_error(&format!("cannot duplicate {:?}", self.path), error))?;
         rustix::io::fcntl_setfd(&copy, rustix::io::FdFlags::empty()).map_err(|error| {
-            failed(
+            io_error(
                 &format!("cannot make {:?} inheritable", self.path),
                 error.into(),
             )
@@ -385,37 +399,39 @@ impl HoldFile {
         Ok(copy)
     }
 
-    /// Gives up this process's copy. Whether another process still has one.
+    /// Closes this process's descriptor. Returns `true` if another process may still have one.
     ///
-    /// If none has, the hold lives by its TTL from here, so release it.
+    /// If this returns `false`, the caller should release the hold, which otherwise lasts until its
+    /// TTL expires.
     pub(crate) fn yield_to_others(&self) -> bool {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         let Phase::Locked { file, .. } = &*phase else {
             return false;
         };
-        // For a moment it may look as if the holder had died.
-        let yielding = Bond {
-            yielding: true,
-            ..self.bond
+        // Mark the file first. If we have the only descriptor, closing it would look like a crash.
+        let transferring = HoldFileState {
+            transferring: true,
+            ..self.file_state
         };
-        if yielding.write(file).is_err() {
+        if transferring.write(file).is_err() {
             return false;
         }
         *phase = Phase::Unlocked;
-        let again = match TransientFile::open(&self.path, OpenOptions::new().read(true).write(true))
-        {
-            Ok(again) => again,
-            // Other processes may have the file. If none has, the hold expires after its TTL.
-            Err(error) if reserve::is_exhausted(&error) => {
-                *phase = Phase::Closed;
-                return true;
-            }
-            Err(_) => return false,
-        };
-        match again.try_lock_shared() {
+        let reopened =
+            match TransientFile::open(&self.path, OpenOptions::new().read(true).write(true)) {
+                Ok(reopened) => reopened,
+                // Other processes may have the file. If none has, the hold expires after its TTL.
+                Err(error) if is_exhausted(&error) => {
+                    *phase = Phase::Closed;
+                    return true;
+                }
+                Err(_) => return false,
+            };
+        match reopened.try_lock_shared() {
             Err(TryLockError::WouldBlock) => {
-                // Without this the hold would last for its TTL when the others end.
-                if let Err(error) = self.bond.write(&again) {
+                // Clear the mark. Otherwise the hold would outlive the other processes until its
+                // TTL.
+                if let Err(error) = self.file_state.write(&reopened) {
                     tracing::warn!(
                         %error,
                         "failed to update a transferred hold file; the lock will remain until \
@@ -429,15 +445,15 @@ impl HoldFile {
         }
     }
 
-    /// The hold is over, or from now on lives by its TTL alone: removes the file.
+    /// Removes the file, after which only the TTL applies to the hold.
     ///
-    /// Does nothing to a file that other processes have by now.
+    /// Does nothing if the file was transferred to other processes.
     pub(crate) fn remove(&self) {
         self.unlink(Phase::Closed);
     }
 
     fn unlink(&self, next: Phase) {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         // Unlink before closing: an unlocked file would end a hold that was only forgotten.
         if matches!(*phase, Phase::Locked { .. } | Phase::Unlocked) {
             let _ = fs::remove_file(&self.path);
@@ -446,91 +462,73 @@ impl HoldFile {
     }
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Bond {
+impl HoldFileState {
     /// Stands in for a hold file that cannot be opened. The TTL is the shortest for which
     /// [`Self::extend_ttl`] keeps the hold from expiring during the current operation.
-    const ASSUMED: Self = Self {
-        renewed: Some(3),
-        yielding: false,
+    const ASSUMED_ALIVE: Self = Self {
+        renewed_ttl_ms: Some(3),
+        transferring: false,
     };
 
     fn new(term: LeaseTerm) -> Self {
-        let renewed = match term {
+        let renewed_ttl_ms = match term {
             LeaseTerm::Renewed {
                 ttl,
                 max_hold: None,
             } => Some(ttl.as_millis()),
-            // The end of the longest hold is the holder's to keep.
+            // Only the holder tracks `max_hold`, so other processes must not extend this lease.
             LeaseTerm::Renewed {
                 max_hold: Some(_), ..
             }
             | LeaseTerm::Fixed(_) => None,
         };
         Self {
-            renewed,
-            yielding: false,
+            renewed_ttl_ms,
+            transferring: false,
         }
     }
 
     fn parse(text: &str) -> Self {
         let mut words = text.split_whitespace();
-        let renewed = match words.next() {
+        let renewed_ttl_ms = match words.next() {
             Some("renewed") => words.next().and_then(|ttl| ttl.parse().ok()),
             _ => None,
         };
-        let yielding = words.next() == Some("yielding");
-        Self { renewed, yielding }
+        let transferring = words.next() == Some("yielding");
+        Self {
+            renewed_ttl_ms,
+            transferring,
+        }
     }
 
     fn write(self, file: &File) -> io::Result<()> {
         let lease = self
-            .renewed
+            .renewed_ttl_ms
             .map_or_else(|| "fixed".to_owned(), |ttl| format!("renewed {ttl}"));
-        let yielding = if self.yielding { " yielding" } else { "" };
-        // Always of one length: cutting a file short makes some file systems write to the disk.
+        let transferring = if self.transferring { " yielding" } else { "" };
+        // Pad to a fixed length, because truncating a file makes some file systems flush it.
         file.write_all_at(
-            format!("{:<40}\n", format!("{lease}{yielding}")).as_bytes(),
+            format!("{:<40}\n", format!("{lease}{transferring}")).as_bytes(),
             0,
         )
     }
 
-    /// Gives a living holder its TTL anew, before the last third of it begins: the kernel is the
-    /// watchdog of a process that is stopped.
+    /// Restores a live holder's TTL once less than two thirds of it remain, so that a paused
+    /// process keeps its lock.
     fn extend_ttl(self, state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
-        let Some(ttl) = self.renewed else { return };
+        let Some(ttl) = self.renewed_ttl_ms else {
+            return;
+        };
         if hold.permits().is_some() {
             if let Ok(name) = Name::new(key) {
                 permit::keep(state, name, hold, ttl, now);
             }
             return;
         }
-        let left = u64::try_from(state.pttl(key, now.mono_ms));
-        if left.is_ok_and(|left| left < ttl / 3 * 2) {
+        let remaining = u64::try_from(state.pttl(key, now.mono_ms));
+        if remaining.is_ok_and(|remaining| remaining < ttl / 3 * 2) {
             state.extend_ttl(key, ttl, now.mono_ms);
         }
-    }
-}
-
-/// Whether `path` still leads to this very file.
-pub(super) fn is_at(file: &File, path: &Path) -> bool {
-    let identity = |seen: fs::Metadata| (seen.dev(), seen.ino());
-    match (file.metadata(), fs::symlink_metadata(path)) {
-        (Ok(have), Ok(there)) => identity(have) == identity(there),
-        _ => false,
-    }
-}
-
-/// An I/O error before which nothing was changed.
-pub(super) fn failed(what: &str, error: io::Error) -> Error {
-    let advice = reserve::advice(&error).unwrap_or_default();
-    Error::Unavailable {
-        message: format!("{what}: {error}{advice}"),
-        source: Some(Arc::new(error)),
-        outcome_unknown: false,
     }
 }
 
@@ -551,12 +549,15 @@ mod tests {
         }
     }
 
-    /// A hold that another client acquired at time zero, with its file.
-    fn held(holds: &Holds, max_hold: Option<Duration>) -> (Keyspace, HoldId, Arc<HoldFile>) {
+    /// Returns a hold that another client acquired at time zero, with its file.
+    fn foreign_hold(
+        holds: &HoldFiles,
+        max_hold: Option<Duration>,
+    ) -> (Keyspace, HoldId, Arc<HoldFile>) {
         let hold = ClientId::random().hold(1);
         let ttl = Ttl::DEFAULT;
-        let holder = Holds::new(holds.dir.clone());
-        let file = holder.bind(&hold, LeaseTerm::Renewed { ttl, max_hold });
+        let holder = HoldFiles::new(holds.dir.clone());
+        let file = holder.register(&hold, LeaseTerm::Renewed { ttl, max_hold });
         let mut state = Keyspace::default();
         state.set_field(KEY, hold.as_str(), 1).unwrap();
         state.extend_ttl(KEY, TTL, 0);
@@ -566,34 +567,34 @@ mod tests {
         (state, hold, file)
     }
 
-    fn directory() -> (tempfile::TempDir, Holds) {
+    fn temp_holds() -> (tempfile::TempDir, HoldFiles) {
         let dir = tempfile::tempdir().unwrap();
-        let holds = Holds::new(dir.path().to_owned());
+        let holds = HoldFiles::new(dir.path().to_owned());
         (dir, holds)
     }
 
     #[test]
-    fn a_living_holder_keeps_a_renewed_lease_without_renewing_it() {
-        let (_dir, holds) = directory();
-        let (mut state, _, file) = held(&holds, None);
+    fn live_holder_keeps_its_lease_without_renewing() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, _, file) = foreign_hold(&holds, None);
         assert!(holds.reclaim(&mut state, at(TTL * 5)).unwrap().is_empty());
         assert_eq!(state.pttl(KEY, TTL * 5), 30_000);
         drop(file);
     }
 
     #[test]
-    fn a_lease_with_a_longest_hold_is_the_holders_to_renew() {
-        let (_dir, holds) = directory();
-        let (mut state, _, file) = held(&holds, Some(Duration::from_secs(60)));
+    fn lease_with_max_hold_is_not_extended() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, _, file) = foreign_hold(&holds, Some(Duration::from_secs(60)));
         assert!(holds.reclaim(&mut state, at(TTL)).unwrap().is_empty());
         assert!(state.is_empty());
         drop(file);
     }
 
     #[test]
-    fn what_a_dead_holder_had_is_freed_and_announced() {
-        let (_dir, holds) = directory();
-        let (mut state, hold, file) = held(&holds, None);
+    fn dead_holder_is_released_with_a_notification() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, hold, file) = foreign_hold(&holds, None);
         drop(file);
         let stale = read_stale(&holds.path(&hold)).unwrap();
         assert_eq!(stale.lock_file.as_deref(), Some(LOCK_FILE));
@@ -603,9 +604,9 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_lock_of_a_dead_holder_is_freed_too_and_a_living_one_keeps_it() {
-        let (_dir, holds) = directory();
-        let (mut state, hold, file) = held(&holds, None);
+    fn plain_lock_is_held_until_its_holder_dies() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, hold, file) = foreign_hold(&holds, None);
         state.put_text(KEY, hold.as_str());
         state.extend_ttl(KEY, TTL, 0);
         assert!(holds.reclaim(&mut state, at(TTL * 5)).unwrap().is_empty());
@@ -620,9 +621,9 @@ mod tests {
     }
 
     #[test]
-    fn a_detached_hold_lives_by_its_ttl_alone() {
-        let (_dir, holds) = directory();
-        let (mut state, _, file) = held(&holds, None);
+    fn hold_without_a_file_expires_with_its_ttl() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, _, file) = foreign_hold(&holds, None);
         file.remove();
         file.remove();
         assert!(holds.reclaim(&mut state, at(TTL - 1)).unwrap().is_empty());
@@ -632,9 +633,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_jumps_ends_and_prolongs_no_lease() {
-        let (_dir, holds) = directory();
-        let (mut state, _, file) = held(&holds, None);
+    fn wall_clock_jumps_do_not_affect_leases() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, _, file) = foreign_hold(&holds, None);
         file.remove();
         for epoch_ms in [u64::MAX / 1_000, 0] {
             let now = Now {
@@ -648,25 +649,28 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_that_changes_hands_is_not_taken_for_a_dead_one() {
-        let (_dir, holds) = directory();
-        let (mut state, hold, file) = held(&holds, None);
-        let yielding = Bond {
-            yielding: true,
-            ..file.bond
+    fn transferring_hold_is_not_treated_as_dead() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, hold, file) = foreign_hold(&holds, None);
+        let transferring = HoldFileState {
+            transferring: true,
+            ..file.file_state
         };
         let writable = OpenOptions::new().write(true).open(&file.path).unwrap();
-        yielding.write(&writable).unwrap();
-        assert_eq!(holds.pulse(&hold).unwrap(), Pulse::Alive(yielding));
+        transferring.write(&writable).unwrap();
+        assert_eq!(
+            holds.liveness(&hold).unwrap(),
+            Liveness::Alive(transferring)
+        );
         drop(file);
         assert!(holds.reclaim(&mut state, at(1)).unwrap().is_empty());
         assert!(!state.is_empty());
     }
 
     #[test]
-    fn a_holder_that_cannot_be_looked_at_is_neither_dead_nor_timed_out() {
-        let (_dir, holds) = directory();
-        let (mut state, hold, _file) = held(&holds, None);
+    fn failed_liveness_check_keeps_the_hold() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, hold, _file) = foreign_hold(&holds, None);
         let path = holds.path(&hold);
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();
@@ -676,13 +680,13 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_file_that_cannot_be_made_leaves_nothing() {
-        let (_dir, holds) = directory();
+    fn failed_creation_leaves_no_hold_files() {
+        let (_dir, holds) = temp_holds();
         let mut state = Keyspace::default();
         let files = ["a", "b"].map(|key| {
             let hold = ClientId::random().hold(1);
             state.set_field(key, hold.as_str(), 1).unwrap();
-            holds.bind(&hold, LeaseTerm::Fixed(Ttl::DEFAULT))
+            holds.register(&hold, LeaseTerm::Fixed(Ttl::DEFAULT))
         });
         fs::create_dir(&files[1].path).unwrap();
         let error = holds.sync_files(&state, &["a", "b"], Path::new(LOCK_FILE), at(0));
@@ -691,24 +695,30 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_that_is_assumed_alive_does_not_expire() {
-        let (_dir, holds) = directory();
-        let (mut state, hold, _file) = held(&holds, None);
-        Bond::ASSUMED.extend_ttl(&mut state, KEY, &hold, at(TTL * 5));
+    fn holder_assumed_alive_does_not_expire() {
+        let (_dir, holds) = temp_holds();
+        let (mut state, hold, _file) = foreign_hold(&holds, None);
+        HoldFileState::ASSUMED_ALIVE.extend_ttl(&mut state, KEY, &hold, at(TTL * 5));
         state.expire(TTL * 5);
         assert_eq!(state.holds(KEY), [hold]);
     }
 
     #[test]
-    fn a_bond_reads_back() {
-        let (_dir, holds) = directory();
+    fn hold_file_state_round_trips() {
+        let (_dir, holds) = temp_holds();
         let path = holds.dir.join("file");
         let file = File::create(&path).unwrap();
-        for renewed in [None, Some(150), Some(Ttl::LONGEST.as_secs() * 1000)] {
-            for yielding in [true, false] {
-                let bond = Bond { renewed, yielding };
-                bond.write(&file).unwrap();
-                assert_eq!(Bond::parse(&fs::read_to_string(&path).unwrap()), bond);
+        for renewed_ttl_ms in [None, Some(150), Some(Ttl::LONGEST.as_secs() * 1000)] {
+            for transferring in [true, false] {
+                let file_state = HoldFileState {
+                    renewed_ttl_ms,
+                    transferring,
+                };
+                file_state.write(&file).unwrap();
+                assert_eq!(
+                    HoldFileState::parse(&fs::read_to_string(&path).unwrap()),
+                    file_state
+                );
             }
         }
     }

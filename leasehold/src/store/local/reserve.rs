@@ -3,21 +3,25 @@
 //! The descriptor limit applies to the process, so all local stores share one reserve. Files that
 //! are open for one operation may use it. Hold files may not.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Seek};
 use std::ops::Deref;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixDatagram;
-use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
-use rustix::io::Errno;
-
-use super::standby::Standby;
+use super::sys::{fd_limit, is_at, is_exhausted};
+use crate::sync::Mutex;
 
 /// An operation needs two descriptors. The rest are for concurrent operations, and for spares that
 /// an application thread takes between our `close` and `open`.
 const SPARES: usize = 16;
+/// Standbys use at most 1/N of the process's descriptor limit.
+const STANDBY_LIMIT_DIVISOR: u64 = 16;
+
+static STANDBYS: Mutex<BTreeMap<PathBuf, Weak<Standby>>> = Mutex::new(BTreeMap::new());
 
 /// Files are opened under this lock, so that none takes a descriptor that was freed for another.
 static RESERVE: RwLock<Reserve> = RwLock::new(Reserve {
@@ -77,6 +81,75 @@ pub(super) fn open_unreserved<T>(open: impl FnOnce() -> io::Result<T>) -> io::Re
     let mut reserve = write();
     reserve.refill()?;
     open()
+}
+
+/// A descriptor that stays open, but unlocked, on a lock file. The holds in that file share it.
+///
+/// Using a spare means closing one descriptor and opening another, and an application thread can
+/// take the slot in between. A standby is already open, so it avoids that race.
+#[derive(Debug)]
+pub(super) struct Standby {
+    path: PathBuf,
+    /// `None` while an operation uses it: an OS lock does not exclude users of one descriptor.
+    file: Mutex<Option<File>>,
+}
+
+impl Standby {
+    /// Keeps `path` open if a descriptor is available. The caller must have the file locked.
+    pub(super) fn open(path: &Path) -> Option<Arc<Self>> {
+        let is_current = |standby: &Arc<Self>| {
+            let file = standby.file.lock();
+            file.as_ref().is_none_or(|file| is_at(file, path))
+        };
+        if let Some(existing) = Self::find(path).filter(is_current) {
+            return Some(existing);
+        }
+        let count = STANDBYS.lock().len() as u64;
+        if fd_limit().is_some_and(|limit| count >= limit / STANDBY_LIMIT_DIVISOR) {
+            return None;
+        }
+        let open = || OpenOptions::new().read(true).write(true).open(path);
+        let standby = Arc::new(Self {
+            path: path.to_owned(),
+            file: Mutex::new(Some(open_unreserved(open).ok()?)),
+        });
+        STANDBYS
+            .lock()
+            .insert(path.to_owned(), Arc::downgrade(&standby));
+        Some(standby)
+    }
+
+    /// Takes the descriptor for `path`, unless it is in use or its file has been replaced.
+    fn take(path: &Path) -> Option<(Arc<Self>, File)> {
+        let standby = Self::find(path)?;
+        let file = standby
+            .file
+            .lock()
+            .take_if(|file| is_at(file, path) && file.rewind().is_ok())?;
+        Some((standby, file))
+    }
+
+    /// Unlocks and returns a descriptor from [`Self::take`].
+    fn put_back(&self, file: File) {
+        *self.file.lock() = file.unlock().is_ok().then_some(file);
+    }
+
+    fn find(path: &Path) -> Option<Arc<Self>> {
+        STANDBYS.lock().get(path)?.upgrade()
+    }
+}
+
+impl Drop for Standby {
+    fn drop(&mut self) {
+        let mut standbys = STANDBYS.lock();
+        // A newer standby may have replaced this one.
+        if standbys
+            .get(&self.path)
+            .is_some_and(|entry| entry.strong_count() == 0)
+        {
+            standbys.remove(&self.path);
+        }
+    }
 }
 
 /// A file that is open for one operation. Dropping it releases its OS lock.
@@ -143,27 +216,6 @@ impl Drop for TransientFile {
             let _ = reserve.refill();
         }
     }
-}
-
-/// Whether the process or the system has reached its limit of open files.
-pub(super) fn is_exhausted(error: &io::Error) -> bool {
-    let errno = Errno::from_io_error(error);
-    errno == Some(Errno::MFILE) || errno == Some(Errno::NFILE)
-}
-
-/// The descriptor limit of the process, if it has one.
-pub(super) fn limit() -> Option<u64> {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current
-}
-
-/// The text to append to `error` if it reports the descriptor limit of the process.
-pub(super) fn advice(error: &io::Error) -> Option<String> {
-    Errno::from_io_error(error).filter(|errno| *errno == Errno::MFILE)?;
-    let limit = limit()?;
-    Some(format!(
-        "; each local hold needs a file descriptor and the process limit is {limit}: \
-         release locks, close files or raise `ulimit -n`"
-    ))
 }
 
 fn read() -> RwLockReadGuard<'static, Reserve> {

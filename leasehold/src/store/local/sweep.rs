@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::file::{Entry, Record, Session, Unkept};
-use super::hold::failed;
-use super::{Inner, reserve, tokens};
+use super::file::{CommitError, LockAttempt, LockedFile, Record};
+use super::shared::Shared;
+use super::sys::io_error;
+use super::{hold, reserve, tokens};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now};
 use crate::op::Keyspace;
@@ -21,19 +22,21 @@ use crate::op::queue::{Keys, Queue};
 use crate::store::Clock;
 
 /// The number of lock files that a step visits, and of hold files that a pass checks.
-const STEP: usize = 64;
-/// The number of new files or tokens that triggers a step. Well below [`STEP`], so that sweeping
-/// outpaces growth.
+const FILES_PER_STEP: usize = 64;
+/// The number of new files or tokens that triggers a step. Well below [`FILES_PER_STEP`], so that
+/// sweeping outpaces growth.
 const GROWTH_PER_STEP: usize = 16;
-/// Idle tokens are kept until the directory has more files, or one file more idle tokens.
+/// Idle tokens are removed once the directory has more than this many files, or one file has more
+/// than this many idle tokens.
 const TOKEN_THRESHOLD: usize = 128;
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay after a step that found a backlog.
 const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress of a store's sweep.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Sweeper {
+    shared: Arc<Shared>,
     pass: Mutex<Pass>,
     growth: AtomicUsize,
 }
@@ -57,13 +60,21 @@ enum Visit {
     Skipped,
 }
 
-/// What [`Inner::prune`] removed from a record.
+/// What [`Sweeper::prune`] removed from a record.
 struct Pruned {
     dead: Vec<HoldId>,
     highest_token: Option<u64>,
 }
 
 impl Sweeper {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            pass: Mutex::default(),
+            growth: AtomicUsize::new(0),
+        }
+    }
+
     /// Counts a file or token that an operation added. Returns whether a step is due.
     pub(super) fn count_added(&self) -> bool {
         self.growth.fetch_add(1, Ordering::Relaxed) + 1 >= GROWTH_PER_STEP
@@ -75,35 +86,33 @@ impl Sweeper {
         let growth = self.growth.load(Ordering::Relaxed).saturating_sub(1);
         self.growth.store(growth, Ordering::Relaxed);
     }
-}
 
-/// Sweeps for as long as the store is open.
-pub(super) async fn run(inner: Arc<Inner>, mut backlog: bool) {
-    loop {
-        let interval = if backlog {
-            BACKLOG_INTERVAL
-        } else {
-            IDLE_INTERVAL
-        };
-        tokio::time::sleep(interval).await;
-        backlog = inner.sweep();
+    /// Sweeps for as long as the store is open.
+    pub(super) async fn run(self: Arc<Self>, mut backlog: bool) {
+        loop {
+            let interval = if backlog {
+                BACKLOG_INTERVAL
+            } else {
+                IDLE_INTERVAL
+            };
+            tokio::time::sleep(interval).await;
+            backlog = self.sweep();
+        }
     }
-}
 
-impl Inner {
     /// Runs one step. Returns whether it removed enough files to suggest a backlog.
     pub(super) fn sweep(&self) -> bool {
-        let Ok(mut pass) = self.sweeper.pass.try_lock() else {
+        let Ok(mut pass) = self.pass.try_lock() else {
             return false;
         };
         // Growth during another thread's step is carried over.
-        let growth = &self.sweeper.growth;
-        let left = growth
+        let growth = &self.growth;
+        let remaining = growth
             .load(Ordering::Relaxed)
             .saturating_sub(GROWTH_PER_STEP);
-        growth.store(left, Ordering::Relaxed);
+        growth.store(remaining, Ordering::Relaxed);
         match self.sweep_step(&mut pass) {
-            Ok(removed) => removed >= STEP / 4,
+            Ok(removed) => removed >= FILES_PER_STEP / 4,
             Err(error) => {
                 tracing::debug!(%error, "failed to remove unused lock files");
                 false
@@ -112,17 +121,17 @@ impl Inner {
     }
 
     fn sweep_step(&self, pass: &mut Pass) -> Result<usize> {
-        if !self.dir.is_current() {
+        if !self.shared.dir.is_current() {
             return Ok(0);
         }
         // At the descriptor limit, leave the reserve to renewals.
-        reserve::open_unreserved(|| fs::File::open(self.dir.path()))
-            .map_err(|error| failed("cannot open the lock directory", error))?;
+        reserve::open_unreserved(|| fs::File::open(self.shared.dir.path()))
+            .map_err(|error| io_error("cannot open the lock directory", error))?;
         if pass.unvisited.is_empty() {
             *pass = self.start_pass()?;
         }
         let before = pass.files;
-        let first = pass.unvisited.len().saturating_sub(STEP);
+        let first = pass.unvisited.len().saturating_sub(FILES_PER_STEP);
         for path in pass.unvisited.drain(first..) {
             match self.visit(&path, pass.files > TOKEN_THRESHOLD) {
                 Visit::Kept => {}
@@ -140,23 +149,23 @@ impl Inner {
 
     fn start_pass(&self) -> Result<Pass> {
         // A missing subdirectory has nothing to sweep, and is recreated when it is needed.
-        let _ = self.ringer.sweep();
-        let holds = shuffled(self.holds.files().unwrap_or_default());
+        let _ = self.shared.sender.sweep();
+        let holds = shuffled(self.shared.holds.files().unwrap_or_default());
         let mut stale_holds = vec![];
-        for path in holds.into_iter().take(STEP) {
-            let Some(stale) = super::hold::read_stale(&path) else {
+        for path in holds.into_iter().take(FILES_PER_STEP) {
+            let Some(stale) = hold::read_stale(&path) else {
                 continue;
             };
             let Some(file) = stale.lock_file else {
                 stale_holds.push(path);
                 continue;
             };
-            if self.visit(&self.dir.path().join(file), false) != Visit::Skipped {
+            if self.visit(&self.shared.dir.path().join(file), false) != Visit::Skipped {
                 let _ = fs::remove_file(path);
             }
         }
         // Listed last, so that it includes every file that the dead holders wrote.
-        let unvisited = shuffled(self.files()?);
+        let unvisited = shuffled(self.shared.lock_files()?);
         Ok(Pass {
             files: unvisited.len(),
             unvisited,
@@ -164,8 +173,8 @@ impl Inner {
         })
     }
 
-    fn visit(&self, path: &Path, crowded: bool) -> Visit {
-        self.try_visit(path, crowded).unwrap_or_else(|error| {
+    fn visit(&self, path: &Path, drop_tokens: bool) -> Visit {
+        self.try_visit(path, drop_tokens).unwrap_or_else(|error| {
             tracing::debug!(%error, "failed to clean up a lock file");
             match error {
                 Error::Protocol(_) => Visit::Kept,
@@ -174,44 +183,45 @@ impl Inner {
         })
     }
 
-    fn try_visit(&self, path: &Path, crowded: bool) -> Result<Visit> {
+    fn try_visit(&self, path: &Path, drop_tokens: bool) -> Result<Visit> {
         // Lock only files that need a change: a process that is paused while it has a file locked
         // blocks every user of that file.
-        if let Ok(Some(mut record)) = Record::peek(path, &self.boot) {
-            let pruned = self.prune(&mut record, crowded)?;
+        if let Ok(Some(mut record)) = Record::peek(path, &self.shared.boot_id) {
+            let pruned = self.prune(&mut record, drop_tokens)?;
             if !record.is_empty() && pruned.dead.is_empty() && pruned.highest_token.is_none() {
                 return Ok(Visit::Kept);
             }
         }
-        let session = match Session::try_enter(path, false)? {
-            Entry::Entered(session) => session,
-            Entry::Missing => return Ok(Visit::Removed),
-            Entry::Busy => return Ok(Visit::Skipped),
+        let locked = match LockedFile::try_lock(path, false)? {
+            LockAttempt::Locked(locked) => locked,
+            LockAttempt::Missing => return Ok(Visit::Removed),
+            LockAttempt::Busy => return Ok(Visit::Skipped),
         };
-        let mut record = session.record(&self.boot)?;
-        let pruned = self.prune(&mut record, crowded)?;
+        let mut record = locked.read_record(&self.shared.boot_id)?;
+        let pruned = self.prune(&mut record, drop_tokens)?;
         if let Some(token) = pruned.highest_token {
-            self.raise_floor(token)?;
+            self.shared.floor.raise(token)?;
         }
         let visit = if record.is_empty() {
             Visit::Removed
         } else {
             Visit::Kept
         };
-        self.keep(session, record, &pruned.dead)
-            .map_err(Unkept::into_error)?;
+        self.shared
+            .commit(locked, record, &pruned.dead)
+            .map_err(CommitError::into_error)?;
         Ok(visit)
     }
 
     /// Removes expired keys, dead holders and waiters, and surplus tokens from `record`.
-    fn prune(&self, record: &mut Record, crowded: bool) -> Result<Pruned> {
+    fn prune(&self, record: &mut Record, drop_tokens: bool) -> Result<Pruned> {
         let now = Clock::Boot.present();
-        let dead = self.holds.reclaim(&mut record.state, now)?;
-        record.forget(|socket| !self.ringer.knows(socket));
+        let dead = self.shared.holds.reclaim(&mut record.state, now)?;
+        record.remove_sockets(|socket| !self.shared.sender.socket_exists(socket));
         remove_abandoned_queues(&mut record.state, now);
         let idle = tokens::idle(record, now);
         let mut highest_token = None;
-        if crowded || idle.len() > TOKEN_THRESHOLD {
+        if drop_tokens || idle.len() > TOKEN_THRESHOLD {
             for (key, token) in idle {
                 record.state.remove(&key);
                 highest_token = highest_token.max(Some(token));
@@ -242,7 +252,10 @@ fn remove_abandoned_queues(state: &mut Keyspace, now: Now) {
             queue.keep(&mut pruned);
         }
     }
-    if pruned.names().all(|key| tokens::lock_of(key).is_some()) {
+    if pruned
+        .names()
+        .all(|key| tokens::lock_for_token_key(key).is_some())
+    {
         *state = pruned;
     }
 }
@@ -258,31 +271,31 @@ mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
     use crate::op::mutex::{Acquire, Acquired};
-    use crate::store::local::LocalStore;
-    use crate::store::local::tests::Nobody;
+    use crate::store::local::shared::NoopHandler;
 
     const TOKEN_KEY: &str = "redisson_lock_token:{x}";
 
-    /// A store with one lock file, whose record `fill` writes.
-    fn store_with(fill: impl FnOnce(&mut Record)) -> (tempfile::TempDir, LocalStore, PathBuf) {
+    /// Returns a sweeper for a directory with one lock file, whose record `fill` writes.
+    fn sweeper_with(fill: impl FnOnce(&mut Record)) -> (tempfile::TempDir, Sweeper, PathBuf) {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalStore::open(Some(&dir.path().join("locks")), Arc::new(Nobody)).unwrap();
-        let path = store.inner.place(&["x"]).unwrap();
-        let Entry::Entered(session) = Session::try_enter(&path, true).unwrap() else {
+        let (shared, _) =
+            Shared::open(Some(&dir.path().join("locks")), Arc::new(NoopHandler)).unwrap();
+        let path = shared.lock_file_path(&["x"]).unwrap();
+        let LockAttempt::Locked(locked) = LockedFile::try_lock(&path, true).unwrap() else {
             panic!("the file is busy");
         };
-        let mut record = session.record(&store.inner.boot).unwrap();
+        let mut record = locked.read_record(&shared.boot_id).unwrap();
         fill(&mut record);
-        session.keep(&record).unwrap();
-        (dir, store, path)
+        locked.commit(&record).unwrap();
+        (dir, Sweeper::new(shared), path)
     }
 
     #[tokio::test]
-    async fn a_swept_token_rises_after_the_clock_steps_back() {
-        let (_dir, store, path) = store_with(|record| record.state.put_text(TOKEN_KEY, "500"));
-        assert_eq!(store.inner.visit(&path, false), Visit::Kept);
-        assert_eq!(store.inner.visit(&path, true), Visit::Removed);
-        store.inner.raise_floor(400).unwrap();
+    async fn token_increases_after_a_sweep_and_a_clock_rollback() {
+        let (_dir, sweeper, path) = sweeper_with(|record| record.state.put_text(TOKEN_KEY, "500"));
+        assert_eq!(sweeper.visit(&path, false), Visit::Kept);
+        assert_eq!(sweeper.visit(&path, true), Visit::Removed);
+        sweeper.shared.floor.raise(400).unwrap();
         let acquire = Acquire {
             name: Name::new("x").unwrap(),
             hold: ClientId::random().hold(1),
@@ -291,14 +304,15 @@ mod tests {
             token_key: Some(TOKEN_KEY.to_owned()),
         };
         let epoch = Now::new(Clock::Boot.now(), Duration::ZERO);
-        let applied = store
-            .inner
-            .apply_with_floor(&acquire, &mut Keyspace::default(), epoch);
+        let applied = sweeper
+            .shared
+            .floor
+            .apply(&acquire, &mut Keyspace::default(), epoch);
         assert!(matches!(applied, Ok((Acquired::Held(Some(token)), true)) if token.get() == 501));
     }
 
     #[tokio::test]
-    async fn a_token_stays_if_it_is_held_ahead_of_the_clock_or_from_a_released_client() {
+    async fn keeps_held_future_and_legacy_tokens() {
         let cases: [fn(&mut Record); 4] = [
             |record| record.state.set_field("x", "holder", 1).unwrap(),
             |record| record.state.set_field("{x}", "holder", 1).unwrap(),
@@ -306,54 +320,57 @@ mod tests {
             |record| record.uses_floor = false,
         ];
         for case in cases {
-            let (_dir, store, path) = store_with(|record| {
+            let (_dir, sweeper, path) = sweeper_with(|record| {
                 record.state.put_text(TOKEN_KEY, "500");
                 case(record);
             });
             let before = fs::read(&path).unwrap();
-            assert_eq!(store.inner.visit(&path, true), Visit::Kept);
+            assert_eq!(sweeper.visit(&path, true), Visit::Kept);
             assert_eq!(fs::read(&path).unwrap(), before);
         }
     }
 
     #[tokio::test]
-    async fn a_token_stays_if_the_floor_cannot_be_raised() {
-        let (_dir, store, path) = store_with(|record| record.state.put_text(TOKEN_KEY, "500"));
-        let _busy = Session::try_enter(&path.with_file_name("token.floor"), true).unwrap();
-        assert_eq!(store.inner.visit(&path, true), Visit::Skipped);
+    async fn keeps_a_token_if_the_floor_cannot_be_raised() {
+        let (_dir, sweeper, path) = sweeper_with(|record| record.state.put_text(TOKEN_KEY, "500"));
+        let _busy = LockedFile::try_lock(&path.with_file_name("token.floor"), true).unwrap();
+        assert_eq!(sweeper.visit(&path, true), Visit::Skipped);
         assert!(path.exists());
     }
 
     #[tokio::test]
-    async fn a_fair_queue_is_removed_once_its_waiters_have_expired() {
+    async fn removes_a_fair_queue_after_its_waiters_expire() {
         for (waiter_ttl_ms, expected) in [(0, Visit::Removed), (600_000, Visit::Kept)] {
-            let (_dir, store, path) = store_with(|record| {
+            let (_dir, sweeper, path) = sweeper_with(|record| {
                 let keys = Keys::new(&Name::new("x").unwrap());
                 let now = Clock::Boot.present();
                 let mut queue = Queue::take(&mut record.state, &keys, now).unwrap();
                 queue.stand(&ClientId::random().hold(1), waiter_ttl_ms);
                 queue.keep(&mut record.state);
             });
-            assert_eq!(store.inner.visit(&path, false), expected);
+            assert_eq!(sweeper.visit(&path, false), expected);
         }
     }
 
     #[tokio::test]
-    async fn a_dead_holders_file_stays_until_its_lock_is_released() {
+    async fn keeps_a_dead_hold_file_until_its_lock_is_released() {
         // Released clients do not write the name of the lock file.
-        for lock_file in [String::new(), crate::store::local::file::name_for("x")] {
+        for lock_file in [
+            String::new(),
+            crate::store::local::file::lock_file_name("x"),
+        ] {
             let hold = ClientId::random().hold(1);
-            let (_dir, store, path) =
-                store_with(|record| record.state.set_field("x", hold.as_str(), 1).unwrap());
+            let (_dir, sweeper, path) =
+                sweeper_with(|record| record.state.set_field("x", hold.as_str(), 1).unwrap());
             let holds = path.with_file_name("holds");
             for name in [hold.as_str(), "orphan"] {
                 fs::write(holds.join(name), format!("fixed\n{lock_file}")).unwrap();
             }
-            let busy = Session::try_enter(&path, false).unwrap();
-            store.inner.sweep();
+            let busy = LockedFile::try_lock(&path, false).unwrap();
+            sweeper.sweep();
             assert!(holds.join(hold.as_str()).exists());
             drop(busy);
-            store.inner.sweep();
+            sweeper.sweep();
             assert!(!path.exists());
             assert_eq!(fs::read_dir(holds).unwrap().count(), 0);
         }

@@ -3,10 +3,9 @@
 //! The floor is at least as high as every token that a sweep has removed, and a missing token key
 //! reads as the floor. Tokens therefore rise even if the clock steps back.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::Inner;
-use super::file::{Entry, Record, Session, Unkept};
+use super::file::{CommitError, LockAttempt, LockedFile, Record};
 use crate::error::{Error, Result};
 use crate::model::{Name, Now};
 use crate::op::{Keyspace, Operation, fence};
@@ -15,66 +14,81 @@ use crate::op::{Keyspace, Operation, fence};
 const FLOOR_FILE: &str = "token.floor";
 const FLOOR_KEY: &str = "floor";
 
-impl Inner {
+/// The file that stores a directory's token floor.
+#[derive(Debug)]
+pub(super) struct TokenFloor {
+    path: PathBuf,
+    boot_id: String,
+}
+
+impl TokenFloor {
+    pub(super) fn new(dir: &Path, boot_id: &str) -> Self {
+        Self {
+            path: dir.join(FLOOR_FILE),
+            boot_id: boot_id.to_owned(),
+        }
+    }
+
     /// Applies `op`, with the floor in place of a missing token. Also returns whether `op` added a
     /// token key.
-    pub(super) fn apply_with_floor<O: Operation>(
+    pub(super) fn apply<O: Operation>(
         &self,
         op: &O,
         state: &mut Keyspace,
         now: Now,
     ) -> Result<(O::Reply, bool)> {
-        let is_missing = |key: &&str| state.value(key).is_none() && lock_of(key).is_some();
+        let is_missing =
+            |key: &&str| state.value(key).is_none() && lock_for_token_key(key).is_some();
         let Some(key) = op.keys().into_iter().find(is_missing) else {
             return Ok((op.apply(state, now)?, false));
         };
-        let floor = self.read_floor()?;
+        let floor = self.read()?;
         if let Some(floor) = floor {
             state.put_text(key, &floor.to_string());
         }
         let reply = op.apply(state, now)?;
-        if floor.is_some() && number(state, key) == floor {
+        if floor.is_some() && read_integer(state, key) == floor {
             state.remove(key);
         }
         Ok((reply, state.value(key).is_some()))
     }
 
     /// Raises the floor to at least `token`.
-    pub(super) fn raise_floor(&self, token: u64) -> Result<()> {
-        let session = self.lock_floor()?;
-        let mut record = session.record(&self.boot)?;
-        let floor = number(&record.state, FLOOR_KEY).unwrap_or(0).max(token);
+    pub(super) fn raise(&self, token: u64) -> Result<()> {
+        let locked = self.lock()?;
+        let mut record = locked.read_record(&self.boot_id)?;
+        let floor = read_integer(&record.state, FLOOR_KEY)
+            .unwrap_or(0)
+            .max(token);
         record.state.put_text(FLOOR_KEY, &floor.to_string());
-        session.keep(&record).map(drop).map_err(Unkept::into_error)
+        locked
+            .commit(&record)
+            .map(drop)
+            .map_err(CommitError::into_error)
     }
 
-    fn read_floor(&self) -> Result<Option<u64>> {
+    fn read(&self) -> Result<Option<u64>> {
         // An unlocked read may miss a write in progress. That write cannot concern the caller's
         // token, because the caller has locked the token's file.
-        let record = match Record::peek(&self.floor_path(), &self.boot) {
-            Err(Error::Protocol(_)) => Some(self.lock_floor()?.record(&self.boot)?),
+        let record = match Record::peek(&self.path, &self.boot_id) {
+            Err(Error::Protocol(_)) => Some(self.lock()?.read_record(&self.boot_id)?),
             read => read?,
         };
-        Ok(record.and_then(|record| number(&record.state, FLOOR_KEY)))
+        Ok(record.and_then(|record| read_integer(&record.state, FLOOR_KEY)))
     }
 
-    fn lock_floor(&self) -> Result<Session> {
-        let path = self.floor_path();
-        match Session::try_enter(&path, true)? {
-            Entry::Entered(session) => Ok(session),
-            Entry::Busy | Entry::Missing => Err(Error::unavailable(format!(
+    fn lock(&self) -> Result<LockedFile> {
+        match LockedFile::try_lock(&self.path, true)? {
+            LockAttempt::Locked(locked) => Ok(locked),
+            LockAttempt::Busy | LockAttempt::Missing => Err(Error::unavailable(format!(
                 "another client has locked {}",
-                path.display()
+                self.path.display()
             ))),
         }
     }
-
-    fn floor_path(&self) -> PathBuf {
-        self.dir.path().join(FLOOR_FILE)
-    }
 }
 
-/// The keys and values of the tokens that the floor can replace.
+/// Returns the keys and values of the tokens that the floor can replace.
 ///
 /// Released clients do not read the floor, but never issue a token below the clock. Tokens that
 /// the clock has not passed are therefore excluded.
@@ -85,22 +99,22 @@ pub(super) fn idle(record: &Record, now: Now) -> Vec<(String, u64)> {
     };
     let state = &record.state;
     let idle = state.names().filter_map(|key| {
-        let lock = lock_of(key)?;
+        let lock = lock_for_token_key(key)?;
         // The locks `x` and `{x}` share a token key.
         let bare = lock.strip_prefix('{').and_then(|x| x.strip_suffix('}'));
         let held = state.value(lock).or_else(|| state.value(bare?)).is_some();
-        let token = number(state, key).filter(|token| !held && *token < clock.get())?;
+        let token = read_integer(state, key).filter(|token| !held && *token < clock.get())?;
         Some((key.to_owned(), token))
     });
     idle.collect()
 }
 
-/// If `key` is a token key, the name of its lock, including the braces.
-pub(super) fn lock_of(key: &str) -> Option<&str> {
+/// Returns the name of the lock, including the braces, if `key` is a token key.
+pub(super) fn lock_for_token_key(key: &str) -> Option<&str> {
     let (_, lock) = key.split_once(':').filter(|(_, lock)| lock.contains('{'))?;
     (Name::new(lock).ok()?.token_key() == key).then_some(lock)
 }
 
-fn number(state: &Keyspace, key: &str) -> Option<u64> {
+fn read_integer(state: &Keyspace, key: &str) -> Option<u64> {
     state.text(key).ok()??.parse().ok()
 }

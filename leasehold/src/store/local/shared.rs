@@ -1,0 +1,334 @@
+//! The state that a local store shares with its background tasks, and the code that wakes waiters.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, fs};
+
+use tokio::net::UnixDatagram;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+
+use super::dir::{self, Directory};
+use super::file::{self, CommitError, LockAttempt, LockedFile, Record};
+use super::hold::HoldFiles;
+use super::notify::{self, WakeReceiver, WakeSender};
+use super::reserve::{self, Reservation};
+use super::subscriptions::{Observation, PollResult, Subscriptions};
+use super::sys::io_error;
+use super::tokens::TokenFloor;
+use crate::error::{Error, Result};
+use crate::model::{HoldId, Name};
+use crate::op::keyspace::Notification;
+use crate::platform;
+use crate::store::{Clock, Event, EventHandler};
+use crate::sync::Mutex;
+
+/// The interval at which waiters check for dead holders and missed notifications.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a call without a deadline waits for a busy lock file.
+pub(super) const FILE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Shared {
+    pub(super) dir: Directory,
+    pub(super) boot_id: String,
+    pub(super) holds: HoldFiles,
+    pub(super) floor: TokenFloor,
+    receiver: WakeReceiver,
+    pub(super) sender: WakeSender,
+    events: Arc<dyn EventHandler>,
+    subscriptions: Mutex<Subscriptions>,
+    /// Wakes the polling task when a subscription is added.
+    subscribed: Notify,
+    /// Wakes the receiving task when the socket file is missing.
+    rebind_needed: Notify,
+    runtime: Handle,
+    _reservation: Reservation,
+}
+
+impl Shared {
+    /// Opens the directory and binds the socket to pass to [`Self::receive_notifications`].
+    pub(super) fn open(
+        dir: Option<&Path>,
+        events: Arc<dyn EventHandler>,
+    ) -> Result<(Arc<Self>, UnixDatagram)> {
+        let runtime = Handle::try_current()
+            .map_err(|_| Error::config("the local store must be opened within a tokio runtime"))?;
+        let dir = Directory::open(dir)?;
+        let reservation = Reservation::new()
+            .map_err(|error| io_error("cannot reserve file descriptors", error))?;
+        let boot_id =
+            platform::boot_id().map_err(|error| io_error("cannot read the boot ID", error))?;
+        let sockets_dir = dir::sockets_dir(dir.path());
+        let sockets = || {
+            Ok((
+                WakeSender::new(sockets_dir.clone())?,
+                WakeReceiver::bind(&sockets_dir)?,
+            ))
+        };
+        let (sender, (receiver, socket)) = sockets().map_err(|error| {
+            io_error(&format!("cannot create a socket in {sockets_dir:?}"), error)
+        })?;
+        let shared = Arc::new(Self {
+            floor: TokenFloor::new(dir.path(), &boot_id),
+            boot_id,
+            holds: HoldFiles::new(dir::holds_dir(dir.path())),
+            dir,
+            receiver,
+            sender,
+            events,
+            subscriptions: Mutex::default(),
+            subscribed: Notify::new(),
+            rebind_needed: Notify::new(),
+            runtime,
+            _reservation: reservation,
+        });
+        Ok((shared, socket))
+    }
+
+    /// Reopens a removed or replaced directory; the engine then revalidates its holds.
+    pub(super) fn restore_directory(&self) -> Result<()> {
+        if !self.dir.is_current() {
+            self.dir.reopen()?;
+            let directory = self.dir.path().display();
+            tracing::warn!(%directory, "the lock directory was removed or replaced");
+            self.events.on_event(Event::Reconnected);
+        }
+        Ok(())
+    }
+
+    /// Returns the path of the lock file that stores `keys`. Fails if they span several files.
+    pub(super) fn lock_file_path(&self, keys: &[&str]) -> Result<PathBuf> {
+        let mut common = None;
+        for key in keys {
+            let file = file::lock_file_name(Name::new(key)?.tag());
+            if common.get_or_insert_with(|| file.clone()) != &file {
+                return Err(Error::protocol(format!(
+                    "keys {keys:?} are stored in different lock files"
+                )));
+            }
+        }
+        let file = common.ok_or_else(|| Error::protocol("the request has no keys"))?;
+        Ok(self.dir.path().join(file))
+    }
+
+    /// Writes `record`, unlocks the file, removes the files of the `dead` holds, and publishes
+    /// pending notifications. Returns the file's generation.
+    pub(super) fn commit(
+        &self,
+        locked: LockedFile,
+        mut record: Record,
+        dead: &[HoldId],
+    ) -> Result<u64, CommitError> {
+        let path = locked.path().to_owned();
+        let notifications = record.state.take_notifications();
+        let generation = locked.commit(&record)?;
+        // Remove these only after the commit. If it failed with the files already gone, the dead
+        // holds would remain until their TTL expired.
+        dead.iter().for_each(|hold| self.holds.remove(hold));
+        self.publish(&path, &record, &notifications);
+        Ok(generation)
+    }
+
+    fn publish(&self, path: &Path, record: &Record, notifications: &[Notification]) {
+        let mut dead_sockets = vec![];
+        for notification in notifications {
+            let sockets = record.waiters.get(&notification.channel);
+            for socket in sockets.into_iter().flatten() {
+                if !self.sender.send(socket, notification) {
+                    dead_sockets.push(socket);
+                }
+            }
+        }
+        if dead_sockets.is_empty() {
+            return;
+        }
+        // Unsubscribe the dead sockets. If the file is busy, the next publisher does it.
+        let Ok(LockAttempt::Locked(locked)) = LockedFile::try_lock(path, false) else {
+            return;
+        };
+        if let Ok(mut record) = locked.read_record(&self.boot_id) {
+            for socket in dead_sockets {
+                record.unregister(socket, |_| false);
+            }
+            let _ = locked.commit(&record);
+        }
+    }
+
+    pub(super) fn subscribe(self: &Arc<Self>, name: &Name, channel: &str) {
+        let file = file::lock_file_name(name.tag());
+        self.subscriptions.lock().add(channel, &file, name.as_str());
+        self.subscribed.notify_one();
+        self.update_waiters(file);
+    }
+
+    pub(super) fn unsubscribe(self: &Arc<Self>, name: &Name, channel: &str) {
+        self.subscriptions.lock().remove(channel);
+        self.update_waiters(file::lock_file_name(name.tag()));
+    }
+
+    /// Syncs the waiter list in `file` with our subscriptions, in the background if the file is
+    /// busy.
+    fn update_waiters(self: &Arc<Self>, file: String) {
+        if self.try_poll(&file, false) {
+            return;
+        }
+        let shared = Arc::clone(self);
+        self.runtime.clone().spawn(async move {
+            let path = shared.dir.path().join(&file);
+            let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
+            // If this fails, the next poll updates the list.
+            if let Ok(Some(locked)) = LockedFile::lock(&path, true, deadline).await {
+                shared.poll(&file, locked, false);
+            }
+        });
+    }
+
+    /// Polls `file` without waiting. Returns `false` if it is busy.
+    fn try_poll(&self, file: &str, periodic: bool) -> bool {
+        let create = !self.subscriptions.lock().in_file(file).is_empty();
+        let lock = |()| LockedFile::try_lock(&self.dir.path().join(file), create);
+        match self.restore_directory().and_then(lock) {
+            Ok(LockAttempt::Locked(locked)) => self.poll(file, locked, periodic),
+            Ok(LockAttempt::Missing) => {}
+            Ok(LockAttempt::Busy) => return false,
+            Err(error) => tracing::warn!(file, %error, "failed to open a lock file"),
+        }
+        true
+    }
+
+    /// Releases dead holds, syncs the file's waiter list, and reports new subscriptions and missed
+    /// notifications to the event handler.
+    fn poll(&self, file: &str, locked: LockedFile, periodic: bool) {
+        let now = Clock::Boot.present();
+        let read = locked.read_record(&self.boot_id).and_then(|mut record| {
+            let dead = self.holds.reclaim(&mut record.state, now)?;
+            Ok((record, dead))
+        });
+        let (mut record, dead) = match read {
+            Ok(read) => read,
+            Err(error) => {
+                tracing::warn!(file, %error, "failed to read a lock file");
+                return;
+            }
+        };
+        if !periodic {
+            record.remove_sockets(|socket| !self.sender.socket_exists(socket));
+        }
+        // Read the subscriptions while the file is locked. Otherwise a concurrent poll could
+        // overwrite a newer waiter list with an older one.
+        let channels = self.subscriptions.lock().in_file(file);
+        let own_socket = &self.receiver.name;
+        record.unregister(own_socket, |channel| {
+            channels.iter().any(|snapshot| snapshot.channel == channel)
+        });
+        let polled: Vec<_> = channels
+            .into_iter()
+            .map(|snapshot| {
+                let newly_registered = record.register(&snapshot.channel, own_socket);
+                let free = record.state.may_be_free(&snapshot.key);
+                (snapshot, newly_registered, free)
+            })
+            .collect();
+        let generation = match self.commit(locked, record, &dead) {
+            Ok(generation) => generation,
+            Err(CommitError::NotWritten(error) | CommitError::Unknown(error)) => {
+                tracing::warn!(file, %error, "failed to write a lock file");
+                return;
+            }
+        };
+        let mut subscriptions = self.subscriptions.lock();
+        for (snapshot, newly_registered, free) in polled {
+            let observation = Observation {
+                newly_registered,
+                free,
+                generation,
+                periodic,
+            };
+            let result = subscriptions.on_poll(&snapshot, observation);
+            if result == PollResult::Lagged {
+                self.events.on_event(Event::Lagged(&snapshot.channel));
+            }
+            if result != PollResult::Unchanged {
+                self.events.on_event(Event::Subscribed(&snapshot.channel));
+            }
+        }
+    }
+
+    pub(super) fn lock_files(&self) -> Result<Vec<PathBuf>> {
+        let list_error = |error| io_error(&format!("cannot list {:?}", self.dir.path()), error);
+        let mut files = vec![];
+        let entries = reserve::open_unreserved(|| fs::read_dir(self.dir.path()));
+        for entry in entries.map_err(list_error)? {
+            let entry = entry.map_err(list_error)?;
+            if entry.file_name().to_str().is_some_and(file::is_lock_file) {
+                files.push(entry.path());
+            }
+        }
+        Ok(files)
+    }
+
+    /// Forwards notifications from `socket` to the event handler.
+    pub(super) async fn receive_notifications(self: Arc<Self>, mut socket: UnixDatagram) {
+        let mut buffer = vec![];
+        loop {
+            let received = tokio::select! {
+                biased;
+                received = notify::recv_channel(&socket, &mut buffer) => received,
+                () = self.rebind_needed.notified() => {
+                    // Until this succeeds, waiters notice releases by polling.
+                    if self.receiver.is_unlinked() && self.dir.is_current() {
+                        socket = self.receiver.rebind().unwrap_or(socket);
+                    }
+                    continue;
+                }
+            };
+            match received {
+                Ok(channel) => {
+                    if self.subscriptions.lock().on_notification(&channel) {
+                        self.events.on_event(Event::Message(&channel));
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to receive a release notification");
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Polls the files that have subscribers, because a holder that dies publishes no notification.
+    pub(super) async fn poll_periodically(self: Arc<Self>) {
+        loop {
+            if self.subscriptions.lock().is_empty() {
+                self.subscribed.notified().await;
+            }
+            if self.receiver.is_unlinked() {
+                self.rebind_needed.notify_one();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let files = self.subscriptions.lock().files();
+            for file in files {
+                self.try_poll(&file, true);
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shared")
+            .field("dir", &self.dir.path())
+            .finish_non_exhaustive()
+    }
+}
+
+/// Discards all events.
+#[cfg(test)]
+pub(super) struct NoopHandler;
+
+#[cfg(test)]
+impl EventHandler for NoopHandler {
+    fn on_event(&self, _: Event<'_>) {}
+}

@@ -1,0 +1,51 @@
+//! File helpers, and the conversion of I/O errors.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::io::Errno;
+
+use crate::error::Error;
+
+/// Returns `true` if `path` still refers to the inode of `file`.
+pub(super) fn is_at(file: &File, path: &Path) -> bool {
+    let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
+    match (file.metadata(), fs::symlink_metadata(path)) {
+        (Ok(open), Ok(linked)) => identity(open) == identity(linked),
+        _ => false,
+    }
+}
+
+/// Wraps an I/O error that occurred before anything was modified.
+pub(super) fn io_error(context: &str, error: io::Error) -> Error {
+    let hint = fd_limit_hint(&error).unwrap_or_default();
+    Error::Unavailable {
+        message: format!("{context}: {error}{hint}"),
+        source: Some(Arc::new(error)),
+        outcome_unknown: false,
+    }
+}
+
+/// Returns `true` if the process or the system has reached its limit of open files.
+pub(super) fn is_exhausted(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    errno == Some(Errno::MFILE) || errno == Some(Errno::NFILE)
+}
+
+/// Returns the descriptor limit of the process, if it has one.
+pub(super) fn fd_limit() -> Option<u64> {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current
+}
+
+/// Returns the text to append to `error` if it reports the descriptor limit of the process.
+fn fd_limit_hint(error: &io::Error) -> Option<String> {
+    Errno::from_io_error(error).filter(|errno| *errno == Errno::MFILE)?;
+    let limit = fd_limit()?;
+    Some(format!(
+        "; each local hold needs a file descriptor and the process limit is {limit}: \
+         release locks, close files or raise `ulimit -n`"
+    ))
+}
