@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use url::form_urlencoded::byte_serialize;
 
-use super::syntax::{self, absolute, decode};
-use super::{Options, StoreUrl, Target, invalid};
+use super::component::{self, absolute, decode, invalid};
+use super::types::{Options, StoreUrl, Target};
 use crate::error::Result;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -94,16 +94,17 @@ pub(super) fn split(query: &str, is_socket: bool) -> Result<Vec<Parameter>> {
         }
         // In `redis://user:12?34@host`, the apparent host and port are credentials.
         if key == Key::Unknown && pair.contains('@') && !is_socket {
-            return Err(syntax::unescaped_delimiter());
+            return Err(component::unescaped_delimiter());
         }
         let is_name_char = |c: char| c.is_ascii_alphanumeric() || "_-.[]".contains(c);
         // In `password=ab&Xy9z==`, the apparent parameter is the rest of the password.
         let continues_secret = parameters.iter().any(|earlier| earlier.key.is_secret())
             && (value.trim_matches('=').is_empty() || name.contains(|c: char| c.is_ascii_digit()));
         let is_name = has_value && name.chars().all(is_name_char) && !continues_secret;
-        let label = match key != Key::Unknown || is_name {
-            true => format!("{name:?}"),
-            false => format!("number {}", parameters.len() + 1),
+        let label = if key != Key::Unknown || is_name {
+            format!("{name:?}")
+        } else {
+            format!("number {}", parameters.len() + 1)
         };
         let is_flag = key == Key::Tls && !has_value;
         let value = if is_flag { "true" } else { value }.to_owned();
@@ -119,7 +120,10 @@ pub(super) fn split(query: &str, is_socket: bool) -> Result<Vec<Parameter>> {
 
 /// Applies the parameters to `parsed`, and adds a warning for each one that has no effect.
 pub(super) fn apply(parameters: &[Parameter], parsed: &mut StoreUrl) -> Result<()> {
-    for parameter in parameters.iter().filter(|each| !each.value.is_empty()) {
+    for parameter in parameters
+        .iter()
+        .filter(|parameter| !parameter.value.is_empty())
+    {
         parameter.set_option(&mut parsed.options)?;
     }
     check_certificate_files(&parsed.options)?;
@@ -141,18 +145,18 @@ impl Parameter {
     fn set_option(&self, options: &mut Options) -> Result<()> {
         let (server, sentinel) = (&mut options.credentials, &mut options.sentinel_credentials);
         match self.key {
-            Key::Database => self.set(&mut options.database, syntax::database(&self.text()?)?),
+            Key::Database => self.set(&mut options.database, component::database(&self.text()?)?),
             Key::Username => self.set(&mut server.username, self.text()?),
             Key::Password => self.set(&mut server.password, self.text()?),
             Key::SentinelUsername => self.set(&mut sentinel.username, self.text()?),
             Key::SentinelPassword => self.set(&mut sentinel.password, self.text()?),
             Key::Sentinels => {
-                let given = syntax::credentials(&self.value)?;
-                if let Some(username) = given.username {
+                let credentials = component::credentials(&self.value)?;
+                if let Some(username) = credentials.username {
                     self.set(&mut sentinel.username, username)?;
                 }
                 let set = |password| self.set(&mut sentinel.password, password);
-                given.password.map_or(Ok(()), set)
+                credentials.password.map_or(Ok(()), set)
             }
             Key::Tls => {
                 let error = || invalid(format!("parameter {} must be true or false", self.label));
@@ -202,7 +206,7 @@ impl Parameter {
         }
     }
 
-    /// The encoded value, made independent of the current directory.
+    /// Returns the encoded value, made independent of the current directory.
     fn portable_value(&self) -> Result<String> {
         Ok(match self.key {
             Key::CaFile | Key::CertFile | Key::ClientKeyFile => {
@@ -214,7 +218,7 @@ impl Parameter {
 
     fn text(&self) -> Result<String> {
         if !self.key.is_secret() {
-            syntax::reject_embedded_password(&self.value)?;
+            component::reject_embedded_password(&self.value)?;
         }
         decode(&self.value.replace('+', " "))
     }

@@ -5,10 +5,13 @@
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
+use std::str::FromStr;
 
-use percent_encoding::percent_decode_str;
-
-use super::{Credentials, Host, Options, StoreUrl, Target, invalid, query};
+use super::component::{
+    absolute, credentials, database, invalid, reject_embedded_password, unescaped_delimiter,
+};
+use super::query;
+use super::types::{Host, Options, StoreUrl, Target};
 use crate::error::{Error, Result};
 use crate::platform;
 
@@ -23,7 +26,15 @@ enum Topology {
     Cluster,
 }
 
-pub(super) fn parse(text: &str) -> Result<StoreUrl> {
+impl FromStr for StoreUrl {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        parse(text)
+    }
+}
+
+fn parse(text: &str) -> Result<StoreUrl> {
     let (scheme, rest) = text.split_once(':').unwrap_or_default();
     if scheme == "local" {
         return local(rest);
@@ -210,49 +221,4 @@ fn host(text: &str, default_port: u16) -> Result<Host, &'static str> {
     }
     let port = port.map_err(|_| "has an invalid port; use a number up to 65535")?;
     Ok(Host { name, port })
-}
-
-/// Parses `user:password`. Either part may be empty.
-pub(super) fn credentials(userinfo: &str) -> Result<Credentials> {
-    let (username, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
-    let optional = |text: &str| (!text.is_empty()).then(|| decode(text)).transpose();
-    Ok(Credentials {
-        username: optional(username)?,
-        password: optional(password)?,
-    })
-}
-
-pub(super) fn database(text: &str) -> Result<i64> {
-    let number = text.parse().ok().filter(|number| *number >= 0);
-    number.ok_or_else(|| invalid("the database number must be a non-negative integer"))
-}
-
-pub(super) fn decode(text: &str) -> Result<String> {
-    percent_decode_str(text)
-        .decode_utf8()
-        .map(String::from)
-        .map_err(|_| invalid("a percent-encoded value is not UTF-8; write a literal % as %25"))
-}
-
-pub(super) fn absolute(path: &str) -> Result<PathBuf> {
-    std::path::absolute(path)
-        .map_err(|error| invalid(format!("cannot resolve a relative path: {error}")))
-}
-
-/// Rejects a password after the wrong separator, as in the .NET form `host,password=secret`.
-/// It would otherwise become part of a host, user name or path, which are not kept secret.
-pub(super) fn reject_embedded_password(text: &str) -> Result<()> {
-    let text = text.to_ascii_lowercase();
-    let mut pieces = text.split([',', ';', '&', '?', ' ']).skip(1);
-    if pieces.any(|piece| piece.starts_with("password=") || piece.starts_with("pass=")) {
-        return Err(invalid(
-            "a password follows the wrong separator; parameters begin with ? and are joined \
-             by &, as in redis://host:port?password=PASSWORD&ssl=true",
-        ));
-    }
-    Ok(())
-}
-
-pub(super) fn unescaped_delimiter() -> Error {
-    invalid("unexpected @ or #; in a user name or password, write / as %2F, # as %23, ? as %3F")
 }
