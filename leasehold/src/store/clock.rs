@@ -1,26 +1,26 @@
-//! The clocks of the stores, and the only place that reads one.
+//! The clocks that stores use. All time readings go through this module.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use crate::model::{Now, Timestamp};
 use crate::platform;
 use crate::sync::time::{self, Instant};
 
-/// How long a timer may go without looking at a clock that counts suspend.
-const LOOK: Duration = Duration::from_secs(1);
+/// The longest sleep between two readings of [`Clock::Boot`].
+const SUSPEND_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The clock of a store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Clock {
-    /// Tokio's, since the given origin: can be paused in tests.
+    /// Tokio's clock, measured from the given origin. Tests can pause it.
     Tokio(Instant),
-    /// The OS clock that counts suspend. On Unix, all processes of a host share its origin.
+    /// The OS clock that keeps running during suspend. On Unix, all processes of a host share its
+    /// origin.
     Boot,
 }
 
 impl Clock {
-    /// A clock that follows the runtime of the caller.
+    /// Creates a clock that follows the current tokio runtime.
     pub(crate) fn tokio() -> Self {
         Self::Tokio(Instant::now())
     }
@@ -32,57 +32,52 @@ impl Clock {
         }
     }
 
-    /// The present as an operation sees it.
+    /// Returns the current monotonic and wall-clock time.
     pub(crate) fn present(self) -> Now {
         Now::new(self.now(), time_of_day())
     }
 
-    /// Whether `moment` is still to come. No clock is read for one that never comes.
-    pub(crate) fn is_before(self, moment: Timestamp) -> bool {
-        moment == Timestamp::NEVER || self.now() < moment
+    /// Returns `true` if `deadline` is in the future. Does not read the clock for
+    /// [`Timestamp::NEVER`].
+    pub(crate) fn is_before(self, deadline: Timestamp) -> bool {
+        deadline == Timestamp::NEVER || self.now() < deadline
     }
 
-    /// Returns when the clock has reached `moment`.
+    /// Sleeps until `deadline`.
     ///
-    /// Tokio's timers stop in suspend, so a clock that counts suspend is looked at once a second.
-    pub(crate) async fn sleep_until(self, moment: Timestamp) {
+    /// Tokio's timers stop during suspend, so [`Self::Boot`] rereads the clock periodically.
+    pub(crate) async fn sleep_until(self, deadline: Timestamp) {
         loop {
-            let left = moment.since(self.now());
-            if left.is_zero() {
+            let remaining = deadline.since(self.now());
+            if remaining.is_zero() {
                 return;
             }
-            let nap = match self {
-                Self::Tokio(_) => left,
-                Self::Boot => left.min(LOOK),
+            let delay = match self {
+                Self::Tokio(_) => remaining,
+                Self::Boot => remaining.min(SUSPEND_POLL_INTERVAL),
             };
-            time::sleep(nap).await;
+            time::sleep(delay).await;
         }
     }
 
-    /// Waits for `future`, but no longer than until `moment`.
-    ///
-    /// A large future is better pinned by the caller: passed by value, it is there twice.
+    /// Awaits `future`, or returns `None` if `deadline` passes first.
     pub(crate) async fn timeout_at<F: Future>(
         self,
-        moment: Timestamp,
+        deadline: Timestamp,
         future: F,
     ) -> Option<F::Output> {
-        let mut future = pin!(future);
-        if moment == Timestamp::NEVER {
-            // No timer at all, so that ten thousand waiters cost nothing while they wait.
+        if deadline == Timestamp::NEVER {
             return Some(future.await);
         }
-        // Boxed, so that who waits without a limit has no room for a timer.
-        let timer = Box::pin(self.sleep_until(moment));
         tokio::select! {
             biased;
-            output = &mut future => Some(output),
-            () = timer => None,
+            output = future => Some(output),
+            () = self.sleep_until(deadline) => None,
         }
     }
 }
 
-/// The time since the Unix epoch.
+/// Returns the time since the Unix epoch.
 pub(crate) fn time_of_day() -> Duration {
     platform::unix_time()
 }
