@@ -36,7 +36,7 @@ pub enum Error {
     ///
     /// Contains the result from each server, in the order of the clients. The call acquired
     /// nothing.
-    #[error("no quorum among {} servers{}", .0.len(), each(.0))]
+    #[error("no quorum among {} servers{}", .0.len(), format_node_results(.0))]
     NoQuorum(Arc<[Answer]>),
     /// A key or lock file contains unexpected data, or the server sent an unexpected reply.
     ///
@@ -98,10 +98,10 @@ pub enum Answer {
     Silent,
 }
 
-/// One line for each answer.
-fn each(answers: &[Answer]) -> String {
+/// Formats each server's result on its own line.
+fn format_node_results(answers: &[Answer]) -> String {
     let numbered = answers.iter().enumerate();
-    let line = |(at, answer): (usize, &Answer)| format!("\n  server {}: {answer}", at + 1);
+    let line = |(index, answer): (usize, &Answer)| format!("\n  server {}: {answer}", index + 1);
     numbered.map(line).collect()
 }
 
@@ -153,9 +153,9 @@ impl Error {
                 | Refusal::ScriptsDisabled(_)
                 | Refusal::Tls(_) => false,
             },
-            // Unless those that never will are too many.
+            // A retry can reach a quorum only if fewer than half of the servers failed permanently.
             Self::NoQuorum(answers) => {
-                let never = |answer: &&Answer| match answer {
+                let is_permanent = |answer: &&Answer| match answer {
                     Answer::Failed(error) => !error.is_retryable(),
                     Answer::Given
                     | Answer::Free
@@ -163,7 +163,7 @@ impl Error {
                     | Answer::Forgetful(_)
                     | Answer::Silent => false,
                 };
-                answers.iter().filter(never).count() * 2 < answers.len()
+                answers.iter().filter(is_permanent).count() * 2 < answers.len()
             }
             Self::Closed(_)
             | Self::Config(_)
@@ -194,7 +194,8 @@ impl Error {
         }
     }
 
-    /// What the last of several tries came to, when an earlier one may have run.
+    /// Marks the error of a retry as having an unknown outcome, because an earlier attempt may have
+    /// been executed.
     pub(crate) fn after_silence(self) -> Self {
         match self {
             Self::Unavailable {
@@ -204,7 +205,7 @@ impl Error {
                 source,
                 outcome_unknown: true,
             },
-            // A refusal that lasts is what the caller has to know first.
+            // A permanent rejection stays unchanged, because the caller must fix that first.
             Self::Refused(_) if self.is_retryable() => Self::Unavailable {
                 message: self.to_string(),
                 source: Some(Arc::new(self)),
@@ -236,14 +237,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_a_silence_the_outcome_is_unknown_unless_a_refusal_lasts() {
+    fn unanswered_attempt_makes_only_transient_errors_unknown() {
         let read_only = Refusal::ReadOnly("demoted".to_owned());
-        for passing in [Error::unavailable("gone"), Error::Refused(read_only)] {
-            assert!(!passing.outcome_is_unknown());
-            let words = passing.to_string();
-            let error = passing.after_silence();
+        for transient in [Error::unavailable("gone"), Error::Refused(read_only)] {
+            assert!(!transient.outcome_is_unknown());
+            let message = transient.to_string();
+            let error = transient.after_silence();
             assert!(error.outcome_is_unknown() && error.is_retryable());
-            assert!(error.to_string().contains(&words), "{error}");
+            assert!(error.to_string().contains(&message), "{error}");
         }
         let auth = Error::Refused(Refusal::Auth("no".to_owned())).after_silence();
         assert!(matches!(auth, Error::Refused(Refusal::Auth(_))));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::driver::{Driver, Thread};
+use super::driver::{Driver, RuntimeThread};
 use super::{
     Counter, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RwLock, Semaphore,
 };
@@ -330,7 +330,7 @@ impl fmt::Debug for Client {
 }
 
 thread_local! {
-    /// Who this thread is, for each client that asked.
+    /// This thread's owner for each client on which `thread_owner` was called.
     static OWNERS: RefCell<Vec<Owner>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -479,9 +479,9 @@ impl ClientBuilder {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn connect(self, url: &str) -> Result<Client> {
-        let thread = Thread::start()?;
+        let thread = RuntimeThread::start()?;
         let client = thread.handle().block_on(self.inner.connect(url))?;
-        let driver = thread.drive(client);
+        let driver = thread.into_driver(client);
         Ok(Client { driver })
     }
 
@@ -500,7 +500,7 @@ impl ClientBuilder {
     #[doc(alias = "diagnose")]
     #[track_caller]
     pub fn examine(self, url: &str) -> Result<Vec<Examined>> {
-        let thread = Thread::start()?;
+        let thread = RuntimeThread::start()?;
         thread.handle().block_on(self.inner.examine(url))
     }
 
@@ -514,13 +514,13 @@ impl ClientBuilder {
     #[must_use]
     #[track_caller]
     pub fn memory(self, memory: &Memory) -> Client {
-        let thread =
-            Thread::start().expect("failed to start the blocking client's background thread");
+        let thread = RuntimeThread::start()
+            .expect("failed to start the blocking client's background thread");
         let client = {
-            let _inside = thread.handle().enter();
+            let _context = thread.handle().enter();
             self.inner.memory(memory)
         };
-        let driver = thread.drive(client);
+        let driver = thread.into_driver(client);
         Client { driver }
     }
 }

@@ -10,54 +10,55 @@ use tokio::sync::{oneshot, watch};
 use crate::client::{Client, CloseReport};
 use crate::error::{Error, Result};
 
-/// What a call says that comes after the end.
+/// The error for calls that start or are still running after shutdown.
 const CLOSED: Error = Error::Closed("`close` was called");
 
-/// A thread with a runtime, before there is a client for it. Dropping it ends the thread.
+/// A runtime thread that has no client yet. Dropping it stops the thread.
 ///
-/// The thread owns the runtime: a runtime that is dropped in asynchronous code panics, and a value
-/// that a user has may be dropped anywhere.
+/// The thread owns the runtime, because dropping a runtime in async code panics and users may drop
+/// their handles anywhere.
 #[derive(Debug)]
-pub(super) struct Thread {
+pub(super) struct RuntimeThread {
     handle: Handle,
-    gate: Arc<Gate>,
-    order: oneshot::Sender<Order>,
+    calls: Arc<ActiveCalls>,
+    close_tx: oneshot::Sender<CloseRequest>,
     report: watch::Receiver<Option<CloseReport>>,
-    joining: JoinHandle<()>,
+    thread: JoinHandle<()>,
 }
 
-/// How the client is to be ended.
+/// Tells the runtime thread to close the client.
 #[derive(Debug)]
-struct Order {
+struct CloseRequest {
     client: Client,
     release: bool,
 }
 
-impl Thread {
+impl RuntimeThread {
     pub(super) fn start() -> Result<Self> {
-        let failed = |cause: std::io::Error| Error::Unavailable {
+        let start_error = |error: std::io::Error| Error::Unavailable {
             message: "failed to start the blocking client's background thread".to_owned(),
-            source: Some(Arc::new(cause)),
+            source: Some(Arc::new(error)),
             outcome_unknown: false,
         };
         let runtime = Builder::new_current_thread()
             .enable_all()
             .thread_name("leasehold-blocking")
             .build()
-            .map_err(failed)?;
-        let (handle, gate) = (runtime.handle().clone(), Arc::new(Gate::new()));
-        let ((order, orders), (tell, report)) = (oneshot::channel(), watch::channel(None));
-        let at_gate = Arc::clone(&gate);
-        let joining = std::thread::Builder::new()
+            .map_err(start_error)?;
+        let (handle, calls) = (runtime.handle().clone(), Arc::new(ActiveCalls::new()));
+        let ((close_tx, close_rx), (report_tx, report)) =
+            (oneshot::channel(), watch::channel(None));
+        let thread_calls = Arc::clone(&calls);
+        let thread = std::thread::Builder::new()
             .name("leasehold".to_owned())
-            .spawn(move || drive(runtime, &at_gate, orders, &tell))
-            .map_err(failed)?;
+            .spawn(move || run(runtime, &thread_calls, close_rx, &report_tx))
+            .map_err(start_error)?;
         Ok(Self {
             handle,
-            gate,
-            order,
+            calls,
+            close_tx,
             report,
-            joining,
+            thread,
         })
     }
 
@@ -65,161 +66,162 @@ impl Thread {
         &self.handle
     }
 
-    /// Runs this client, which was made on the thread's runtime.
-    pub(super) fn drive(self, client: Client) -> Arc<Driver> {
+    /// Attaches `client`, which must have been created on this thread's runtime.
+    pub(super) fn into_driver(self, client: Client) -> Arc<Driver> {
         Arc::new(Driver {
             client,
             handle: self.handle,
-            gate: self.gate,
+            calls: self.calls,
             report: self.report,
-            order: Mutex::new(Some(self.order)),
-            joining: Mutex::new(Some(self.joining)),
+            close_tx: Mutex::new(Some(self.close_tx)),
+            thread: Mutex::new(Some(self.thread)),
         })
     }
 }
 
-/// The whole life of the thread.
-fn drive(
+/// Runs the runtime until the client is closed, then shuts it down and publishes the report.
+fn run(
     runtime: Runtime,
-    gate: &Gate,
-    orders: oneshot::Receiver<Order>,
-    tell: &watch::Sender<Option<CloseReport>>,
+    calls: &ActiveCalls,
+    close_rx: oneshot::Receiver<CloseRequest>,
+    report_tx: &watch::Sender<Option<CloseReport>>,
 ) {
-    // Parked here, it also turns the timers and sockets of calls on other threads.
+    // This `block_on` also drives the timers and sockets of calls on other threads.
     let report = runtime.block_on(async {
-        let Order { client, release } = orders.await.ok()?;
-        Some(match release {
-            true => client.close_and_release().await,
-            false => client.close().await,
+        let CloseRequest { client, release } = close_rx.await.ok()?;
+        Some(if release {
+            client.close_and_release().await
+        } else {
+            client.close().await
         })
     });
-    // A timer that outlives its runtime panics, so every call leaves first.
-    gate.shut();
-    // It waits for no look-up of a name that is still under way.
+    // Polling a timer after its runtime has shut down panics, so wait for all calls to return.
+    calls.shut_down();
+    // Do not wait for a DNS lookup that is still running.
     runtime.shutdown_background();
-    tell.send_replace(report);
+    report_tx.send_replace(report);
 }
 
-/// One blocking client. Dropping it lets the thread close the client, and waits for nothing.
+/// An async client and its runtime thread. Dropping it closes the client without waiting.
 #[derive(Debug)]
 pub(super) struct Driver {
     pub(super) client: Client,
     handle: Handle,
-    gate: Arc<Gate>,
+    calls: Arc<ActiveCalls>,
     report: watch::Receiver<Option<CloseReport>>,
-    order: Mutex<Option<oneshot::Sender<Order>>>,
-    joining: Mutex<Option<JoinHandle<()>>>,
+    close_tx: Mutex<Option<oneshot::Sender<CloseRequest>>>,
+    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Driver {
-    /// Runs a call of the client on this thread.
+    /// Runs `future` on the calling thread.
     #[track_caller]
-    pub(super) fn call<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) fn call<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
         self.handle.block_on(async {
-            let _inside = self.gate.enter()?;
+            let _call = self.calls.enter()?;
             tokio::select! {
                 biased;
-                () = self.gate.shutting() => Err(CLOSED),
-                done = work => done,
+                () = self.calls.wait_for_shutdown() => Err(CLOSED),
+                result = future => result,
             }
         })
     }
 
-    /// Closes the client and waits for its thread; whoever comes second gets the same report.
+    /// Closes the client and joins its thread. Later calls return the same report.
     #[track_caller]
     pub(super) fn close(&self, release: bool) -> CloseReport {
         let mut report = self.report.clone();
-        let told = self.handle.block_on(async {
-            self.end(release);
+        let report = self.handle.block_on(async {
+            self.request_close(release);
             report
                 .wait_for(Option::is_some)
                 .await
                 .ok()
                 .and_then(|report| *report)
         });
-        let joining = lock(&self.joining).take();
-        if let Some(Err(cause)) = joining.map(JoinHandle::join) {
-            std::panic::resume_unwind(cause);
+        let thread = lock(&self.thread).take();
+        if let Some(Err(panic)) = thread.map(JoinHandle::join) {
+            std::panic::resume_unwind(panic);
         }
-        told.expect("the client's background thread exited before it closed the client")
+        report.expect("the client's background thread exited before it closed the client")
     }
 
-    fn end(&self, release: bool) {
-        if let Some(order) = lock(&self.order).take() {
+    fn request_close(&self, release: bool) {
+        if let Some(close_tx) = lock(&self.close_tx).take() {
             let client = self.client.clone();
-            // Fails only after a panic on the thread, which `close` passes on.
-            let _ = order.send(Order { client, release });
+            // Fails only if the thread panicked, which `close` propagates.
+            let _ = close_tx.send(CloseRequest { client, release });
         }
     }
 }
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.end(false);
+        self.request_close(false);
     }
 }
 
-/// Counts the calls that are under way, so that the runtime ends after the last of them.
+/// Counts the calls in progress, so that the runtime outlives them.
 #[derive(Debug)]
-struct Gate {
-    inside: Mutex<Inside>,
-    left: Condvar,
-    shutting: watch::Sender<bool>,
+struct ActiveCalls {
+    state: Mutex<CallState>,
+    call_ended: Condvar,
+    shutdown: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
-    calls: usize,
-    shut: bool,
+struct CallState {
+    count: usize,
+    closed: bool,
 }
 
-/// A call that is under way.
-struct Entered<'a>(&'a Gate);
+/// Counts as an active call until it is dropped.
+struct CallGuard<'a>(&'a ActiveCalls);
 
-impl Gate {
+impl ActiveCalls {
     fn new() -> Self {
         Self {
-            inside: Mutex::default(),
-            left: Condvar::new(),
-            shutting: watch::Sender::new(false),
+            state: Mutex::default(),
+            call_ended: Condvar::new(),
+            shutdown: watch::Sender::new(false),
         }
     }
 
-    fn enter(&self) -> Result<Entered<'_>> {
-        let mut inside = lock(&self.inside);
-        if inside.shut {
+    fn enter(&self) -> Result<CallGuard<'_>> {
+        let mut state = lock(&self.state);
+        if state.closed {
             return Err(CLOSED);
         }
-        inside.calls += 1;
-        Ok(Entered(self))
+        state.count += 1;
+        Ok(CallGuard(self))
     }
 
-    /// Lets nobody in, tells those who are inside to leave, and waits for them.
-    fn shut(&self) {
-        lock(&self.inside).shut = true;
-        self.shutting.send_replace(true);
-        let inside = lock(&self.inside);
-        let _empty = self
-            .left
-            .wait_while(inside, |inside| inside.calls > 0)
+    /// Rejects new calls, cancels the active ones, and waits for them to return.
+    fn shut_down(&self) {
+        lock(&self.state).closed = true;
+        self.shutdown.send_replace(true);
+        let state = lock(&self.state);
+        let _drained = self
+            .call_ended
+            .wait_while(state, |state| state.count > 0)
             .unwrap_or_else(PoisonError::into_inner);
     }
 
-    async fn shutting(&self) {
+    async fn wait_for_shutdown(&self) {
         let _ = self
-            .shutting
+            .shutdown
             .subscribe()
-            .wait_for(|shutting| *shutting)
+            .wait_for(|shutdown| *shutdown)
             .await;
     }
 }
 
-impl Drop for Entered<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        let mut inside = lock(&self.0.inside);
-        inside.calls -= 1;
-        if inside.shut {
-            self.0.left.notify_all();
+        let mut state = lock(&self.0.state);
+        state.count -= 1;
+        if state.closed {
+            self.0.call_ended.notify_all();
         }
     }
 }

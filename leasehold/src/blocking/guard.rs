@@ -45,7 +45,7 @@ pub type WriteGuard = Guard<Writing>;
 #[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct Guard<S: Side> {
-    // Goes before the driver: the last release is queued before the thread is told to end.
+    // Declared before `driver`, so that the release is queued before the client starts to close.
     inner: guard::Guard<S>,
     driver: Arc<Driver>,
 }
@@ -165,13 +165,13 @@ impl<S: Side> Guard<S> {
         self.driver.call(self.inner.extend(lease))
     }
 
-    /// Runs `work`, and gives the lock back. A release without an answer yet is no error.
+    /// Runs `work`, then releases the lock. Fails only if the lock was lost.
     #[track_caller]
-    pub(super) fn over<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        let done = work(self.lease());
+    pub(super) fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        let output = work(self.lease());
         match self.release() {
             Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
+            Ok(()) | Err(_) => Ok(output),
         }
     }
 

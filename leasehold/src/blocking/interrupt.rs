@@ -43,7 +43,7 @@ use crate::error::{Error, Result};
 #[doc(alias = "CancellationToken")]
 #[derive(Clone, Debug, Default)]
 pub struct Interrupt {
-    asked: Arc<watch::Sender<bool>>,
+    flag: Arc<watch::Sender<bool>>,
 }
 
 impl Interrupt {
@@ -58,7 +58,7 @@ impl Interrupt {
     /// This never blocks, and can be called from any thread or from an async context.
     #[doc(alias = "cancel")]
     pub fn interrupt(&self) {
-        self.asked.send_replace(true);
+        self.flag.send_replace(true);
     }
 
     /// Returns `true` if the flag is set.
@@ -66,22 +66,22 @@ impl Interrupt {
     #[doc(alias = "is_cancelled")]
     #[must_use]
     pub fn is_interrupted(&self) -> bool {
-        *self.asked.borrow()
+        *self.flag.borrow()
     }
 
     /// Clears the flag so that later waits are not interrupted, and returns `true` if it was set.
     #[doc(alias = "reset")]
     pub fn clear(&self) -> bool {
-        self.asked.send_replace(false)
+        self.flag.send_replace(false)
     }
 
-    /// Runs `wait` until it is done or interrupted. What is dropped then leaves no hold.
-    pub(super) async fn unless<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut asked = self.asked.subscribe();
+    /// Runs `wait`, or drops it when the flag is set. Waits are cancel safe, so no hold leaks.
+    pub(super) async fn run<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut flag = self.flag.subscribe();
         tokio::select! {
             biased;
-            _ = asked.wait_for(|asked| *asked) => Err(Error::Interrupted),
-            done = wait => done,
+            _ = flag.wait_for(|flag| *flag) => Err(Error::Interrupted),
+            result = wait => result,
         }
     }
 }

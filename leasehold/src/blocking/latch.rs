@@ -151,7 +151,7 @@ impl Latch {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn wait_interruptibly(&self, interrupt: &Interrupt) -> Result<()> {
-        self.driver.call(interrupt.unless(self.inner.wait()))
+        self.driver.call(interrupt.run(self.inner.wait()))
     }
 }
 

@@ -11,8 +11,8 @@ use crate::error::Error;
 use crate::model::lease::LeaseState;
 use crate::store::Clock;
 
-/// How often a thread looks at a lease when its client no longer tells.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval at which a thread checks a lease after its client has closed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A read-only view of a lock's lease; the blocking version of [`Lease`](crate::Lease).
 ///
@@ -78,7 +78,7 @@ impl Lease {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn lost(&self) -> bool {
-        self.ended_within(Duration::MAX);
+        self.wait_for_end(Duration::MAX);
         self.state() == LeaseState::Lost
     }
 
@@ -90,7 +90,7 @@ impl Lease {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn lost_for(&self, wait: Duration) -> bool {
-        self.ended_within(wait);
+        self.wait_for_end(wait);
         self.state() == LeaseState::Lost
     }
 
@@ -104,32 +104,33 @@ impl Lease {
     #[doc(alias = "expires_within")]
     #[track_caller]
     pub fn ends_within(&self, margin: Duration) {
-        let near = async {
+        let expiring = async {
             self.inner.ends_within(margin).await;
             Ok(())
         };
-        if self.driver.call(near).is_err() {
-            self.run_out(|lease| lease.remaining().saturating_sub(margin));
+        if self.driver.call(expiring).is_err() {
+            self.park_until_zero(|lease| lease.remaining().saturating_sub(margin));
         }
     }
 
-    /// Waits until nothing is held any more, for no longer than `wait`.
+    /// Blocks for up to `wait` until the lock is lost or released.
     #[track_caller]
-    fn ended_within(&self, wait: Duration) {
-        let end = Clock::Boot.now().after(wait);
+    fn wait_for_end(&self, wait: Duration) {
+        let deadline = Clock::Boot.now().after(wait);
         let ended = async {
             let ended = self.inner.while_held(pending::<()>());
-            Ok(Clock::Boot.timeout_at(end, ended).await)
+            Ok(Clock::Boot.timeout_at(deadline, ended).await)
         };
         if self.driver.call(ended).is_err() {
-            self.run_out(|lease| lease.remaining().min(end.since(Clock::Boot.now())));
+            self.park_until_zero(|lease| lease.remaining().min(deadline.since(Clock::Boot.now())));
         }
     }
 
-    /// The client is closed, so nobody renews: waits here for the end of the lease.
-    fn run_out(&self, left: impl Fn(&Self) -> Duration) {
-        while self.is_held() && !left(self).is_zero() {
-            thread::park_timeout(left(self).min(LOOK));
+    /// Parks until `remaining` returns zero or the lease ends. Used after the client has closed,
+    /// when there is no runtime to wait on.
+    fn park_until_zero(&self, remaining: impl Fn(&Self) -> Duration) {
+        while self.is_held() && !remaining(self).is_zero() {
+            thread::park_timeout(remaining(self).min(POLL_INTERVAL));
         }
     }
 }

@@ -44,7 +44,7 @@ use crate::model::lease::LeaseState;
 #[derive(Clone)]
 pub struct MultiLock {
     inner: crate::MultiLock,
-    /// Those of all members; the calls run on the first.
+    /// The drivers of all members. Calls run on the first.
     drivers: Vec<Arc<Driver>>,
 }
 
@@ -77,7 +77,7 @@ impl From<FairMutex> for Member {
 }
 
 impl Member {
-    fn apart(self) -> (crate::Member, Arc<Driver>) {
+    fn into_parts(self) -> (crate::Member, Arc<Driver>) {
         use crate::Member::{Read, Write};
         match self {
             Self::Mutex(Mutex { inner, driver }) => (inner.into(), driver),
@@ -97,7 +97,7 @@ impl MultiLock {
     /// Creates a `MultiLock` from existing handles, each of which keeps its settings.
     #[must_use]
     pub fn of(members: impl IntoIterator<Item: Into<Member>>) -> Self {
-        let parts = members.into_iter().map(|member| member.into().apart());
+        let parts = members.into_iter().map(|member| member.into().into_parts());
         let (members, drivers): (Vec<_>, _) = parts.unzip();
         let inner = crate::MultiLock::of(members);
         Self { inner, drivers }
@@ -178,7 +178,7 @@ impl MultiLock {
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MultiGuard> {
-        let guard = self.call(interrupt.unless(self.inner.lock()))?;
+        let guard = self.call(interrupt.run(self.inner.lock()))?;
         Ok(self.guard(guard))
     }
 
@@ -230,7 +230,7 @@ impl MultiLock {
         wait: Duration,
         interrupt: &Interrupt,
     ) -> Result<Option<MultiGuard>> {
-        let guard = self.call(interrupt.unless(self.inner.try_lock_for(wait)))?;
+        let guard = self.call(interrupt.run(self.inner.try_lock_for(wait)))?;
         Ok(guard.map(|guard| self.guard(guard)))
     }
 
@@ -251,10 +251,10 @@ impl MultiLock {
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock()?;
-        let done = work(guard.lease());
+        let output = work(guard.lease());
         match guard.release() {
             Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
+            Ok(()) | Err(_) => Ok(output),
         }
     }
 
@@ -287,7 +287,7 @@ impl fmt::Debug for MultiLock {
 #[must_use = "the locks are released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct MultiGuard {
-    // Goes before the drivers: the last release is queued before a thread is told to end.
+    // Declared before `drivers`, so that the releases are queued before the clients start to close.
     inner: crate::MultiGuard,
     drivers: Vec<Arc<Driver>>,
 }

@@ -212,7 +212,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<MutexGuard> {
-        let guard = self.driver.call(interrupt.unless(self.inner.lock()))?;
+        let guard = self.driver.call(interrupt.run(self.inner.lock()))?;
         Ok(MutexGuard::new(guard, &self.driver))
     }
 
@@ -269,7 +269,7 @@ impl<O: Order> Mutex<O> {
         wait: Duration,
         interrupt: &Interrupt,
     ) -> Result<Option<MutexGuard>> {
-        let wait = interrupt.unless(self.inner.try_lock_for(wait));
+        let wait = interrupt.run(self.inner.try_lock_for(wait));
         let guard = self.driver.call(wait)?;
         Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
     }
@@ -291,7 +291,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "with_lock")]
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.lock()?.over(work)
+        self.lock()?.run_and_release(work)
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.

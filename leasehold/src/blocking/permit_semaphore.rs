@@ -127,7 +127,7 @@ impl PermitSemaphore {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_interruptibly(&self, interrupt: &Interrupt) -> Result<Permit> {
-        let permit = self.driver.call(interrupt.unless(self.inner.acquire()))?;
+        let permit = self.driver.call(interrupt.run(self.inner.acquire()))?;
         Ok(Permit::new(permit, &self.driver))
     }
 
@@ -231,10 +231,10 @@ impl PermitSemaphore {
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let permit = self.acquire()?;
-        let done = work(permit.lease());
+        let output = work(permit.lease());
         match permit.release() {
             Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
+            Ok(()) | Err(_) => Ok(output),
         }
     }
 

@@ -160,7 +160,7 @@ impl RedLock {
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn lock_interruptibly(&self, interrupt: &Interrupt) -> Result<RedLockGuard> {
-        let guard = self.call(interrupt.unless(self.inner.lock()))?;
+        let guard = self.call(interrupt.run(self.inner.lock()))?;
         Ok(self.guard(guard))
     }
 
@@ -211,10 +211,10 @@ impl RedLock {
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock()?;
-        let done = work(guard.lease());
+        let output = work(guard.lease());
         match guard.release() {
             Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
+            Ok(()) | Err(_) => Ok(output),
         }
     }
 
@@ -276,7 +276,7 @@ impl fmt::Debug for RedLock {
 #[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct RedLockGuard {
-    // Goes before the drivers: the last release is queued before a thread is told to end.
+    // Declared before `drivers`, so that the releases are queued before the clients start to close.
     inner: crate::RedLockGuard,
     drivers: Vec<Arc<Driver>>,
 }

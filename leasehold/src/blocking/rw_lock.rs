@@ -153,7 +153,7 @@ impl RwLock {
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn read_interruptibly(&self, interrupt: &Interrupt) -> Result<ReadGuard> {
-        let guard = self.driver.call(interrupt.unless(self.inner.read()))?;
+        let guard = self.driver.call(interrupt.run(self.inner.read()))?;
         Ok(ReadGuard::new(guard, &self.driver))
     }
 
@@ -204,7 +204,7 @@ impl RwLock {
     /// propagates.
     #[track_caller]
     pub fn with_read<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.read()?.over(work)
+        self.read()?.run_and_release(work)
     }
 
     /// Acquires the exclusive write lock, blocking until there is no other reader or writer.
@@ -239,7 +239,7 @@ impl RwLock {
     #[doc(alias = "lockInterruptibly")]
     #[track_caller]
     pub fn write_interruptibly(&self, interrupt: &Interrupt) -> Result<WriteGuard> {
-        let guard = self.driver.call(interrupt.unless(self.inner.write()))?;
+        let guard = self.driver.call(interrupt.run(self.inner.write()))?;
         Ok(WriteGuard::new(guard, &self.driver))
     }
 
@@ -291,7 +291,7 @@ impl RwLock {
     /// propagates.
     #[track_caller]
     pub fn with_write<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        self.write()?.over(work)
+        self.write()?.run_and_release(work)
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.

@@ -292,7 +292,7 @@ impl Semaphore {
     /// Panics if called from an async context.
     #[track_caller]
     pub fn acquire_interruptibly(&self, permits: u32, interrupt: &Interrupt) -> Result<()> {
-        let wait = interrupt.unless(self.inner.acquire_many(permits));
+        let wait = interrupt.run(self.inner.acquire_many(permits));
         self.driver.call(wait)
     }
 }

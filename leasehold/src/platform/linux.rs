@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networked_file_systems_are_known_by_their_magic() {
+    fn detects_network_file_systems_by_magic_number() {
         assert_eq!(network_type(0x6969), Some("NFS"));
         assert_eq!(network_type(-11_317_950), Some("CIFS"));
         assert_eq!(network_type(0x0102_1994), None, "tmpfs");

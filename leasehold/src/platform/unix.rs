@@ -1,4 +1,4 @@
-//! What Linux and macOS have in common.
+//! Code shared by Linux and macOS.
 
 use std::io;
 use std::path::Path;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::net::TcpStream;
 
-/// tokio does not support them on Windows.
+/// Tokio does not support Unix sockets on Windows.
 pub(crate) const HAS_UNIX_SOCKETS: bool = false;
 
 /// The first reading of [`monotonic_time`].
