@@ -3,13 +3,13 @@
 //! Each server gets its own connection, so that servers a client would reject, such as replicas,
 //! can be diagnosed too. A rejected command becomes a finding and does not abort the other checks.
 
-mod following;
-mod keeping;
+mod replication;
+mod storage;
 mod needs;
-mod rights;
-mod sentinels;
+mod acl;
+mod sentinel;
 mod talk;
-mod visit;
+mod probe;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +26,8 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
 use crate::store::url::StoreUrl;
 
-use rights::Trial;
-use visit::{Role, Visit};
+use acl::Trial;
+use probe::{Role, Visit};
 
 /// The severity and impact of a server being unreachable.
 type Missing = (Severity, &'static str);
@@ -91,7 +91,7 @@ impl Examiner {
                 (Way::Listed, None)
             }
             Servers::Watched(group) => {
-                let (about, master) = sentinels::ask(group, self.limit).await?;
+                let (about, master) = sentinel::ask(group, self.limit).await?;
                 round.visit(vec![master], NEEDED).await?;
                 (Way::Told, Some(about))
             }
@@ -230,8 +230,8 @@ impl Round<'_> {
     /// What was found of each.
     fn told(&self, way: Way) -> impl Iterator<Item = Examined> {
         let visits = self.visits.iter().map(move |visit| {
-            let mut findings = keeping::findings(visit);
-            findings.extend(following::findings(visit, &self.visits, way));
+            let mut findings = storage::findings(visit);
+            findings.extend(replication::findings(visit, &self.visits, way));
             findings.extend(visit.access.findings(&visit.trial));
             findings.extend(unseen(visit));
             Examined::new(visit.server.to_string(), visit.what(), findings)

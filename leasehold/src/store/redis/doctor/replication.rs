@@ -1,6 +1,6 @@
 //! Checks roles, replication and clock skew.
 
-use super::visit::{Ahead, Role, Visit};
+use super::probe::{Ahead, Role, Visit};
 use super::{Way, count, set};
 use crate::model::{Finding, Severity, Topic};
 

@@ -1,5 +1,7 @@
 //! The supervisor of the subscriptions: one connection for the channels that are listened to.
 
+mod state;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
-use super::desk::{Desk, Order, Standing};
+use state::{Desk, Order, Standing};
 use super::dial::{Endpoint, RawConnection};
 use super::error;
 use super::reply::text;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::rights::{Access, Trial};
+use super::acl::{Access, Trial};
 use super::talk::{Talk, command};
 use crate::error::Result;
 use crate::store::Clock;
