@@ -4,16 +4,15 @@
 //! carries the announcements. Both are dialled and kept up here. The crate `redis` only encodes,
 //! decodes and matches replies to commands: no command is ever sent twice by itself.
 
+mod address_map;
 mod backoff;
 mod cluster;
 mod connection;
 mod cork;
 mod courier;
-mod desk;
-mod detour;
 mod dial;
+mod doctor;
 mod error;
-mod examine;
 mod master;
 mod node;
 mod origin;
@@ -43,11 +42,12 @@ use crate::op::{Operation, Raw, Script};
 use crate::planted::{Fault, planted};
 use crate::store::url::StoreUrl;
 
+use address_map as detour;
 use connection::Connection;
 use courier::{Parcel, Typed};
 use dial::Endpoint;
+use doctor::Examiner;
 use error::{ErrorClass, Redirect};
-use examine::Examiner;
 use topology::Topology;
 
 pub(crate) use tls::TlsConfig;

@@ -3,13 +3,13 @@
 //! Each server gets its own connection, so that servers a client would reject, such as replicas,
 //! can be diagnosed too. A rejected command becomes a finding and does not abort the other checks.
 
-mod replication;
-mod storage;
-mod needs;
 mod acl;
-mod sentinel;
-mod talk;
+mod needs;
 mod probe;
+mod replication;
+mod sentinel;
+mod storage;
+mod talk;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Checks eviction, persistence and resource limits.
 
-use super::set;
 use super::probe::Visit;
+use super::set;
 use crate::model::{Finding, Severity, Topic};
 
 /// Of what may be used, this many hundredths are nearly all.

@@ -13,13 +13,13 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
-use state::{Desk, Order, Standing};
 use super::dial::{Endpoint, RawConnection};
 use super::error;
 use super::reply::text;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::store::{Clock, EventHandler, observe};
+use state::{Desk, Order, Standing};
 
 /// So many commands are out at a time, so that many channels cost few round trips.
 const ABREAST: usize = 64;
