@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use redis::Value;
 
-use super::needs::{NEEDS, Need, TRIALS, verb};
-use super::talk::{Talk, command};
+use super::probe::{ProbeConnection, command};
 use crate::error::Result;
+use crate::model::hold::RECORDS;
 use crate::model::{Finding, Name, Severity, Topic};
 use crate::op::Operation;
 use crate::op::mutex::Inspect;
@@ -14,160 +14,171 @@ use crate::store::redis::pubsub::Kind;
 use crate::store::redis::reply::text;
 use crate::store::redis::{error, script};
 
-/// Where and how a server is tried.
+/// The parameters for probing one server.
 #[derive(Clone, Debug)]
-pub(super) struct Trial {
-    /// A name that nobody uses.
+pub(super) struct AclProbe {
+    /// An unused lock name.
     pub(super) name: Name,
-    /// All names that the client may use.
-    pub(super) all: Name,
-    /// How releases are announced.
+    /// The pattern that matches every name the client may use.
+    pub(super) wildcard: Name,
+    /// The pub/sub mode of release notifications.
     pub(super) kind: Kind,
-    /// Whether it is one of a cluster.
     pub(super) in_cluster: bool,
-    /// Whether it has no slots there, and so no locks.
-    pub(super) is_idle: bool,
+    /// Whether the server is a cluster node without slots, which stores no locks.
+    pub(super) has_no_slots: bool,
 }
 
-/// What became of it.
+/// The result of probing one server.
 #[derive(Default, Debug)]
 pub(super) struct Access {
     /// `None` if the server rejected `ACL WHOAMI`.
     user: Option<String>,
-    /// What the user may not do, as `ACL SETUSER` takes it.
+    /// The missing ACL rules, in `ACL SETUSER` syntax.
     denied: BTreeSet<String>,
-    /// Commands that the server does not know.
+    /// Commands that the server does not support.
     unknown: BTreeSet<String>,
-    /// Why nothing can be written, in the server's words.
-    pub(super) no_writes: Option<String>,
+    /// The server's error message, if it rejects writes.
+    pub(super) write_error: Option<String>,
 }
 
 impl Access {
-    /// Tries everything that locks need.
-    pub(super) async fn try_all(talk: &mut Talk, trial: &Trial) -> Result<Self> {
-        let key = trial.name.as_str();
-        let user = talk.ask(&command("ACL WHOAMI", key)).await?;
+    /// Probes every command, key and channel in [`REQUIREMENTS`].
+    pub(super) async fn probe(connection: &mut ProbeConnection, probe: &AclProbe) -> Result<Self> {
+        let key = probe.name.as_str();
+        let user = connection.send(&command("ACL WHOAMI", key)).await?;
         let mut access = Self {
             user: Some(text(&user)).filter(|user| !user.is_empty()),
             ..Self::default()
         };
-        // Who may not delete a key must not make one.
-        let deleted = talk.ask(&command("DEL KEY", key)).await?;
-        access.command("del", &deleted);
-        access.place(&format!("~{}", trial.all.as_str()), &deleted);
+        // Check `DEL` first, so that no key is created that cannot be deleted.
+        let deleted = connection.send(&command("DEL KEY", key)).await?;
+        access.record_command("del", &deleted);
+        access.record_pattern(&format!("~{}", probe.wildcard.as_str()), &deleted);
         if access.denied.is_empty() && access.unknown.is_empty() {
-            access.try_commands(talk, trial).await?;
-            access.try_places(talk, trial).await?;
-            access.try_scripts(talk, trial).await?;
+            access.probe_commands(connection, probe).await?;
+            access.probe_patterns(connection, probe).await?;
+            access.probe_scripts(connection, probe).await?;
         }
         Ok(access)
     }
 
-    async fn try_commands(&mut self, talk: &mut Talk, trial: &Trial) -> Result<()> {
-        let key = trial.name.as_str();
-        let mut questions = redis::pipe();
-        for (_, words) in TRIALS {
-            questions.add_command(command(words, key));
+    async fn probe_commands(
+        &mut self,
+        connection: &mut ProbeConnection,
+        probe: &AclProbe,
+    ) -> Result<()> {
+        let key = probe.name.as_str();
+        let mut pipeline = redis::pipe();
+        for (_, template) in PROBE_COMMANDS {
+            pipeline.add_command(command(template, key));
         }
-        questions.add_command(command("DEL KEY", key));
-        let answers = talk.send_pipeline(&questions).await?;
-        for ((right, _), answer) in TRIALS.iter().zip(&answers) {
-            self.command(right, answer);
+        pipeline.add_command(command("DEL KEY", key));
+        let replies = connection.send_pipeline(&pipeline).await?;
+        for ((rule, _), reply) in PROBE_COMMANDS.iter().zip(&replies) {
+            self.record_command(rule, reply);
         }
-        if let Some(Value::ServerError(refused)) = answers.first()
-            && !["NOPERM", "MOVED", "ASK", "ERR"].contains(&refused.code())
+        if let Some(Value::ServerError(error)) = replies.first()
+            && !["NOPERM", "MOVED", "ASK", "ERR"].contains(&error.code())
         {
-            self.no_writes = Some(error::words(refused));
+            self.write_error = Some(error::words(error));
         }
-        let channel = trial.name.mutex_channel();
-        for order in ["subscribe", "unsubscribe"].map(|order| verb(order, trial.kind)) {
-            let answer = talk
-                .ask(&command(&format!("{order} KEY"), &channel))
+        let channel = probe.name.mutex_channel();
+        for name in ["subscribe", "unsubscribe"].map(|name| command_for(name, probe.kind)) {
+            let reply = connection
+                .send(&command(&format!("{name} KEY"), &channel))
                 .await?;
-            self.command(&order, &answer);
+            self.record_command(&name, &reply);
         }
-        if trial.in_cluster {
-            let answer = talk.ask(&command("ASKING", key)).await?;
-            self.command("asking", &answer);
+        if probe.in_cluster {
+            let reply = connection.send(&command("ASKING", key)).await?;
+            self.record_command("asking", &reply);
         }
         Ok(())
     }
 
-    /// Deletes keys that nobody has, and tells channels that nobody listens to.
-    async fn try_places(&mut self, talk: &mut Talk, trial: &Trial) -> Result<()> {
-        let publish = trial.kind.publish();
-        let (mut questions, mut rights) = (redis::pipe(), vec![]);
-        for need in &NEEDS {
-            rights.extend(need.places(&trial.all));
-            for place in need.places(&trial.name) {
-                // Behind a star at the end stands anything.
-                let place = place.replace('*', "0");
-                let words = match place.strip_prefix('&') {
+    /// Probes key and channel patterns by deleting unused keys and publishing to unused channels.
+    async fn probe_patterns(
+        &mut self,
+        connection: &mut ProbeConnection,
+        probe: &AclProbe,
+    ) -> Result<()> {
+        let publish = probe.kind.publish();
+        let (mut pipeline, mut rules) = (redis::pipe(), vec![]);
+        for requirement in &REQUIREMENTS {
+            rules.extend(requirement.patterns(&probe.wildcard));
+            for pattern in requirement.patterns(&probe.name) {
+                // Any suffix matches a trailing wildcard.
+                let pattern = pattern.replace('*', "0");
+                let template = match pattern.strip_prefix('&') {
                     Some(_) => format!("{publish} KEY x"),
                     None => "DEL KEY".to_owned(),
                 };
-                questions.add_command(command(&words, &place[1..]));
+                pipeline.add_command(command(&template, &pattern[1..]));
             }
         }
-        let answers = talk.send_pipeline(&questions).await?;
-        for (right, answer) in rights.iter().zip(&answers) {
-            self.place(right, answer);
-            if right.starts_with('&') {
-                self.command(&publish.to_ascii_lowercase(), answer);
-            }
-        }
-        Ok(())
-    }
-
-    async fn try_scripts(&mut self, talk: &mut Talk, trial: &Trial) -> Result<()> {
-        let name = trial.name.clone();
-        let call = script::call(&Inspect { name }, trial.kind)?;
-        let both = script::load_and_call(Inspect::SCRIPT, &call, false);
-        let answers = talk.send_pipeline(&both).await?;
-        for (right, answer) in ["script|load", "evalsha"].iter().zip(&answers) {
-            // What a script is refused was found already.
-            let word = right.split('|').next().unwrap_or_default();
-            if words(answer).contains(word) {
-                self.command(right, answer);
+        let replies = connection.send_pipeline(&pipeline).await?;
+        for (rule, reply) in rules.iter().zip(&replies) {
+            self.record_pattern(rule, reply);
+            if rule.starts_with('&') {
+                self.record_command(&publish.to_ascii_lowercase(), reply);
             }
         }
         Ok(())
     }
 
-    /// Takes the answer to a command.
-    fn command(&mut self, right: &str, answer: &Value) {
-        let words = words(answer);
+    async fn probe_scripts(
+        &mut self,
+        connection: &mut ProbeConnection,
+        probe: &AclProbe,
+    ) -> Result<()> {
+        let name = probe.name.clone();
+        let call = script::call(&Inspect { name }, probe.kind)?;
+        let pipeline = script::load_and_call(Inspect::SCRIPT, &call, false);
+        let replies = connection.send_pipeline(&pipeline).await?;
+        for (rule, reply) in ["script|load", "evalsha"].iter().zip(&replies) {
+            // Ignore errors from commands inside the script: those were probed separately.
+            let name = rule.split('|').next().unwrap_or_default();
+            if error_message(reply).contains(name) {
+                self.record_command(rule, reply);
+            }
+        }
+        Ok(())
+    }
+
+    /// Records whether `reply` shows that a command is unsupported or denied.
+    fn record_command(&mut self, rule: &str, reply: &Value) {
+        let message = error_message(reply);
         let is_known = !["unknown command", "unknown subcommand", "syntax error"]
             .iter()
-            .any(|said| words.contains(said));
+            .any(|phrase| message.contains(phrase));
         if !is_known {
-            self.unknown.insert(right.to_owned());
-        } else if is_denied(&words) && !words.contains("to access") && !right.contains(' ') {
-            self.denied.insert(format!("+{right}"));
+            self.unknown.insert(rule.to_owned());
+        } else if is_denied(&message) && !message.contains("to access") && !rule.contains(' ') {
+            self.denied.insert(format!("+{rule}"));
         }
     }
 
-    /// Takes the answer to a command on a key or a channel.
-    fn place(&mut self, right: &str, answer: &Value) {
-        let words = words(answer);
-        if is_denied(&words) && words.contains("to access") {
-            self.denied.insert(right.to_owned());
+    /// Records whether `reply` shows that access to a key or channel is denied.
+    fn record_pattern(&mut self, rule: &str, reply: &Value) {
+        let message = error_message(reply);
+        if is_denied(&message) && message.contains("to access") {
+            self.denied.insert(rule.to_owned());
         }
     }
 
-    /// One finding for all that is missing and matters alike.
-    pub(super) fn findings(&self, trial: &Trial) -> Vec<Finding> {
-        let denied = |need: &Need| {
-            let commands = need
-                .commands(trial.kind)
+    /// Returns, per severity, one finding for missing permissions and one for unsupported commands.
+    pub(super) fn findings(&self, probe: &AclProbe) -> Vec<Finding> {
+        let denied = |requirement: &Requirement| {
+            let commands = requirement
+                .commands(probe.kind)
                 .map(|command| format!("+{command}"));
-            let all = commands.chain(need.places(&trial.all));
-            all.filter(|right| self.denied.contains(right)).collect()
+            let all = commands.chain(requirement.patterns(&probe.wildcard));
+            all.filter(|rule| self.denied.contains(rule)).collect()
         };
-        let unknown = |need: &Need| {
-            let commands = need.commands(trial.kind);
+        let unknown = |requirement: &Requirement| {
+            let commands = requirement.commands(probe.kind);
             commands
-                .filter(|word| self.unknown.contains(word))
+                .filter(|name| self.unknown.contains(name))
                 .collect()
         };
         let mut findings = vec![];
@@ -206,29 +217,246 @@ impl Access {
 /// Returns what the requirements of this severity lack, and the impact.
 fn missing(
     severity: Severity,
-    lacks: impl Fn(&Need) -> Vec<String>,
+    lacks: impl Fn(&Requirement) -> Vec<String>,
 ) -> Option<(Vec<String>, String)> {
-    let (mut all, mut what) = (BTreeSet::new(), vec![]);
-    for need in NEEDS.iter().filter(|need| need.severity == severity) {
-        let lacking = lacks(need);
+    let (mut all, mut features) = (BTreeSet::new(), vec![]);
+    for requirement in REQUIREMENTS
+        .iter()
+        .filter(|requirement| requirement.severity == severity)
+    {
+        let lacking = lacks(requirement);
         if !lacking.is_empty() {
             all.extend(lacking);
-            what.push(need.what);
+            features.push(requirement.feature);
         }
     }
     let all: Vec<_> = all.into_iter().collect();
-    let impact = format!("these features fail or degrade: {}", what.join("; "));
+    let impact = format!("these features fail or degrade: {}", features.join("; "));
     (!all.is_empty()).then_some((all, impact))
 }
 
-/// The words of a refusal, in small letters; none for any other answer.
-fn words(answer: &Value) -> String {
-    match answer {
-        Value::ServerError(refused) => error::words(refused).to_ascii_lowercase(),
+/// Returns the lowercase message of an error reply, or an empty string for any other reply.
+fn error_message(reply: &Value) -> String {
+    match reply {
+        Value::ServerError(error) => error::words(error).to_ascii_lowercase(),
         _ => String::new(),
     }
 }
 
-fn is_denied(words: &str) -> bool {
-    words.starts_with("noperm") || words.contains("no permissions")
+fn is_denied(message: &str) -> bool {
+    message.starts_with("noperm") || message.contains("no permissions")
+}
+
+/// The commands, keys and channels that one feature requires.
+struct Requirement {
+    severity: Severity,
+    /// The feature that fails or degrades without them.
+    feature: &'static str,
+    /// Comma-separated command names, in ACL syntax.
+    commands: &'static str,
+    patterns: fn(&Name) -> Vec<String>,
+}
+
+impl Requirement {
+    /// Returns the required commands for the given pub/sub mode.
+    fn commands(&self, kind: Kind) -> impl Iterator<Item = String> {
+        self.commands
+            .split(", ")
+            .map(move |command| command_for(command, kind))
+    }
+
+    /// Returns the ACL patterns (`~key`, `&channel`) required for `name`. A trailing `*` is a
+    /// wildcard.
+    fn patterns(&self, name: &Name) -> Vec<String> {
+        (self.patterns)(name)
+    }
+}
+
+/// Returns the sharded variant of a pub/sub command if `kind` calls for it.
+fn command_for(command: &str, kind: Kind) -> String {
+    let is_pubsub = command.to_ascii_lowercase().ends_with("publish")
+        || command.to_ascii_lowercase().ends_with("subscribe");
+    match kind {
+        Kind::Sharded if is_pubsub => format!("s{command}"),
+        Kind::Sharded | Kind::Global => command.to_owned(),
+    }
+}
+
+const REQUIREMENTS: [Requirement; 12] = [
+    Requirement {
+        severity: Severity::Error,
+        feature: "acquiring, renewing and releasing most kinds of lock",
+        commands: "evalsha, script|load, hdel, hget, hset, exists, pttl, pexpire, del",
+        patterns: |name| vec![format!("~{}", name.as_str())],
+    },
+    Requirement {
+        severity: Severity::Error,
+        feature: "waiting for a held lock",
+        commands: "hlen, hgetall",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "locks in a migrating hash slot",
+        // Only probed in a cluster.
+        commands: "asking",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "release notifications (waiters may wake up to one TTL late)",
+        commands: "publish, subscribe, unsubscribe",
+        patterns: |name| {
+            let channels = [
+                name.mutex_channel(),
+                name.rw_channel(),
+                name.semaphore_channel(),
+                name.latch_channel(),
+                name.plain_channel(),
+            ];
+            channels.map(|channel| format!("&{channel}")).into()
+        },
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "fencing tokens",
+        commands: "incr, get, set, time",
+        patterns: |name| vec![format!("~{}", name.token_key())],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "fair mutexes",
+        commands: "lindex, lrange, rpush, lrem, ltrim, zscore, zcard, zcount, zrangebyscore, zadd, \
+                   zrem, time",
+        patterns: |name| {
+            let keys = [
+                name.line_key(),
+                name.prefixed("redisson_lock_timeout"),
+                name.prefixed("leasehold_waiting"),
+            ];
+            keys.map(|key| format!("~{key}")).into()
+        },
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "read locks",
+        commands: "set",
+        patterns: |name| vec![format!("~{}*", name.read_holds())],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "permit semaphores",
+        commands: "get, set, time, incrby, decrby, zadd, zadd gt, zcard, zcount, zscore, zrem, \
+                   zrangebyscore, zremrangebyrank",
+        patterns: |name| vec![format!("~{}", name.permits_key())],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "the plain key format",
+        commands: "get, getex, set",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Warning,
+        feature: "semaphores, latches and counters",
+        commands: "get, getex, set, incrby",
+        patterns: |name| vec![format!("~{}:*", name.prefixed("leasehold_once"))],
+    },
+    Requirement {
+        severity: Severity::Note,
+        feature: "lock status and listing",
+        commands: "scan, llen, lrange, getrange, hscan, zcard, zcount, zrangebyscore",
+        patterns: |name| vec![format!("~{}", name.line_key())],
+    },
+    Requirement {
+        severity: Severity::Note,
+        feature: "holder details, early detection of a demoted or unresponsive server, and closing \
+               stale connections",
+        commands: "role, ping, time, client|info, client|setname, client|kill",
+        patterns: |_| vec![format!("~{}*", RECORDS)],
+    },
+];
+
+/// The probe for each command. The first one stores a string at the key, so the others either fail
+/// with `WRONGTYPE` or leave no other data behind.
+const PROBE_COMMANDS: [(&str, &str); 37] = [
+    ("set", "SET KEY x PX 5000"),
+    ("hset", "HSET KEY x x"),
+    ("pexpire", "PEXPIRE KEY 5000"),
+    ("hdel", "HDEL KEY x"),
+    ("hget", "HGET KEY x"),
+    ("hlen", "HLEN KEY"),
+    ("hgetall", "HGETALL KEY"),
+    ("hscan", "HSCAN KEY 0"),
+    ("exists", "EXISTS KEY"),
+    ("pttl", "PTTL KEY"),
+    ("get", "GET KEY"),
+    ("getex", "GETEX KEY"),
+    ("getrange", "GETRANGE KEY 0 0"),
+    ("incr", "INCR KEY"),
+    ("incrby", "INCRBY KEY 1"),
+    ("decrby", "DECRBY KEY 1"),
+    ("time", "TIME"),
+    ("llen", "LLEN KEY"),
+    ("lindex", "LINDEX KEY 0"),
+    ("lrange", "LRANGE KEY 0 0"),
+    ("rpush", "RPUSH KEY x"),
+    ("lrem", "LREM KEY 0 x"),
+    ("ltrim", "LTRIM KEY 0 0"),
+    ("zadd", "ZADD KEY 1 x"),
+    ("zadd gt", "ZADD KEY GT 1 x"),
+    ("zscore", "ZSCORE KEY x"),
+    ("zcard", "ZCARD KEY"),
+    ("zcount", "ZCOUNT KEY 0 0"),
+    ("zrangebyscore", "ZRANGEBYSCORE KEY 0 0"),
+    ("zrem", "ZREM KEY x"),
+    ("zremrangebyrank", "ZREMRANGEBYRANK KEY 0 0"),
+    ("scan", "SCAN 0 MATCH KEY COUNT 1"),
+    ("role", "ROLE"),
+    ("ping", "PING"),
+    ("client|info", "CLIENT INFO"),
+    ("client|setname", "CLIENT SETNAME leasehold"),
+    // No client has this ID.
+    ("client|kill", "CLIENT KILL ID 9223372036854775807"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::op::SCRIPTS;
+
+    #[test]
+    fn every_script_command_is_required_and_probed() {
+        let calls = SCRIPTS
+            .iter()
+            .flat_map(|script| script.text.split("call('").skip(1));
+        for command in calls.filter_map(|rest| rest.split('\'').next()) {
+            let is_required = |requirement: &Requirement| {
+                requirement
+                    .commands(Kind::Global)
+                    .any(|known| known == command)
+            };
+            assert!(REQUIREMENTS.iter().any(is_required), "{command}");
+            let is_probed =
+                command == "del" || PROBE_COMMANDS.iter().any(|(known, _)| *known == command);
+            assert!(is_probed, "{command}");
+        }
+    }
+
+    #[test]
+    fn documented_acl_covers_every_required_pattern() {
+        let page = include_str!("../../../manual/operations.md");
+        let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
+        let documented: Vec<_> = line.unwrap().split(' ').collect();
+        let name = Name::new("app:*").unwrap();
+        for requirement in &REQUIREMENTS {
+            for pattern in requirement.patterns(&name) {
+                let covers = |rule: &&str| {
+                    rule.starts_with(['~', '&'])
+                        && pattern.starts_with(rule.trim_end_matches(['*', '}']))
+                };
+                assert!(documented.iter().any(covers), "{pattern}");
+            }
+        }
+    }
 }

@@ -4,12 +4,11 @@
 //! can be diagnosed too. A rejected command becomes a finding and does not abort the other checks.
 
 mod acl;
-mod needs;
+mod format;
 mod probe;
 mod replication;
 mod sentinel;
 mod storage;
-mod talk;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,78 +25,73 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
 use crate::store::url::StoreUrl;
 
-use acl::Trial;
-use probe::{Role, Visit};
+use acl::{Access, AclProbe};
+use format::pluralize;
+use probe::{ProbeConnection, Role, ServerInfo, most_relevant_error};
+use replication::Discovery;
 
 /// The severity and impact of a server being unreachable.
-type Missing = (Severity, &'static str);
+type Impact = (Severity, &'static str);
 
 /// A master, which clients need now.
-const NEEDED: Missing = (Severity::Error, "locks on this master cannot be acquired");
+const CURRENT_MASTER: Impact = (Severity::Error, "locks on this master cannot be acquired");
 /// A server that clients need after a failover.
-const NEXT: Missing = (
+const FAILOVER_CANDIDATE: Impact = (
     Severity::Warning,
     "this client cannot acquire locks while this server is the master",
 );
 /// A replica that is not in the host list, so clients never connect to it.
-const UNNAMED: Missing = (
+const UNLISTED_REPLICA: Impact = (
     Severity::Note,
     "this replica was not checked; it is not in the URL, so the client does not use it",
 );
 
-/// With fewer masters, the others are no majority when one fails.
-const MASTERS: usize = 3;
-/// So many names are tried until one belongs to a server.
-const NAMES: u32 = 1000;
+/// With fewer masters, no majority remains when one fails.
+const MIN_MASTERS: usize = 3;
+/// How many names are generated to find one in a given master's slots.
+const MAX_NAME_ATTEMPTS: u32 = 1000;
 
-/// How clients find the master.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Way {
-    /// It stands in the URL.
-    Listed,
-    /// Others say it.
-    Told,
-}
-
-/// What a URL leads to, to be looked at.
+/// Diagnoses the servers behind a URL.
 #[derive(Clone, Debug)]
 pub(super) struct Examiner {
     servers: Arc<Servers>,
-    limit: Duration,
+    timeout: Duration,
 }
 
 impl Examiner {
     pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
         Ok(Self {
             servers: Arc::new(Servers::new(url, settings)?),
-            limit: settings.response_timeout,
+            timeout: settings.response_timeout,
         })
     }
 
-    /// Looks at every server there is, for a client whose names begin with `prefix`.
+    /// Checks every server, for a client whose lock names start with `prefix`.
     ///
-    /// An error if none can be reached.
+    /// Fails if no server is reachable.
     pub(super) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
-        let mut round = Round {
+        let mut diagnosis = Diagnosis {
             prefix,
-            limit: self.limit,
+            timeout: self.timeout,
             slots: None,
-            visits: vec![],
-            missed: vec![],
+            probed: vec![],
+            failed: vec![],
         };
-        let (way, about) = match &*self.servers {
+        let (discovery, summary) = match &*self.servers {
             Servers::Listed(servers) => {
-                round.visit(servers.clone(), NEXT).await?;
-                (Way::Listed, None)
+                diagnosis
+                    .probe_all(servers.clone(), FAILOVER_CANDIDATE)
+                    .await?;
+                (Discovery::Listed, None)
             }
             Servers::Watched(group) => {
-                let (about, master) = sentinel::ask(group, self.limit).await?;
-                round.visit(vec![master], NEEDED).await?;
-                (Way::Told, Some(about))
+                let (summary, master) = sentinel::check(group, self.timeout).await?;
+                diagnosis.probe_all(vec![master], CURRENT_MASTER).await?;
+                (Discovery::Reported, Some(summary))
             }
             Servers::Cluster(seeds) => {
-                let (slots, kind) = cluster::look(seeds.clone(), self.limit).await?;
-                let about = cluster_itself(&slots, kind);
+                let (slots, kind) = cluster::discover(seeds.clone(), self.timeout).await?;
+                let summary = check_cluster(&slots, kind);
                 let template = seeds
                     .first()
                     .ok_or_else(|| Error::config("the cluster URL has no host"))?;
@@ -111,137 +105,181 @@ impl Examiner {
                         .collect()
                 };
                 let (masters, replicas) = (at(masters)?, at(replicas)?);
-                round.slots = Some((slots, kind));
-                round.visit(masters, NEEDED).await?;
-                round.visit(replicas, NEXT).await?;
-                (Way::Told, Some(about))
+                diagnosis.slots = Some((slots, kind));
+                diagnosis.probe_all(masters, CURRENT_MASTER).await?;
+                diagnosis.probe_all(replicas, FAILOVER_CANDIDATE).await?;
+                (Discovery::Reported, Some(summary))
             }
         };
-        if round.visits.is_empty() && about.is_none() {
-            return Err(worst(round.missed.into_iter().map(|(_, error, _)| error)));
+        if diagnosis.probed.is_empty() && summary.is_none() {
+            return Err(most_relevant_error(
+                diagnosis.failed.into_iter().map(|(_, error, _)| error),
+            ));
         }
-        round.follow(way).await?;
-        Ok(about.into_iter().chain(round.told(way)).collect())
+        diagnosis.probe_replicas(discovery).await?;
+        Ok(summary
+            .into_iter()
+            .chain(diagnosis.reports(discovery))
+            .collect())
     }
 }
 
-/// The error that says most: what does not pass by itself.
-fn worst(errors: impl Iterator<Item = Error>) -> Error {
-    let worst = errors.min_by_key(Error::is_retryable);
-    worst.unwrap_or_else(|| Error::unavailable("found no server to check"))
+/// Everything that was collected from one reachable server.
+struct ProbedServer {
+    info: ServerInfo,
+    probe: AclProbe,
+    access: Access,
 }
 
-/// The servers that were looked at so far.
-struct Round<'a> {
+impl ProbedServer {
+    /// Runs all probes. Writes only one temporary key, and deletes it again.
+    async fn collect(server: &Endpoint, probe: AclProbe, timeout: Duration) -> Result<Self> {
+        let mut connection = ProbeConnection::connect(server, timeout).await?;
+        let info = ServerInfo::collect(&mut connection, server.clone()).await?;
+        let access = Access::probe(&mut connection, &probe).await?;
+        Ok(Self {
+            info,
+            probe,
+            access,
+        })
+    }
+}
+
+/// The results of one run so far.
+struct Diagnosis<'a> {
     prefix: &'a str,
-    limit: Duration,
-    /// In a cluster, who has which slots, and how releases are announced.
+    timeout: Duration,
+    /// The slot map and pub/sub mode, if the servers form a cluster.
     slots: Option<(Slots, Kind)>,
-    visits: Vec<Visit>,
-    missed: Vec<(Endpoint, Error, Missing)>,
+    probed: Vec<ProbedServer>,
+    failed: Vec<(Endpoint, Error, Impact)>,
 }
 
-impl Round<'_> {
-    /// Looks at all of these at a time. They are told in this order.
-    async fn visit(&mut self, servers: Vec<Endpoint>, missing: Missing) -> Result<()> {
-        let mut visits = JoinSet::new();
-        for (number, server) in servers.into_iter().enumerate() {
-            let (trial, limit) = (self.trial(&server)?, self.limit);
-            visits.spawn(async move {
-                let visit = Visit::pay(server.clone(), trial, limit).await;
-                (number, visit.map_err(|error| (server, error)))
+impl Diagnosis<'_> {
+    /// Probes `servers` concurrently, and records the results in the given order.
+    async fn probe_all(&mut self, servers: Vec<Endpoint>, impact: Impact) -> Result<()> {
+        let mut tasks = JoinSet::new();
+        for (index, server) in servers.into_iter().enumerate() {
+            let (probe, timeout) = (self.acl_probe(&server)?, self.timeout);
+            tasks.spawn(async move {
+                let result = ProbedServer::collect(&server, probe, timeout).await;
+                (index, server, result)
             });
         }
-        let mut done = vec![];
-        while let Some(visit) = visits.join_next().await {
-            done.push(visit.map_err(|ended| Error::unavailable(ended.to_string()))?);
+        let mut results = vec![];
+        while let Some(joined) = tasks.join_next().await {
+            results.push(joined.map_err(|error| Error::unavailable(error.to_string()))?);
         }
-        done.sort_by_key(|(number, _)| *number);
-        for (_, visit) in done {
-            match visit {
-                Ok(visit) if !self.knows(&visit) => self.visits.push(visit),
+        results.sort_by_key(|(index, ..)| *index);
+        for (_, server, result) in results {
+            match result {
+                Ok(probed) if !self.is_duplicate(&probed.info) => self.probed.push(probed),
                 Ok(_) => {}
-                Err((server, error)) => self.missed.push((server, error, missing)),
+                Err(error) => self.failed.push((server, error, impact)),
             }
         }
         Ok(())
     }
 
-    /// Whether it is one of those that were looked at, under another name.
-    fn knows(&self, visit: &Visit) -> bool {
-        let id = visit.info("run_id");
-        id.is_some() && self.visits.iter().any(|known| known.info("run_id") == id)
+    fn infos(&self) -> impl Iterator<Item = &ServerInfo> {
+        self.probed.iter().map(|probed| &probed.info)
     }
 
-    /// Looks at the replicas, too: any may take over.
-    async fn follow(&mut self, way: Way) -> Result<()> {
-        let mut more: Vec<Endpoint> = vec![];
-        for master in &self.visits {
+    /// Returns `true` if this server was already probed, possibly at another address.
+    fn is_duplicate(&self, info: &ServerInfo) -> bool {
+        let id = info.field("run_id");
+        id.is_some() && self.infos().any(|known| known.field("run_id") == id)
+    }
+
+    /// Probes the replicas that the masters report, since a failover may promote any of them.
+    async fn probe_replicas(&mut self, discovery: Discovery) -> Result<()> {
+        let mut pending: Vec<Endpoint> = vec![];
+        for master in self.infos() {
             let Role::Master(replicas) = &master.role else {
                 continue;
             };
             for replica in replicas {
                 let replica = master.server.at(replica)?;
-                let visited = self.visits.iter().map(|visit| &visit.server);
-                let mut known = visited.chain(self.missed.iter().map(|(server, ..)| server));
+                let probed = self.infos().map(|info| &info.server);
+                let mut known = probed.chain(self.failed.iter().map(|(server, ..)| server));
                 if !known.any(|known| known.is_at(&replica)) {
-                    more.push(replica);
+                    pending.push(replica);
                 }
             }
         }
-        let missing = if way == Way::Listed { UNNAMED } else { NEXT };
-        self.visit(more, missing).await
+        let impact = if discovery == Discovery::Listed {
+            UNLISTED_REPLICA
+        } else {
+            FAILOVER_CANDIDATE
+        };
+        self.probe_all(pending, impact).await
     }
 
-    /// What is tried at a server, with a name that nobody uses and whose slot it has.
-    fn trial(&self, server: &Endpoint) -> Result<Trial> {
+    /// Builds the ACL probe for `server`, with an unused name in one of its slots.
+    fn acl_probe(&self, server: &Endpoint) -> Result<AclProbe> {
         let id = ClientId::random();
-        let name = |number| {
-            let name = id.hold(number);
+        let name = |index| {
+            let name = id.hold(index);
             Name::new(&format!(
                 "{}leasehold-doctor-{}",
                 self.prefix,
                 name.as_str()
             ))
         };
-        // Where it says that it is, which may be elsewhere than where it is reached.
+        // With an address map, the advertised address differs from the one that is dialled.
         let slots = self.slots.as_ref().map(|(slots, _)| slots);
-        let said = slots.map(|slots| {
+        let advertised = slots.map(|slots| {
             let mut all = slots.servers().into_iter();
-            all.find(|said| server.at(said).is_ok_and(|said| said.is_at(server)))
+            all.find(|advertised| {
+                server
+                    .at(advertised)
+                    .is_ok_and(|advertised| advertised.is_at(server))
+            })
         });
-        let is_here = |name: &Name| {
-            let has = slots.map(|slots| slots.server(slot_of(name.as_str())));
-            has == said
+        let is_local = |name: &Name| {
+            let owner = slots.map(|slots| slots.server(slot_of(name.as_str())));
+            owner == advertised
         };
-        let mut names = (0..NAMES).flat_map(|number| name(number.into()));
-        Ok(Trial {
-            name: match names.find(is_here) {
+        let mut names = (0..MAX_NAME_ATTEMPTS).flat_map(|index| name(index.into()));
+        Ok(AclProbe {
+            name: match names.find(is_local) {
                 Some(name) => name,
                 None => name(0)?,
             },
-            all: Name::new(&format!("{}*", self.prefix))?,
+            wildcard: Name::new(&format!("{}*", self.prefix))?,
             kind: self.slots.as_ref().map_or(Kind::Global, |(_, kind)| *kind),
             in_cluster: self.slots.is_some(),
-            is_idle: said == Some(None),
+            has_no_slots: advertised == Some(None),
         })
     }
 
-    /// What was found of each.
-    fn told(&self, way: Way) -> impl Iterator<Item = Examined> {
-        let visits = self.visits.iter().map(move |visit| {
-            let mut findings = storage::findings(visit);
-            findings.extend(replication::findings(visit, &self.visits, way));
-            findings.extend(visit.access.findings(&visit.trial));
-            findings.extend(unseen(visit));
-            Examined::new(visit.server.to_string(), visit.what(), findings)
-        });
-        let missed = self.missed.iter().map(|(server, error, (severity, why))| {
+    /// Returns one report per server.
+    fn reports(&self, discovery: Discovery) -> impl Iterator<Item = Examined> {
+        let all: Vec<_> = self.infos().collect();
+        let probed = self.probed.iter().map(
+            move |ProbedServer {
+                      info,
+                      probe,
+                      access,
+                  }| {
+                let mut findings = storage::findings(info, access.write_error.as_deref());
+                findings.extend(replication::findings(
+                    info,
+                    &all,
+                    discovery,
+                    probe.has_no_slots,
+                ));
+                findings.extend(access.findings(probe));
+                findings.extend(skipped_checks(info));
+                Examined::new(info.server.to_string(), info.description(), findings)
+            },
+        );
+        let failed = self.failed.iter().map(|(server, error, (severity, why))| {
             let finding = Finding::new(*severity, Topic::Reach, error.to_string(), *why);
             let finding = finding.cured_by(connection_fix(error));
             Examined::new(server.to_string(), "not checked", vec![finding])
         });
-        visits.chain(missed)
+        probed.chain(failed)
     }
 }
 
@@ -262,8 +300,8 @@ fn connection_fix(error: &Error) -> &'static str {
     }
 }
 
-fn unseen(visit: &Visit) -> Option<Finding> {
-    let commands = visit.unseen.join(", ");
+fn skipped_checks(info: &ServerInfo) -> Option<Finding> {
+    let commands = info.rejected_commands.join(", ");
     (!commands.is_empty()).then(|| {
         let seen = format!("the server rejected {commands}");
         let why = "some checks were skipped, so this report may be incomplete";
@@ -274,14 +312,14 @@ fn unseen(visit: &Visit) -> Option<Finding> {
     })
 }
 
-/// What the servers of a cluster are together.
-fn cluster_itself(slots: &Slots, kind: Kind) -> Examined {
+/// Checks the cluster as a whole.
+fn check_cluster(slots: &Slots, kind: Kind) -> Examined {
     let mut findings = vec![];
-    let free = (0..SLOTS)
+    let unassigned = (0..SLOTS)
         .filter(|slot| slots.server(*slot).is_none())
         .count();
-    if free > 0 {
-        let seen = format!("no master is assigned to {free} of {SLOTS} hash slots");
+    if unassigned > 0 {
+        let seen = format!("no master is assigned to {unassigned} of {SLOTS} hash slots");
         let why = "locks in these slots cannot be acquired; with cluster-require-full-coverage \
                    yes, no lock can";
         let finding = Finding::new(Severity::Error, Topic::Slots, seen, why);
@@ -289,8 +327,11 @@ fn cluster_itself(slots: &Slots, kind: Kind) -> Examined {
         findings.push(finding.cured_by(fix));
     }
     let masters = slots.servers().len();
-    if masters < MASTERS {
-        let seen = format!("the cluster has {} with slots", count(masters, "master"));
+    if masters < MIN_MASTERS {
+        let seen = format!(
+            "the cluster has {} with slots",
+            pluralize(masters, "master")
+        );
         let why = "if a master fails, no majority of masters remains to promote a replica";
         let finding = Finding::new(Severity::Warning, Topic::Slots, seen, why);
         findings.push(finding.cured_by("distribute the slots over at least three masters"));
@@ -304,20 +345,8 @@ fn cluster_itself(slots: &Slots, kind: Kind) -> Examined {
     }
     let what = format!(
         "{}, {} with slots",
-        count(slots.known.len(), "node"),
-        count(masters, "master")
+        pluralize(slots.known.len(), "node"),
+        pluralize(masters, "master")
     );
     Examined::new("the cluster".to_owned(), what, findings)
-}
-
-/// Returns the fix that applies `setting` now and keeps it across restarts.
-fn set(setting: &str) -> String {
-    // Not `CONFIG REWRITE`, which fails on a server that was started without a config file.
-    format!("CONFIG SET {setting}, then update redis.conf (managed Redis: use provider settings)")
-}
-
-/// Formats a number with its noun, as in "1 node" or "3 nodes".
-fn count(number: usize, noun: &str) -> String {
-    let suffix = if number == 1 { "" } else { "s" };
-    format!("{number} {noun}{suffix}")
 }

@@ -1,32 +1,46 @@
 //! Checks roles, replication and clock skew.
 
-use super::probe::{Ahead, Role, Visit};
-use super::{Way, count, set};
+use super::format::{config_set_fix, pluralize};
+use super::probe::{ClockOffset, Role, ServerInfo};
 use crate::model::{Finding, Severity, Topic};
 
-/// A replica that said nothing for so many seconds does not follow.
-const SILENT: u64 = 10;
-/// Clocks may differ by so many milliseconds.
-const CLOCKS: i64 = 500;
+/// The lag at which a replica counts as out of sync.
+const MAX_LAG_SECS: u64 = 10;
+/// The largest clock skew that is not reported.
+const MAX_SKEW_MILLIS: i64 = 500;
 
-pub(super) fn findings(visit: &Visit, others: &[Visit], way: Way) -> Vec<Finding> {
-    let mut findings = match &visit.role {
-        Role::Master(replicas) => of_master(visit, replicas.len(), way),
-        Role::Replica(_) => of_replica(visit),
+/// How clients find the master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Discovery {
+    /// The URL lists it.
+    Listed,
+    /// Sentinels or cluster nodes report it.
+    Reported,
+}
+
+pub(super) fn findings(
+    server: &ServerInfo,
+    all: &[&ServerInfo],
+    discovery: Discovery,
+    has_no_slots: bool,
+) -> Vec<Finding> {
+    let mut findings = match &server.role {
+        Role::Master(replicas) => check_master(server, replicas.len(), discovery, has_no_slots),
+        Role::Replica(_) => check_replica(server),
     };
-    findings.extend(role(visit, others, way));
-    findings.extend(clock(visit, others));
+    findings.extend(check_role(server, all, discovery));
+    findings.extend(check_clock(server, all));
     findings
 }
 
-/// Whether clients find a master by the URL, and one only.
-fn role(visit: &Visit, others: &[Visit], way: Way) -> Option<Finding> {
-    let error = |seen: &str, why: &str, cure: String| {
-        Some(Finding::new(Severity::Error, Topic::Role, seen, why).cured_by(cure))
+/// Checks that the URL leads clients to exactly one master.
+fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) -> Option<Finding> {
+    let error = |seen: &str, why: &str, fix: String| {
+        Some(Finding::new(Severity::Error, Topic::Role, seen, why).cured_by(fix))
     };
-    let masters = others.iter().filter(|other| other.is_master()).count();
-    if way != Way::Listed {
-        return match &visit.role {
+    let masters = all.iter().filter(|other| other.is_master()).count();
+    if discovery != Discovery::Listed {
+        return match &server.role {
             Role::Replica(_) if masters == 0 => error(
                 "the server is a replica, and no master was found",
                 "no lock can be acquired",
@@ -35,16 +49,18 @@ fn role(visit: &Visit, others: &[Visit], way: Way) -> Option<Finding> {
             _ => None,
         };
     }
-    if visit.info("cluster_enabled") == Some("1") {
+    if server.field("cluster_enabled") == Some("1") {
         return error(
             "the server is a cluster node, but the URL is for a standalone server",
             "locks whose hash slots are on other nodes cannot be acquired",
             "use a redis-cluster:// URL, or rediss-cluster:// for TLS".to_owned(),
         );
     }
-    match &visit.role {
-        Role::Replica(of) if masters == 0 => {
-            let master = of.as_ref().map(|of| format!("{}:{}", of.host, of.port));
+    match &server.role {
+        Role::Replica(master) if masters == 0 => {
+            let master = master
+                .as_ref()
+                .map(|master| format!("{}:{}", master.host, master.port));
             let master = master.unwrap_or_else(|| "a master".to_owned());
             error(
                 &format!("the server is a replica of {master}"),
@@ -64,9 +80,14 @@ fn role(visit: &Visit, others: &[Visit], way: Way) -> Option<Finding> {
     }
 }
 
-fn of_master(visit: &Visit, replicas: usize, way: Way) -> Vec<Finding> {
+fn check_master(
+    server: &ServerInfo,
+    replicas: usize,
+    discovery: Discovery,
+    has_no_slots: bool,
+) -> Vec<Finding> {
     if replicas == 0 {
-        if way == Way::Listed || visit.trial.is_idle {
+        if discovery == Discovery::Listed || has_no_slots {
             return vec![];
         }
         let seen = "the master has no connected replica";
@@ -75,13 +96,15 @@ fn of_master(visit: &Visit, replicas: usize, way: Way) -> Vec<Finding> {
         let fix = "add a replica by running REPLICAOF or CLUSTER REPLICATE on another server";
         return vec![finding.cured_by(fix)];
     }
-    let least = visit.setting("min-replicas-to-write");
-    let connected = count(replicas, "replica");
-    let seen = match least {
-        Some(least) => format!("the master has {connected}, and min-replicas-to-write is {least}"),
+    let min_replicas = server.setting("min-replicas-to-write");
+    let connected = pluralize(replicas, "replica");
+    let seen = match min_replicas {
+        Some(min_replicas) => {
+            format!("the master has {connected}, and min-replicas-to-write is {min_replicas}")
+        }
         None => format!("the master has {connected}"),
     };
-    let finding = match least {
+    let finding = match min_replicas {
         Some("0") => Finding::new(
             Severity::Warning,
             Topic::Failover,
@@ -89,7 +112,7 @@ fn of_master(visit: &Visit, replicas: usize, way: Way) -> Vec<Finding> {
             "a master that is partitioned from its replicas keeps granting locks while a promoted \
              replica grants the same ones; a failover also loses locks not yet replicated",
         )
-        .cured_by(set("min-replicas-to-write 1")),
+        .cured_by(config_set_fix("min-replicas-to-write 1")),
         _ => Finding::new(
             Severity::Note,
             Topic::Failover,
@@ -103,18 +126,20 @@ fn of_master(visit: &Visit, replicas: usize, way: Way) -> Vec<Finding> {
         )),
     };
     let mut findings = vec![finding];
-    findings.extend((0..replicas).filter_map(|number| lag(visit.info(&format!("slave{number}"))?)));
+    findings.extend(
+        (0..replicas).filter_map(|index| check_lag(server.field(&format!("slave{index}"))?)),
+    );
     findings
 }
 
-/// What a master says of a replica: `ip=…,port=…,state=online,offset=…,lag=0`.
-fn lag(line: &str) -> Option<Finding> {
+/// Checks a replica's entry in its master's `INFO`: `ip=…,port=…,state=online,offset=…,lag=0`.
+fn check_lag(line: &str) -> Option<Finding> {
     let field = |name: &str| {
         let mut fields = line.split(',').filter_map(|field| field.split_once('='));
         fields.find(|(key, _)| *key == name).map(|(_, value)| value)
     };
     let (state, lag) = (field("state")?, field("lag")?.parse::<u64>().ok()?);
-    if state == "online" && lag < SILENT {
+    if state == "online" && lag < MAX_LAG_SECS {
         return None;
     }
     let (host, port) = (field("ip")?, field("port")?);
@@ -122,11 +147,11 @@ fn lag(line: &str) -> Option<Finding> {
     Some(stale_replica(seen))
 }
 
-fn of_replica(visit: &Visit) -> Vec<Finding> {
-    if visit.info("master_link_status") != Some("down") {
+fn check_replica(server: &ServerInfo) -> Vec<Finding> {
+    if server.field("master_link_status") != Some("down") {
         return vec![];
     }
-    let since = visit.info("master_link_down_since_seconds");
+    let since = server.field("master_link_down_since_seconds");
     let seen = match since.filter(|since| !since.starts_with('-')) {
         Some(since) => format!("the replica has been disconnected from its master for {since}s"),
         None => "the replica is not connected to its master".to_owned(),
@@ -141,35 +166,35 @@ fn stale_replica(seen: String) -> Finding {
     )
 }
 
-/// How far the clock is from this machine's; that of a replica also from its master's.
-fn clock(visit: &Visit, others: &[Visit]) -> Option<Finding> {
-    let ours = visit.clock?;
-    let here = Ahead {
+/// Compares the server's clock with the local clock, and a replica's also with its master's.
+fn check_clock(server: &ServerInfo, all: &[&ServerInfo]) -> Option<Finding> {
+    let offset = server.clock?;
+    let local = ClockOffset {
         millis: 0,
         error: 0,
     };
-    let mut master = others.iter().filter(|other| {
-        let (id, its) = (visit.info("master_replid"), other.info("master_replid"));
-        !visit.is_master() && other.is_master() && id == its
+    let mut master = all.iter().filter(|other| {
+        let (id, other_id) = (server.field("master_replid"), other.field("master_replid"));
+        !server.is_master() && other.is_master() && id == other_id
     });
     let master = master.next().and_then(|master| master.clock);
-    let from = [
-        (here, "this machine's"),
-        (master.unwrap_or(ours), "its master's"),
+    let references = [
+        (local, "this machine's"),
+        (master.unwrap_or(offset), "its master's"),
     ];
-    let differs = from.iter().filter_map(|(other, whose)| {
-        let apart = ours.millis.saturating_sub(other.millis);
-        let is_far = apart.abs() > CLOCKS + ours.error + other.error;
-        let way = if apart > 0 { "ahead of" } else { "behind" };
-        let seconds = apart.abs() / 1000;
-        let tenths = apart.abs() % 1000 / 100;
-        is_far.then(|| format!("{seconds}.{tenths}s {way} {whose}"))
+    let skews = references.iter().filter_map(|(other, label)| {
+        let skew = offset.millis.saturating_sub(other.millis);
+        let is_skewed = skew.abs() > MAX_SKEW_MILLIS + offset.error + other.error;
+        let direction = if skew > 0 { "ahead of" } else { "behind" };
+        let seconds = skew.abs() / 1000;
+        let tenths = skew.abs() % 1000 / 100;
+        is_skewed.then(|| format!("{seconds}.{tenths}s {direction} {label}"))
     });
-    let differs: Vec<_> = differs.collect();
-    if differs.is_empty() {
+    let skews: Vec<_> = skews.collect();
+    if skews.is_empty() {
         return None;
     }
-    let seen = format!("the server's clock is {}", differs.join(" and "));
+    let seen = format!("the server's clock is {}", skews.join(" and "));
     let why = "after a failover, locks expire early or late by the skew between master and \
                replica; fencing tokens may decrease after data loss; and Redisson clients use \
                their own clocks for fair locks and permits";
@@ -182,12 +207,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_is_silent_or_not_there_yet_is_told() {
+    fn reports_a_lagging_or_syncing_replica() {
         let line = |state, lag| format!("ip=::1,port=7,state={state},offset=1,lag={lag}");
-        assert_eq!(lag(&line("online", 1)), None);
-        for late in [line("online", 11), line("wait_bgsave", 0)] {
-            let found = lag(&late).expect("it is late");
-            assert!(found.seen.contains("::1:7"), "{found:?}");
+        assert_eq!(check_lag(&line("online", 1)), None);
+        for entry in [line("online", 11), line("wait_bgsave", 0)] {
+            let finding = check_lag(&entry).expect("the replica is out of sync");
+            assert!(finding.seen.contains("::1:7"), "{finding:?}");
         }
     }
 }

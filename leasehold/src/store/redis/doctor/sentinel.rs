@@ -5,53 +5,56 @@ use std::time::Duration;
 use redis::Value;
 use tokio::task::JoinSet;
 
-use super::talk::{Talk, command};
-use super::worst;
+use super::probe::{ProbeConnection, command, most_relevant_error};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::redis::dial::{Address, Endpoint};
 use crate::store::redis::error;
-use crate::store::redis::reply::{pairs, text};
-use crate::store::redis::sentinel::Group;
+use crate::store::redis::reply::pairs;
+use crate::store::redis::sentinel::{Group, parse_address};
 
-/// With fewer, the failure of one machine may leave no majority.
-const ENOUGH: u64 = 3;
+/// With fewer sentinels, one host failure may leave no majority.
+const MIN_SENTINELS: u64 = 3;
 
-/// What one sentinel says.
-struct Said {
+/// One sentinel's view of the master.
+struct SentinelReport {
     sentinel: String,
     master: Address,
     epoch: u64,
-    /// How many there are, as far as it knows.
+    /// The number of sentinels that it knows, including itself.
     known: u64,
-    /// Why no failover would be decided.
-    no_quorum: Option<String>,
+    /// The error from `SENTINEL CKQUORUM`, if a failover cannot be authorized.
+    quorum_error: Option<String>,
 }
 
-/// Asks all sentinels. What was found, and the master by the newest configuration.
-pub(super) async fn ask(group: &Group, limit: Duration) -> Result<(Examined, Endpoint)> {
-    let mut asking = JoinSet::new();
+/// Queries all sentinels. Returns the report, and the master with the highest configuration epoch.
+pub(super) async fn check(group: &Group, timeout: Duration) -> Result<(Examined, Endpoint)> {
+    let mut tasks = JoinSet::new();
     for logins in group.sentinels.clone() {
         let service = group.service.clone();
-        asking.spawn(async move {
+        tasks.spawn(async move {
             let name = logins.first().map(Endpoint::to_string).unwrap_or_default();
-            (name, ask_one(logins, &service, limit).await)
+            (name, connect_and_query(logins, &service, timeout).await)
         });
     }
-    let (mut said, mut failed) = (vec![], vec![]);
-    while let Some(answer) = asking.join_next().await {
-        match answer {
-            Ok((_, Ok(answer))) => said.push(answer),
+    let (mut reports, mut failed) = (vec![], vec![]);
+    while let Some(reply) = tasks.join_next().await {
+        match reply {
+            Ok((_, Ok(reply))) => reports.push(reply),
             Ok((name, Err(error))) => failed.push((name, error)),
-            Err(ended) => failed.push((String::new(), Error::unavailable(ended.to_string()))),
+            Err(join_error) => {
+                failed.push((String::new(), Error::unavailable(join_error.to_string())));
+            }
         }
     }
-    said.sort_by_key(|said| std::cmp::Reverse(said.epoch));
-    let Some(newest) = said.first() else {
-        return Err(worst(failed.into_iter().map(|(_, error)| error)));
+    reports.sort_by_key(|report| std::cmp::Reverse(report.epoch));
+    let Some(newest) = reports.first() else {
+        return Err(most_relevant_error(
+            failed.into_iter().map(|(_, error)| error),
+        ));
     };
     let master = group.server.at(&newest.master)?;
-    let mut findings = findings(&said, group.sentinels.len());
+    let mut findings = findings(&reports, group.sentinels.len());
     findings.extend(failed.iter().map(|(name, error)| {
         let seen = format!("cannot query sentinel {name}: {error}");
         let why = "fewer sentinels remain to report the master and authorize a failover";
@@ -61,85 +64,98 @@ pub(super) async fn ask(group: &Group, limit: Duration) -> Result<(Examined, End
         )
     }));
     let name = format!("the sentinels of {}", group.service);
-    let what = format!("{} of {} replied", said.len(), group.sentinels.len());
+    let what = format!("{} of {} replied", reports.len(), group.sentinels.len());
     Ok((Examined::new(name, what, findings), master))
 }
 
-async fn ask_one(logins: Vec<Endpoint>, service: &str, limit: Duration) -> Result<Said> {
-    let mut last = Error::config("the URL lists no sentinel");
+async fn connect_and_query(
+    logins: Vec<Endpoint>,
+    service: &str,
+    timeout: Duration,
+) -> Result<SentinelReport> {
+    let mut last_error = Error::config("the URL lists no sentinel");
     for sentinel in logins {
-        // Many have the servers' password, and many none.
-        match Talk::begin(&sentinel, limit).await {
-            Ok(mut talk) => return hear(&mut talk, sentinel.to_string(), service).await,
-            Err(error @ Error::Refused(Refusal::Auth(_))) => last = error,
+        // A sentinel may require the servers' password or none, so try each login.
+        match ProbeConnection::connect(&sentinel, timeout).await {
+            Ok(mut connection) => {
+                return query(&mut connection, sentinel.to_string(), service).await;
+            }
+            Err(error @ Error::Refused(Refusal::Auth(_))) => last_error = error,
             Err(other) => return Err(other),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
-async fn hear(talk: &mut Talk, sentinel: String, service: &str) -> Result<Said> {
-    let mut questions = redis::pipe();
-    for question in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
-        questions.add_command(command(&format!("SENTINEL {question} KEY"), service));
+async fn query(
+    connection: &mut ProbeConnection,
+    sentinel: String,
+    service: &str,
+) -> Result<SentinelReport> {
+    let mut pipeline = redis::pipe();
+    for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
+        pipeline.add_command(command(&format!("SENTINEL {subcommand} KEY"), service));
     }
-    let answers = talk.send_pipeline(&questions).await?;
-    let [state, place, quorum] = answers.as_slice() else {
+    let replies = connection.send_pipeline(&pipeline).await?;
+    let [state, master, quorum] = replies.as_slice() else {
         return Err(Error::protocol(format!(
             "sentinel {sentinel} sent {} replies to 3 commands",
-            answers.len()
+            replies.len()
         )));
     };
-    if let Value::ServerError(refused) = state {
-        let words = error::words(refused);
-        return Err(match words.contains("No such master") {
-            true => Error::config(format!(
+    if let Value::ServerError(error) = state {
+        let message = error::words(error);
+        if message.contains("No such master") {
+            return Err(Error::config(format!(
                 "sentinel {sentinel} monitors no master named {service:?}; check the master name \
                  in the URL"
-            )),
-            false => error::classify(refused, "").error,
-        });
+            )));
+        }
+        return Err(error::classify(error, "").error);
     }
     let state = pairs(state);
     let number = |name: &str| state.get(name).and_then(|value| value.parse::<u64>().ok());
-    let no_quorum = match quorum {
-        Value::ServerError(refused) if refused.code() == "NOQUORUM" => Some(error::words(refused)),
+    let quorum_error = match quorum {
+        Value::ServerError(error) if error.code() == "NOQUORUM" => Some(error::words(error)),
         _ => None,
     };
-    Ok(Said {
+    Ok(SentinelReport {
         sentinel,
-        master: address(place)?,
+        master: parse_master_address(master)?,
         epoch: number("config-epoch").unwrap_or(0),
         known: number("num-other-sentinels").unwrap_or(0) + 1,
-        no_quorum,
+        quorum_error,
     })
 }
 
-fn findings(said: &[Said], named: usize) -> Vec<Finding> {
+fn findings(reports: &[SentinelReport], listed: usize) -> Vec<Finding> {
     let mut findings = vec![];
-    let mut add = |severity, seen: String, why: &str, cure: &str| {
+    let mut add = |severity, seen: String, why: &str, fix: &str| {
         let finding = Finding::new(severity, Topic::Sentinels, seen, why);
-        findings.push(finding.cured_by(cure));
+        findings.push(finding.cured_by(fix));
     };
-    if said.iter().any(|one| one.master != said[0].master) {
-        let place = |one: &Said| {
-            let Address { host, port } = &one.master;
-            format!("{} reports {host}:{port}", one.sentinel)
+    if reports
+        .iter()
+        .any(|report| report.master != reports[0].master)
+    {
+        let master = |report: &SentinelReport| {
+            let Address { host, port } = &report.master;
+            format!("{} reports {host}:{port}", report.sentinel)
         };
-        let places: Vec<_> = said.iter().map(place).collect();
+        let masters: Vec<_> = reports.iter().map(master).collect();
         add(
             Severity::Error,
             format!(
                 "the sentinels disagree on the master: {}",
-                places.join(", ")
+                masters.join(", ")
             ),
             "clients may acquire the same lock on different masters",
             "check again in a minute; if they still disagree, run SENTINEL RESET on the sentinels \
              that report the old master",
         );
     }
-    let known = said.iter().map(|one| one.known).max().unwrap_or(0);
-    if known < ENOUGH {
+    let known = reports.iter().map(|report| report.known).max().unwrap_or(0);
+    if known < MIN_SENTINELS {
         add(
             Severity::Warning,
             format!("the number of sentinels monitoring the master is {known}"),
@@ -147,16 +163,19 @@ fn findings(said: &[Said], named: usize) -> Vec<Finding> {
             "run at least three sentinels on separate hosts",
         );
     }
-    if let Some(words) = said.iter().find_map(|one| one.no_quorum.as_ref()) {
+    if let Some(message) = reports
+        .iter()
+        .find_map(|report| report.quorum_error.as_ref())
+    {
         add(
             Severity::Warning,
-            format!("SENTINEL CKQUORUM failed: {words}"),
+            format!("SENTINEL CKQUORUM failed: {message}"),
             "failover is impossible, so locks are unavailable whenever the master is down",
             "start the missing sentinels; if a majority is already running, lower the quorum with \
              SENTINEL SET",
         );
     }
-    if named == 1 && known > 1 {
+    if listed == 1 && known > 1 {
         add(
             Severity::Note,
             format!("the URL lists only 1 of {known} sentinels"),
@@ -167,15 +186,8 @@ fn findings(said: &[Said], named: usize) -> Vec<Finding> {
     findings
 }
 
-fn address(reply: &Value) -> Result<Address> {
-    if let Value::Array(items) = reply
-        && let [host, port] = items.as_slice()
-        && let Ok(port) = text(port).parse()
-    {
-        let host = text(host);
-        return Ok(Address { host, port });
-    }
-    Err(Error::protocol(
-        "SENTINEL GET-MASTER-ADDR-BY-NAME did not return a host and port",
-    ))
+fn parse_master_address(reply: &Value) -> Result<Address> {
+    parse_address(reply).map_err(|_| {
+        Error::protocol("SENTINEL GET-MASTER-ADDR-BY-NAME did not return a host and port")
+    })
 }

@@ -1,57 +1,56 @@
 //! Checks eviction, persistence and resource limits.
 
-use super::probe::Visit;
-use super::set;
+use super::format::config_set_fix;
+use super::probe::ServerInfo;
 use crate::model::{Finding, Severity, Topic};
 
-/// Of what may be used, this many hundredths are nearly all.
-const NEARLY: u64 = 90;
+/// The usage, as a percentage of a limit, at which a warning is reported.
+const WARNING_PERCENT: u64 = 90;
 
-pub(super) fn findings(visit: &Visit) -> Vec<Finding> {
+pub(super) fn findings(server: &ServerInfo, write_error: Option<&str>) -> Vec<Finding> {
     let all = [
-        writes(visit),
-        eviction(visit),
-        memory(visit),
-        persistence(visit),
-        connections(visit),
+        writes(server, write_error),
+        eviction(server),
+        memory(server),
+        persistence(server),
+        connections(server),
     ];
     all.into_iter().flatten().collect()
 }
 
-fn writes(visit: &Visit) -> Option<Finding> {
-    let words = visit.access.no_writes.as_ref();
-    let words = words.filter(|_| visit.is_master())?;
+fn writes(server: &ServerInfo, write_error: Option<&str>) -> Option<Finding> {
+    let message = write_error.filter(|_| server.is_master())?;
     let finding = Finding::new(
         Severity::Error,
         Topic::Writes,
-        format!("the server rejects writes: {words}"),
+        format!("the server rejects writes: {message}"),
         "no lock can be acquired",
     );
-    let cure = match words.split(' ').next() {
+    let fix = match message.split(' ').next() {
         Some("OOM") => "raise maxmemory, or delete unused keys",
         Some("MISCONF") => "fix the disk error reported in the server's log",
         Some("NOREPLICAS") => "reconnect the replicas, or lower min-replicas-to-write",
         _ => "check the server's log for the cause",
     };
-    Some(finding.cured_by(cure))
+    Some(finding.cured_by(fix))
 }
 
-/// The limit of the memory in bytes, if there is one.
-fn limit(visit: &Visit) -> Option<u64> {
-    let limit = visit
+/// Returns `maxmemory` in bytes, or `None` if it is unlimited or unknown.
+fn max_memory(server: &ServerInfo) -> Option<u64> {
+    let limit = server
         .setting("maxmemory")
         .and_then(|limit| limit.parse().ok());
-    let limit = limit.or_else(|| visit.count("maxmemory"));
+    let limit = limit.or_else(|| server.number("maxmemory"));
     limit.filter(|&limit| limit > 0)
 }
 
-fn eviction(visit: &Visit) -> Option<Finding> {
-    let policy = visit.setting("maxmemory-policy");
-    let policy = policy.or_else(|| visit.info("maxmemory_policy"))?;
+fn eviction(server: &ServerInfo) -> Option<Finding> {
+    let policy = server.setting("maxmemory-policy");
+    let policy = policy.or_else(|| server.field("maxmemory_policy"))?;
     if policy == "noeviction" {
         return None;
     }
-    let (severity, seen) = match limit(visit) {
+    let (severity, seen) = match max_memory(server) {
         Some(limit) => (
             Severity::Error,
             format!("maxmemory-policy is {policy}, and maxmemory is {limit} bytes"),
@@ -63,15 +62,15 @@ fn eviction(visit: &Visit) -> Option<Finding> {
     };
     let why = "at maxmemory, the server can evict a held lock and grant it to a second client";
     let finding = Finding::new(severity, Topic::Eviction, seen, why);
-    Some(finding.cured_by(set("maxmemory-policy noeviction")))
+    Some(finding.cured_by(config_set_fix("maxmemory-policy noeviction")))
 }
 
-fn memory(visit: &Visit) -> Option<Finding> {
-    let limit = limit(visit)?;
-    // What is kept for replicas and files is not held against the limit.
-    let spared = visit.count("mem_not_counted_for_evict").unwrap_or(0);
-    let used = visit.count("used_memory")?.saturating_sub(spared);
-    if used < limit / 100 * NEARLY {
+fn memory(server: &ServerInfo) -> Option<Finding> {
+    let limit = max_memory(server)?;
+    // Replication and AOF buffers do not count toward `maxmemory`.
+    let excluded = server.number("mem_not_counted_for_evict").unwrap_or(0);
+    let used = server.number("used_memory")?.saturating_sub(excluded);
+    if used < limit / 100 * WARNING_PERCENT {
         return None;
     }
     let seen = format!("the server uses {used} bytes, and maxmemory is {limit} bytes");
@@ -80,23 +79,23 @@ fn memory(visit: &Visit) -> Option<Finding> {
     Some(finding.cured_by("raise maxmemory, or delete unused keys"))
 }
 
-fn persistence(visit: &Visit) -> Option<Finding> {
-    let on = visit.info("aof_enabled")? == "1";
-    let sync = visit.setting("appendfsync");
-    let always = set("appendfsync always");
-    let (severity, seen, forgets, cure) = match (on, sync, visit.setting("save")) {
+fn persistence(server: &ServerInfo) -> Option<Finding> {
+    let aof_enabled = server.field("aof_enabled")? == "1";
+    let sync = server.setting("appendfsync");
+    let fsync_fix = config_set_fix("appendfsync always");
+    let (severity, seen, why, fix) = match (aof_enabled, sync, server.setting("save")) {
         (true, None | Some("always"), _) => return None,
         (true, Some("everysec"), _) => (
             Severity::Note,
             "appendfsync is everysec",
             "a power failure can lose the locks acquired in the last two seconds",
-            always,
+            fsync_fix,
         ),
         (true, Some(_), _) => (
             Severity::Warning,
             "appendfsync is no",
             "a power failure can lose the locks acquired in the last 30 seconds or so",
-            always,
+            fsync_fix,
         ),
         (false, _, save) => (
             Severity::Warning,
@@ -106,22 +105,22 @@ fn persistence(visit: &Visit) -> Option<Finding> {
                 None => "the append-only file is disabled (appendonly is no)",
             },
             "a restart can lose held locks, which the server then grants to other clients",
-            set("appendonly yes, CONFIG SET appendfsync always"),
+            config_set_fix("appendonly yes, CONFIG SET appendfsync always"),
         ),
     };
-    let finding = Finding::new(severity, Topic::Persistence, seen, forgets);
-    Some(finding.cured_by(cure))
+    let finding = Finding::new(severity, Topic::Persistence, seen, why);
+    Some(finding.cured_by(fix))
 }
 
-fn connections(visit: &Visit) -> Option<Finding> {
-    let (used, most) = (
-        visit.count("connected_clients")?,
-        visit.count("maxclients")?,
+fn connections(server: &ServerInfo) -> Option<Finding> {
+    let (used, max) = (
+        server.number("connected_clients")?,
+        server.number("maxclients")?,
     );
-    if used < most * NEARLY / 100 {
+    if used < max * WARNING_PERCENT / 100 {
         return None;
     }
-    let seen = format!("{used} clients are connected, and maxclients is {most}");
+    let seen = format!("{used} clients are connected, and maxclients is {max}");
     let why = "at maxclients, a client that has to reconnect is rejected and can lose its locks";
     let finding = Finding::new(Severity::Warning, Topic::Connections, seen, why);
     Some(finding.cured_by("raise maxclients, or close unused connections (see CLIENT LIST)"))
