@@ -1,63 +1,70 @@
-//! Servers that clients reach elsewhere than where sentinels and clusters say that they are: behind
-//! a translation of addresses, or in containers.
+//! Maps the addresses that sentinels and cluster nodes advertise to reachable ones, for servers
+//! behind NAT or in containers.
 
 use std::sync::Arc;
 
 use super::dial::Address;
 use crate::error::{Error, Result};
 
-/// For each server, or for all of a host, where it is reached instead. Pure values.
+/// Pairs of an advertised address and its replacement.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AddressMap(Arc<[(Place, Place)]>);
+pub(super) struct AddressMap(Arc<[(HostPattern, HostPattern)]>);
 
-/// A host; without a port all of its ports, or the same one.
+/// A host with an optional port. Without one, a source matches every port, and a destination keeps
+/// the advertised port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
+struct HostPattern {
     host: String,
     port: Option<u16>,
 }
 
 impl AddressMap {
-    /// Reads pairs of `host` or `host:port`: what is announced, and what is right.
+    /// Parses `(advertised, reachable)` pairs, each written as `host` or `host:port`.
     pub(super) fn parse(pairs: &[(String, String)]) -> Result<Self> {
-        let read = |(from, to): &(String, String)| Ok((Place::parse(from)?, Place::parse(to)?));
-        let all: Result<Vec<_>> = pairs.iter().map(read).collect();
-        let all = all?;
-        for (from, to) in &all {
-            let is_same = |other: &Place| {
+        let parse_pair = |(from, to): &(String, String)| {
+            Ok((HostPattern::parse(from)?, HostPattern::parse(to)?))
+        };
+        let mappings: Result<Vec<_>> = pairs.iter().map(parse_pair).collect();
+        let mappings = mappings?;
+        for (from, to) in &mappings {
+            let is_same = |other: &HostPattern| {
                 other.port == from.port && other.host.eq_ignore_ascii_case(&from.host)
             };
-            if all.iter().any(|other| is_same(&other.0) && other.1 != *to) {
+            if mappings
+                .iter()
+                .any(|other| is_same(&other.0) && other.1 != *to)
+            {
                 return Err(Error::config(format!(
                     "an address of {:?} is mapped to two destinations; remove one of them",
                     from.host
                 )));
             }
         }
-        Ok(Self(all.into()))
+        Ok(Self(mappings.into()))
     }
 
-    /// Where the server is reached that is said to be there.
-    pub(super) fn of(&self, said: &Address) -> Address {
-        let fits = |port: Option<u16>| {
-            let is_it =
-                |from: &Place| from.port == port && from.host.eq_ignore_ascii_case(&said.host);
-            self.0.iter().find(|(from, _)| is_it(from))
+    /// Returns the address to dial for `advertised`. A mapping with a port takes precedence.
+    pub(super) fn of(&self, advertised: &Address) -> Address {
+        let find_mapping = |port: Option<u16>| {
+            let is_match = |from: &HostPattern| {
+                from.port == port && from.host.eq_ignore_ascii_case(&advertised.host)
+            };
+            self.0.iter().find(|(from, _)| is_match(from))
         };
-        let found = fits(Some(said.port)).or_else(|| fits(None));
+        let found = find_mapping(Some(advertised.port)).or_else(|| find_mapping(None));
         found.map_or_else(
-            || said.clone(),
+            || advertised.clone(),
             |(_, to)| Address {
                 host: to.host.clone(),
-                port: to.port.unwrap_or(said.port),
+                port: to.port.unwrap_or(advertised.port),
             },
         )
     }
 }
 
-impl Place {
+impl HostPattern {
     fn parse(text: &str) -> Result<Self> {
-        // More than one colon, and no brackets: an address of IPv6 without a port.
+        // Several colons without brackets mean an IPv6 address without a port.
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, Some(port)),
             _ => (text, None),
@@ -71,7 +78,7 @@ impl Place {
                 let host = host.to_owned();
                 Ok(Self { host, port })
             }
-            // As in a URL, a password may stand in it.
+            // Do not echo the value, which may contain a password.
             _ if text.contains(['/', '@', '=']) => Err(Error::config(
                 "`map_addresses` expects host or host:port, not a URL",
             )),
@@ -87,12 +94,12 @@ mod tests {
     use super::*;
 
     fn map(pairs: &[(&str, &str)]) -> Result<AddressMap> {
-        let own = |(from, to): &(&str, &str)| ((*from).to_owned(), (*to).to_owned());
-        AddressMap::parse(&pairs.iter().map(own).collect::<Vec<_>>())
+        let to_owned = |(from, to): &(&str, &str)| ((*from).to_owned(), (*to).to_owned());
+        AddressMap::parse(&pairs.iter().map(to_owned).collect::<Vec<_>>())
     }
 
     #[test]
-    fn a_server_has_its_own_detour_or_that_of_its_host_or_none() {
+    fn a_port_mapping_takes_precedence_over_a_host_mapping() {
         let map = map(&[
             ("10.0.0.1", "gate"),
             ("10.0.0.1:7", "127.0.0.1:17"),
@@ -116,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn contradictory_mappings_are_refused() {
+    fn contradictory_mappings_are_rejected() {
         assert!(map(&[("a:1", "b"), ("A:1", "c")]).is_err());
         assert!(map(&[("a:1", "b"), ("a:1", "b"), ("a:2", "c")]).is_ok());
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_addresses_are_rejected() {
         for bad in [
             "",
             ":7",

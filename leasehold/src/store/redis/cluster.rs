@@ -1,8 +1,7 @@
-//! A cluster: one supervised connection to each master, and the slots that say which to ask.
+//! Redis Cluster support: one supervised connection per master, and the slot map for routing.
 //!
-//! A call goes to who has its slot as far as is known. A server that says otherwise, cannot be
-//! reached or is silent is the reason to ask all others who has which slots. So a call waits as
-//! long as the cluster needs to choose another master, and no longer.
+//! A request goes to the last known owner of its slot. A redirect, a lost connection or a late
+//! reply triggers a refresh of the slot map, so requests resume as soon as a failover completes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,19 +19,21 @@ use super::error::{self, Redirect};
 use super::node::Node;
 use super::pubsub::{Kind, PubSub};
 use super::reply::text;
-use super::slots::{Slots, places, slot_of};
+use super::slots::{Slots, preferred_endpoints, slot_of};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, Event, EventHandler};
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::Mutex;
 
-/// How often the slots are asked for although nothing is wrong.
-const SELDOM: Duration = Duration::from_secs(5);
-/// The least time between two looks at the slots, and what it grows to while nothing changes.
-const OFTEN: Duration = Duration::from_millis(50);
-const MOST: Duration = Duration::from_millis(250);
+/// How often the slot map is refreshed while the cluster is healthy.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay between refreshes starts here, and doubles while the slot map is unchanged.
+const MIN_REFRESH_DELAY: Duration = Duration::from_millis(50);
+const MAX_REFRESH_DELAY: Duration = Duration::from_millis(250);
+/// The minimum time to wait for more slot maps after the first one.
+const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
-/// A cluster of which this client uses some servers. Dropping it closes all connections.
+/// The connections to a cluster. Dropping it closes them.
 #[derive(Debug)]
 pub(super) struct Cluster {
     shared: Arc<Shared>,
@@ -40,32 +41,32 @@ pub(super) struct Cluster {
 }
 
 struct Shared {
-    /// How to log in to each of the servers.
+    /// The credentials and TLS settings for every node.
     template: Endpoint,
     /// The hosts of the URL, which may outlast every address that the cluster has announced.
     seeds: Vec<Endpoint>,
-    limit: Duration,
-    /// Where the connections live: a call may come from another one, which may end before.
+    timeout: Duration,
+    /// The runtime for connection tasks. A request may come from a shorter-lived runtime.
     runtime: Handle,
-    /// How releases are announced.
+    /// The pub/sub mode of release notifications.
     kind: Kind,
     events: Arc<dyn EventHandler>,
-    map: watch::Sender<Arc<Map>>,
-    /// Which server is listened to for each channel; none while nobody has its slot.
-    channels: Mutex<HashMap<String, Option<Arc<Server>>>>,
-    /// Something is wrong with the slots that are known.
+    routes: watch::Sender<Arc<Routes>>,
+    /// The master that each channel is subscribed on, or `None` while its slot has no owner.
+    channels: Mutex<HashMap<String, Option<Arc<Master>>>>,
+    /// Notified when the slot map may be out of date.
     stale: Arc<Notify>,
 }
 
-/// Who has which slots, and the connections to them.
+/// The slot map and the connections to its masters.
 #[derive(Debug, Default)]
-struct Map {
+struct Routes {
     slots: Slots,
-    servers: BTreeMap<Address, Arc<Server>>,
+    servers: BTreeMap<Address, Arc<Master>>,
 }
 
-impl Map {
-    fn server(&self, slot: u16) -> Option<&Arc<Server>> {
+impl Routes {
+    fn server(&self, slot: u16) -> Option<&Arc<Master>> {
         self.servers.get(self.slots.server(slot)?)
     }
 
@@ -76,45 +77,45 @@ impl Map {
 }
 
 #[derive(Debug)]
-struct Server {
+struct Master {
     node: Node,
     pubsub: PubSub,
 }
 
 impl Cluster {
-    /// Asks the servers of the URL for all others, and how releases are announced unless `kind`
-    /// says it.
+    /// Discovers the cluster from `seeds` and connects to its masters. Detects the pub/sub mode
+    /// unless `kind` is given.
     pub(super) async fn connect(
         seeds: Vec<Endpoint>,
         kind: Option<Kind>,
-        limit: Duration,
+        timeout: Duration,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let template = seeds.first().cloned();
         let template =
             template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
-        let (slots, known) = look(seeds.clone(), limit).await?;
+        let (slots, detected) = discover(seeds.clone(), timeout).await?;
         let shared = Arc::new(Shared {
             template,
             seeds,
-            limit,
+            timeout,
             runtime: Handle::current(),
-            kind: kind.unwrap_or(known),
+            kind: kind.unwrap_or(detected),
             events,
-            map: watch::Sender::default(),
+            routes: watch::Sender::default(),
             channels: Mutex::default(),
             stale: Arc::default(),
         });
-        shared.adopt(|known| *known = slots, None)?;
-        let map = Arc::clone(&shared.map.borrow());
+        shared.update_slots(|known| *known = slots, None)?;
+        let routes = Arc::clone(&shared.routes.borrow());
         let all = async {
-            for server in map.servers.values() {
+            for server in routes.servers.values() {
                 server.node.tried().await;
             }
         };
-        // One that is silent does not hold up the others.
+        // An unresponsive master must not block startup.
         let _ = Clock::Boot
-            .timeout_at(Clock::Boot.now().after(limit), all)
+            .timeout_at(Clock::Boot.now().after(timeout), all)
             .await;
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).refresh());
@@ -133,101 +134,113 @@ impl Cluster {
         self.shared.up(slot)
     }
 
-    /// The connection to who has the slot, waited for until `until`.
+    /// Waits until `deadline` for a connection to the slot's master.
     pub(super) async fn line(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Connection>> {
-        if let Some(line) = self.shared.up(slot) {
-            return Ok(line);
+        if let Some(connection) = self.shared.up(slot) {
+            return Ok(connection);
         }
-        let mut map = self.shared.map.subscribe();
+        let mut routes = self.shared.routes.subscribe();
         loop {
             let server = {
-                let map = map.borrow_and_update();
-                map.server(slot).cloned()
+                let routes = routes.borrow_and_update();
+                routes.server(slot).cloned()
             };
             let now = Clock::Boot.now();
-            let soon = now.after(OFTEN).min(deadline);
-            let down = match server {
-                Some(server) => match server.node.line(soon).await {
-                    Ok(line) => return Ok(line),
+            let retry_at = now.after(MIN_REFRESH_DELAY).min(deadline);
+            let error = match server {
+                Some(server) => match server.node.line(retry_at).await {
+                    Ok(connection) => return Ok(connection),
                     Err(error) => error,
                 },
                 None => Error::unavailable(format!("no cluster node serves slot {slot}")),
             };
-            if !down.is_retryable() || Clock::Boot.now() >= deadline {
-                return Err(down);
+            if !error.is_retryable() || Clock::Boot.now() >= deadline {
+                return Err(error);
             }
             self.shared.stale.notify_one();
-            let _ = Clock::Boot.timeout_at(soon, map.changed()).await;
+            let _ = Clock::Boot.timeout_at(retry_at, routes.changed()).await;
         }
     }
 
-    /// The connections to all masters.
+    /// Waits until `deadline` for a connection to every master.
     pub(super) async fn lines(&self, deadline: Timestamp) -> Result<Vec<Arc<Connection>>> {
-        let slots = self.shared.map.borrow().slots.samples();
-        let mut lines = vec![];
+        let slots = self.shared.routes.borrow().slots.one_per_master();
+        let mut connections = vec![];
         for slot in slots {
-            // Another one may take over meanwhile.
-            lines.push(self.line(slot, deadline).await?);
+            // Look up by slot, not by address, to follow a failover during the wait.
+            connections.push(self.line(slot, deadline).await?);
         }
-        Ok(lines)
+        Ok(connections)
     }
 
-    /// The connections to those masters that are there now.
+    /// Returns the connections to the masters that are currently connected.
     pub(super) fn present(&self) -> Vec<Arc<Connection>> {
-        let map = self.shared.map.borrow();
-        map.servers
+        let routes = self.shared.routes.borrow();
+        routes
+            .servers
             .values()
             .filter_map(|server| server.node.up())
             .collect()
     }
 
-    /// Takes a server at its word that another one has the slot. The connection to whom.
+    /// Follows a redirect received on `source`, and returns the connection to its target.
     pub(super) async fn redirect(
         &self,
-        by: &Connection,
-        word: &Redirect,
+        source: &Connection,
+        redirect: &Redirect,
         deadline: Timestamp,
     ) -> Result<Arc<Connection>> {
         self.shared.stale.notify_one();
-        let (Redirect::Moved(slot, address) | Redirect::Ask(slot, address)) = word;
-        let address = self.shared.whole(address, by);
-        match word {
-            Redirect::Moved(..) => self.moved(*slot, &address, deadline).await,
-            Redirect::Ask(..) => self.asked(*slot, &address, deadline).await,
+        let (Redirect::Moved(slot, address) | Redirect::Ask(slot, address)) = redirect;
+        let address = self.shared.resolve_host(address, source);
+        match redirect {
+            Redirect::Moved(..) => self.follow_moved(*slot, &address, deadline).await,
+            Redirect::Ask(..) => self.follow_ask(*slot, &address, deadline).await,
         }
     }
 
-    /// The slot is there from now on.
-    async fn moved(&self, slot: u16, to: &Address, deadline: Timestamp) -> Result<Arc<Connection>> {
-        self.shared.adopt(|slots| slots.moved(slot, to), Some(to))?;
+    /// Records the slot's new owner and returns the connection to it.
+    async fn follow_moved(
+        &self,
+        slot: u16,
+        to: &Address,
+        deadline: Timestamp,
+    ) -> Result<Arc<Connection>> {
+        self.shared
+            .update_slots(|slots| slots.apply_moved(slot, to), Some(to))?;
         self.line(slot, deadline).await
     }
 
-    /// One key is there, and its slot on the way.
-    async fn asked(&self, slot: u16, at: &Address, deadline: Timestamp) -> Result<Arc<Connection>> {
+    /// Marks the slot as migrating and returns the connection to the importing node.
+    async fn follow_ask(
+        &self,
+        slot: u16,
+        at: &Address,
+        deadline: Timestamp,
+    ) -> Result<Arc<Connection>> {
         let mut is_new = false;
-        let open = |slots: &mut Slots| is_new = slots.open.insert(slot);
-        self.shared.adopt(open, Some(at))?;
+        let mark_migrating = |slots: &mut Slots| is_new = slots.migrating.insert(slot);
+        self.shared.update_slots(mark_migrating, Some(at))?;
         if is_new {
-            // From then on the refresher sees to it, now and then.
-            let map = Arc::clone(&self.shared.map.borrow());
-            self.shared.look_where_slots_are_open(&map.slots);
+            // The refresh task repeats this until the migration ends.
+            let routes = Arc::clone(&self.shared.routes.borrow());
+            self.shared.wake_waiters_on_migrating_slots(&routes.slots);
         }
-        let map = Arc::clone(&self.shared.map.borrow());
-        match map.servers.get(at) {
+        let routes = Arc::clone(&self.shared.routes.borrow());
+        match routes.servers.get(at) {
             Some(server) => server.node.line(deadline).await,
             None => Err(Error::unavailable("the cluster topology is changing")),
         }
     }
 
-    /// Something went wrong that another master may be the answer to.
+    /// Requests a refresh of the slot map, after a failure that may indicate a failover.
     pub(super) fn doubt(&self) {
         self.shared.stale.notify_one();
     }
 
     pub(super) fn subscribe(&self, channel: &str) {
-        let mut channels = self.shared.channels();
-        let server = self.shared.server_of(channel);
+        let mut channels = self.shared.channels.lock();
+        let server = self.shared.master_for_channel(channel);
         if let Some(server) = &server {
             server.pubsub.subscribe(channel);
         }
@@ -235,7 +248,7 @@ impl Cluster {
     }
 
     pub(super) fn unsubscribe(&self, channel: &str) {
-        let mut channels = self.shared.channels();
+        let mut channels = self.shared.channels.lock();
         if let Some(Some(server)) = channels.remove(channel) {
             server.pubsub.unsubscribe(channel);
         }
@@ -243,44 +256,40 @@ impl Cluster {
 }
 
 impl Shared {
-    fn channels(&self) -> MutexGuard<'_, HashMap<String, Option<Arc<Server>>>> {
-        self.channels.lock()
+    fn master_for_channel(&self, channel: &str) -> Option<Arc<Master>> {
+        let routes = self.routes.borrow();
+        routes.server(slot_of(channel)).cloned()
     }
 
-    fn server_of(&self, channel: &str) -> Option<Arc<Server>> {
-        let map = self.map.borrow();
-        map.server(slot_of(channel)).cloned()
-    }
-
-    /// The connection to who has the slot, if there is one.
+    /// Returns the connection to the slot's master, if it is connected.
     fn up(&self, slot: u16) -> Option<Arc<Connection>> {
-        self.map.borrow().server(slot)?.node.up()
+        self.routes.borrow().server(slot)?.node.up()
     }
 
-    /// Has everybody look who waits for a key in a slot that is on its way: what is announced at
-    /// its next master is not heard at this one, where the slot is still listened to.
-    fn look_where_slots_are_open(&self, slots: &Slots) {
-        if slots.open.is_empty() {
+    /// Makes the waiters on migrating slots poll. They are still subscribed on the old master, so
+    /// they miss notifications published on the new one.
+    fn wake_waiters_on_migrating_slots(&self, slots: &Slots) {
+        if slots.migrating.is_empty() {
             return;
         }
-        let channels = self.channels();
-        let is_open = |channel: &&String| slots.open.contains(&slot_of(channel));
-        for channel in channels.keys().filter(is_open) {
+        let channels = self.channels.lock();
+        let is_migrating = |channel: &&String| slots.migrating.contains(&slot_of(channel));
+        for channel in channels.keys().filter(is_migrating) {
             self.events.on_event(Event::Lagged(channel));
         }
     }
 
-    /// An address without a host is where the server is that says it.
-    fn whole(&self, address: &Address, by: &Connection) -> Address {
+    /// Fills in an empty host, which means the host of the node that sent the redirect.
+    fn resolve_host(&self, address: &Address, source: &Connection) -> Address {
         let mut address = address.clone();
         if address.host.is_empty() {
-            let map = self.map.borrow();
-            let is_it = |server: &Server| {
-                let line = server.node.up();
-                line.is_some_and(|line| line.number == by.number)
+            let routes = self.routes.borrow();
+            let is_source = |server: &Master| {
+                let connection = server.node.up();
+                connection.is_some_and(|connection| connection.number == source.number)
             };
-            let mut servers = map.servers.iter();
-            let found = servers.find(|(_, server)| is_it(server));
+            let mut servers = routes.servers.iter();
+            let found = servers.find(|(_, server)| is_source(server));
             let found = found
                 .map(|(at, _)| at.clone())
                 .or_else(|| self.template.address());
@@ -289,126 +298,142 @@ impl Shared {
         address
     }
 
-    /// Looks at the slots whenever something may have changed.
+    /// Refreshes the slot map periodically, and whenever it is marked stale.
     async fn refresh(self: Arc<Self>) {
-        let mut pause = OFTEN;
+        let mut delay = MIN_REFRESH_DELAY;
         loop {
-            let map = Arc::clone(&self.map.borrow());
-            self.look_where_slots_are_open(&map.slots);
-            // Another one may take over, and nobody tells.
-            let is_whole = map.slots.open.is_empty()
-                && map
+            let routes = Arc::clone(&self.routes.borrow());
+            self.wake_waiters_on_migrating_slots(&routes.slots);
+            // The cluster does not notify clients of a failover or migration, so poll faster while
+            // one may be in progress.
+            let is_stable = routes.slots.migrating.is_empty()
+                && routes
                     .servers
                     .values()
                     .all(|server| server.node.up().is_some());
-            let next = if is_whole { SELDOM } else { MOST };
+            let next = if is_stable {
+                REFRESH_INTERVAL
+            } else {
+                MAX_REFRESH_DELAY
+            };
             let next = Clock::Boot.now().after(next);
             let _ = Clock::Boot.timeout_at(next, self.stale.notified()).await;
-            if let Some(slots) = self.send_pipeline().await
-                && let Err(error) = self.adopt(|known| *known = slots, None)
+            if let Some(slots) = self.fetch_slots().await
+                && let Err(error) = self.update_slots(|known| *known = slots, None)
             {
                 tracing::warn!(%error, "cannot use a cluster node");
             }
-            let has_changed = !Arc::ptr_eq(&map, &self.map.borrow());
-            pause = match has_changed {
-                true => OFTEN,
-                false => (pause * 2).min(MOST),
+            let has_changed = !Arc::ptr_eq(&routes, &self.routes.borrow());
+            delay = if has_changed {
+                MIN_REFRESH_DELAY
+            } else {
+                (delay * 2).min(MAX_REFRESH_DELAY)
             };
-            let next = Clock::Boot.now().after(pause);
+            let next = Clock::Boot.now().after(delay);
             Clock::Boot.sleep_until(next).await;
         }
     }
 
-    /// What all servers say together that can be asked; none if nobody answers.
-    async fn send_pipeline(&self) -> Option<Slots> {
-        let map = Arc::clone(&self.map.borrow());
-        let mut asking = JoinSet::new();
-        for (address, server) in &map.servers {
-            if let Some(line) = server.node.up() {
-                let (address, limit) = (address.clone(), self.limit);
-                asking.spawn(async move {
-                    let deadline = Clock::Boot.now().after(limit);
-                    let replies = line
-                        .send_pipeline(&questions(), deadline, limit)
+    /// Fetches and merges the slot maps of the reachable nodes. Returns `None` if none replies.
+    async fn fetch_slots(&self) -> Option<Slots> {
+        let routes = Arc::clone(&self.routes.borrow());
+        let mut requests = JoinSet::new();
+        for (address, server) in &routes.servers {
+            if let Some(connection) = server.node.up() {
+                let (address, timeout) = (address.clone(), self.timeout);
+                requests.spawn(async move {
+                    let deadline = Clock::Boot.now().after(timeout);
+                    let replies = connection
+                        .send_pipeline(&slot_map_request(), deadline, timeout)
                         .await
                         .ok()?;
-                    Some((Source::Connected, read(&replies, &address).ok()?))
+                    Some((Source::Connected, parse_slot_map(&replies, &address).ok()?))
                 });
             }
         }
-        if !asking.is_empty() {
-            if asking.len() < map.servers.len() || !map.slots.is_complete() {
+        if !requests.is_empty() {
+            if requests.len() < routes.servers.len() || !routes.slots.is_complete() {
                 // The connected nodes may no longer be part of the cluster.
-                let seeds = self.seeds.iter().filter(|seed| !map.is_connected_to(seed));
-                self.dial_each(seeds.cloned(), &mut asking);
+                let seeds = self
+                    .seeds
+                    .iter()
+                    .filter(|seed| !routes.is_connected_to(seed));
+                self.dial_each(seeds.cloned(), &mut requests);
             }
-            if let Some(slots) = merge_replies(&mut asking).await {
+            if let Some(slots) = merge_replies(&mut requests).await {
                 return Some(slots);
             }
         }
-        // Replicas know, too.
-        let known = map.slots.known.iter();
+        // No connected master replied. Try the seeds and every known node, including replicas.
+        let known = routes.slots.known.iter();
         let known = known.filter_map(|address| self.template.at(address).ok());
         let known = known.filter(|node| !self.seeds.iter().any(|seed| seed.is_at(node)));
-        self.dial_each(self.seeds.iter().cloned().chain(known), &mut asking);
-        merge_replies(&mut asking).await
+        self.dial_each(self.seeds.iter().cloned().chain(known), &mut requests);
+        merge_replies(&mut requests).await
     }
 
     /// Requests the slot map from each node over a new connection.
     fn dial_each(&self, nodes: impl Iterator<Item = Endpoint>, requests: &mut SlotRequests) {
         for node in nodes {
-            let request = look(vec![node], self.limit);
+            let request = discover(vec![node], self.timeout);
             requests.spawn(async move { Some((Source::Dialled, request.await.ok()?.0)) });
         }
     }
 
-    /// Goes by the changed slots from now on: connects to who is new, leaves who has none any
-    /// more, and moves what is listened to. One more server may get its first slot just now.
-    fn adopt(&self, change: impl FnOnce(&mut Slots), also: Option<&Address>) -> Result<()> {
-        // Held all the time, so that of two changes none undoes the other.
-        let mut channels = self.channels();
-        let old = Arc::clone(&self.map.borrow());
+    /// Applies `change` to the slot map: connects to new masters, drops those without slots, and
+    /// moves subscriptions.
+    ///
+    /// Also connects to `target`, which may be importing its first slot.
+    fn update_slots(
+        &self,
+        change: impl FnOnce(&mut Slots),
+        target: Option<&Address>,
+    ) -> Result<()> {
+        // Holding this lock throughout serializes updates, so that none is lost.
+        let mut channels = self.channels.lock();
+        let old = Arc::clone(&self.routes.borrow());
         let mut slots = old.slots.clone();
         change(&mut slots);
-        if old.slots == slots && also.is_none_or(|also| old.servers.contains_key(also)) {
+        if old.slots == slots && target.is_none_or(|target| old.servers.contains_key(target)) {
             return Ok(());
         }
         let mut servers = BTreeMap::new();
-        for address in slots.servers().into_iter().chain(also) {
+        for address in slots.servers().into_iter().chain(target) {
             let server = match old.servers.get(address) {
                 Some(server) => Arc::clone(server),
-                None => Arc::new(self.server(address)?),
+                None => Arc::new(self.start_master(address)?),
             };
             servers.insert(address.clone(), server);
         }
-        self.map.send_replace(Arc::new(Map { slots, servers }));
+        self.routes
+            .send_replace(Arc::new(Routes { slots, servers }));
         for (channel, server) in channels.iter_mut() {
-            let now = self.server_of(channel);
-            if server.as_ref().map(Arc::as_ptr) != now.as_ref().map(Arc::as_ptr) {
+            let owner = self.master_for_channel(channel);
+            if server.as_ref().map(Arc::as_ptr) != owner.as_ref().map(Arc::as_ptr) {
                 if let Some(server) = server {
                     server.pubsub.unsubscribe(channel);
                 }
                 self.events.on_event(Event::Interrupted(channel));
-                if let Some(now) = &now {
-                    now.pubsub.subscribe(channel);
+                if let Some(owner) = &owner {
+                    owner.pubsub.subscribe(channel);
                 }
-                *server = now;
+                *server = owner;
             }
         }
         Ok(())
     }
 
-    fn server(&self, address: &Address) -> Result<Server> {
+    fn start_master(&self, address: &Address) -> Result<Master> {
         let endpoint = self.template.at(address)?;
-        let _inside = self.runtime.enter();
+        let _runtime = self.runtime.enter();
         let endpoint = Arc::new(endpoint);
-        let alone = watch::channel(vec![Arc::clone(&endpoint)]).1;
-        let (events, doubt) = (Arc::clone(&self.events), Arc::clone(&self.stale));
-        let node = Node::lazy(endpoint, alone, events, doubt);
+        let masters = watch::channel(vec![Arc::clone(&endpoint)]).1;
+        let (events, stale) = (Arc::clone(&self.events), Arc::clone(&self.stale));
+        let node = Node::lazy(endpoint, masters, events, stale);
         let events = Arc::clone(&self.events);
-        let doubt = Arc::clone(&self.stale);
-        let pubsub = PubSub::start(node.server(), self.limit, events, (self.kind, doubt));
-        Ok(Server { node, pubsub })
+        let stale = Arc::clone(&self.stale);
+        let pubsub = PubSub::start(node.server(), self.timeout, events, (self.kind, stale));
+        Ok(Master { node, pubsub })
     }
 }
 
@@ -425,9 +450,9 @@ type SlotRequests = JoinSet<Option<(Source, Slots)>>;
 /// Merges the first slot map that assigns any slot with those that arrive soon after it.
 async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
     let mut replies = vec![];
-    let begun = Clock::Boot.now();
-    let mut end = Timestamp::NEVER;
-    while let Some(Some(reply)) = Clock::Boot.timeout_at(end, requests.join_next()).await {
+    let started = Clock::Boot.now();
+    let mut deadline = Timestamp::NEVER;
+    while let Some(Some(reply)) = Clock::Boot.timeout_at(deadline, requests.join_next()).await {
         let Ok(Some((source, slots))) = reply else {
             continue;
         };
@@ -437,7 +462,7 @@ async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
         }
         // An unresponsive node must not delay the discovery of a new master.
         let now = Clock::Boot.now();
-        end = end.min(now.after(MOST + now.since(begun) * 4));
+        deadline = deadline.min(now.after(MERGE_WINDOW + now.since(started) * 4));
         replies.push((source, slots));
     }
     replies.sort_by_key(|(source, _)| *source);
@@ -447,68 +472,71 @@ async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
     Some(merged)
 }
 
-/// Who has which slots by which claim, and where clients are to go for them.
-fn questions() -> Pipeline {
-    let mut questions = redis::pipe();
-    questions.cmd("CLUSTER").arg("NODES");
-    questions.cmd("CLUSTER").arg("SLOTS");
-    questions
+/// Builds the request for slot ownership with epochs (`NODES`) and preferred endpoints (`SLOTS`).
+fn slot_map_request() -> Pipeline {
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("CLUSTER").arg("NODES");
+    pipeline.cmd("CLUSTER").arg("SLOTS");
+    pipeline
 }
 
-/// Reads the answers of a server that was found at `asked`.
-fn read(replies: &[Value], asked: &Address) -> Result<Slots> {
+/// Parses the replies to [`slot_map_request`] from the node at `source`.
+fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
     match replies {
-        [Value::ServerError(refused), ..] => {
-            let error = error::classify(refused, "").error;
-            Err(
-                match error::words(refused).contains("cluster support disabled") {
-                    true => Error::config(format!(
-                        "{}:{} is not in cluster mode; use a redis:// URL",
-                        asked.host, asked.port
-                    )),
-                    false => error,
-                },
-            )
+        [Value::ServerError(rejection), ..] => {
+            if error::words(rejection).contains("cluster support disabled") {
+                return Err(Error::config(format!(
+                    "{}:{} is not in cluster mode; use a redis:// URL",
+                    source.host, source.port
+                )));
+            }
+            Err(error::classify(rejection, "").error)
         }
-        [nodes, slots, ..] => Ok(Slots::read(&text(nodes), &places(slots), asked)),
+        [nodes, slots, ..] => Ok(Slots::parse(
+            &text(nodes),
+            &preferred_endpoints(slots),
+            source,
+        )),
         _ => Err(Error::protocol("no reply to CLUSTER NODES")),
     }
 }
 
-/// Asks several servers at once; the first good answer counts. Also whether channels have slots.
-pub(super) async fn look(servers: Vec<Endpoint>, limit: Duration) -> Result<(Slots, Kind)> {
-    let mut asking = JoinSet::new();
+/// Queries `servers` concurrently, and returns the first valid slot map and the supported pub/sub
+/// mode.
+pub(super) async fn discover(servers: Vec<Endpoint>, timeout: Duration) -> Result<(Slots, Kind)> {
+    let mut requests = JoinSet::new();
     for server in servers {
-        asking.spawn(async move {
+        requests.spawn(async move {
             let (mut connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
-            let end = Clock::Boot.now().after(limit);
-            let answer = Clock::Boot.timeout_at(end, ask(&mut connection.handle));
-            let silent = || Error::unavailable(format!("{server} did not reply within {limit:?}"));
-            let replies = answer.await.ok_or_else(silent)??;
-            let asked = server.address().ok_or_else(silent)?;
+            let deadline = Clock::Boot.now().after(timeout);
+            let reply = Clock::Boot.timeout_at(deadline, query_node(&mut connection.handle));
+            let timed_out =
+                || Error::unavailable(format!("{server} did not reply within {timeout:?}"));
+            let replies = reply.await.ok_or_else(timed_out)??;
+            let source = server.address().ok_or_else(timed_out)?;
             let kind = match replies.last() {
                 Some(Value::ServerError(_)) | None => Kind::Global,
                 Some(_) => Kind::Sharded,
             };
-            Ok((read(&replies, &asked)?, kind))
+            Ok((parse_slot_map(&replies, &source)?, kind))
         });
     }
-    let mut last = Error::unavailable("no cluster nodes are known");
-    while let Some(answer) = asking.join_next().await {
-        match answer {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => last = error,
-            Err(ended) => last = Error::unavailable(ended.to_string()),
+    let mut last_error = Error::unavailable("no cluster nodes are known");
+    while let Some(reply) = requests.join_next().await {
+        match reply {
+            Ok(Ok(reply)) => return Ok(reply),
+            Ok(Err(error)) => last_error = error,
+            Err(join_error) => last_error = Error::unavailable(join_error.to_string()),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
-async fn ask(handle: &mut MultiplexedConnection) -> Result<Vec<Value>> {
-    let mut questions = questions();
-    // Only a server that knows it has channels with slots.
-    questions.cmd("PUBSUB").arg("SHARDNUMSUB").arg("0");
-    let replies = handle.send_packed_commands(&questions, 0, questions.len());
+async fn query_node(handle: &mut MultiplexedConnection) -> Result<Vec<Value>> {
+    let mut pipeline = slot_map_request();
+    // This command succeeds only on servers that support sharded pub/sub.
+    pipeline.cmd("PUBSUB").arg("SHARDNUMSUB").arg("0");
+    let replies = handle.send_packed_commands(&pipeline, 0, pipeline.len());
     let replies = replies.await;
     replies.map_err(|cause| Error::unavailable(cause.to_string()))
 }

@@ -1,4 +1,4 @@
-//! What an error means: whether the command ran, and what the caller is told.
+//! Classifies Redis errors: whether the command had an effect, and which error the caller gets.
 
 use std::sync::Arc;
 
@@ -9,35 +9,35 @@ use crate::op;
 
 use super::dial::Address;
 
-/// What a server's error says about one command.
+/// The meaning of an error reply to one command.
 #[derive(Debug)]
 pub(super) struct ErrorClass {
     pub(super) error: Error,
-    /// Certainly nothing was changed, so nothing of the command is left behind.
+    /// The command certainly changed nothing.
     pub(super) no_effect: bool,
-    /// The connection is of no use any more: another one may find a better server, or log in.
+    /// The connection must be replaced, to find the new master or to authenticate again.
     pub(super) redial: bool,
-    /// Who has the key instead.
+    /// The node to retry on.
     pub(super) redirect: Option<Redirect>,
-    /// The keys have several slots, and must be sent by themselves.
+    /// The keys span several slots, so each slot needs its own request.
     pub(super) apart: bool,
 }
 
-/// What a server of a cluster says of a key that it does not have.
+/// A cluster redirect, with the slot and the target node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Redirect {
-    /// From now on that one has the slot.
+    /// The target now owns the slot.
     Moved(u16, Address),
-    /// The slot is on its way there, and this key has come already or is new.
+    /// The slot is migrating to the target, and this key has already moved or does not exist.
     Ask(u16, Address),
 }
 
 impl Redirect {
-    /// Reads `MOVED slot host:port` and `ASK slot host:port`.
-    fn read(words: &str) -> Option<Self> {
-        let mut words = words.split_whitespace();
-        let (code, slot, place) = (words.next()?, words.next()?, words.next()?);
-        let (host, port) = place.rsplit_once(':')?;
+    /// Parses `MOVED slot host:port` or `ASK slot host:port`.
+    fn parse(message: &str) -> Option<Self> {
+        let mut words = message.split_whitespace();
+        let (code, slot, target) = (words.next()?, words.next()?, words.next()?);
+        let (host, port) = target.rsplit_once(':')?;
         let address = Address {
             host: host.to_owned(),
             port: port.parse().ok()?,
@@ -68,8 +68,8 @@ impl ErrorClass {
         }
     }
 
-    /// An error that a script may raise after it has written.
-    fn perhaps_touched(error: Error) -> Self {
+    /// Classifies an error that a script may raise after a write.
+    fn maybe_executed(error: Error) -> Self {
         Self {
             no_effect: false,
             ..Self::no_effect(error)
@@ -77,8 +77,8 @@ impl ErrorClass {
     }
 }
 
-/// The code words that may stand inside the text of an error that a script raised.
-const CODES: [&str; 12] = [
+/// The error codes that may be embedded in the message of a script error.
+const SCRIPT_ERROR_CODES: [&str; 12] = [
     "NOAUTH",
     "WRONGPASS",
     "NOPERM",
@@ -93,65 +93,67 @@ const CODES: [&str; 12] = [
     "MISCONF",
 ];
 
-/// Reads a server's error in reply to a command on `key`.
+/// Classifies an error reply to a command on `key`.
 pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
-    let words = words(error);
-    let lower = words.to_ascii_lowercase();
+    let message = words(error);
+    let lower = message.to_ascii_lowercase();
     if lower.contains("unknown command") && lower.contains("sentinel") {
         let cause = "the server is not a sentinel; list the sentinels in the URL (default port \
                      26379), or use a redis:// URL";
         return ErrorClass::no_effect(Error::Refused(Refusal::ScriptsDisabled(cause.to_owned())));
     }
     if lower.contains("unknown command") || lower.contains("unknown subcommand") {
-        return ErrorClass::no_effect(Error::Refused(Refusal::ScriptsDisabled(words)));
+        return ErrorClass::no_effect(Error::Refused(Refusal::ScriptsDisabled(message)));
     }
-    // Rights inside a script are looked at call by call, so an earlier call may have written.
+    // ACLs are checked per command inside a script, so an earlier command may have written.
     if lower.contains("user executing the script") || lower.contains("acl failure in script") {
-        return ErrorClass::perhaps_touched(Error::Refused(Refusal::Permission(words)));
+        return ErrorClass::maybe_executed(Error::Refused(Refusal::Permission(message)));
     }
-    // The slot is on its way: a key that the script came to later is not here any more.
+    // The slot is migrating, and the script reached a key that has already moved.
     if lower.contains("non local key") || lower.contains("accessed during rehashing") {
-        return ErrorClass::perhaps_touched(Error::Unavailable {
-            message: words,
+        return ErrorClass::maybe_executed(Error::Unavailable {
+            message,
             source: None,
             outcome_unknown: true,
         });
     }
     if lower.contains("max number of clients") {
-        return ErrorClass::no_effect(Error::unavailable(words));
+        return ErrorClass::no_effect(Error::unavailable(message));
     }
-    match code(error.code(), &words) {
-        "NOAUTH" | "WRONGPASS" => ErrorClass::redial(Error::Refused(Refusal::Auth(words))),
-        "NOPERM" | "DENIED" => ErrorClass::no_effect(Error::Refused(Refusal::Permission(words))),
-        "READONLY" => ErrorClass::redial(Error::Refused(Refusal::ReadOnly(words))),
-        "OOM" => ErrorClass::no_effect(Error::Refused(Refusal::OutOfMemory(words))),
+    match error_code(error.code(), &message) {
+        "NOAUTH" | "WRONGPASS" => ErrorClass::redial(Error::Refused(Refusal::Auth(message))),
+        "NOPERM" | "DENIED" => ErrorClass::no_effect(Error::Refused(Refusal::Permission(message))),
+        "READONLY" => ErrorClass::redial(Error::Refused(Refusal::ReadOnly(message))),
+        "OOM" => ErrorClass::no_effect(Error::Refused(Refusal::OutOfMemory(message))),
         "WRONGTYPE" => ErrorClass::no_effect(op::wrong_type(key)),
-        "DAMAGED" => ErrorClass::no_effect(Error::protocol(words)),
+        "DAMAGED" => ErrorClass::no_effect(Error::protocol(message)),
         "MOVED" | "ASK" | "CROSSSLOT" => ErrorClass {
-            redirect: Redirect::read(&words),
-            apart: words.starts_with("CROSSSLOT"),
+            redirect: Redirect::parse(&message),
+            apart: message.starts_with("CROSSSLOT"),
             ..ErrorClass::no_effect(Error::config(
                 "the server is in cluster mode; use a redis-cluster:// URL",
             ))
         },
         "LOADING" | "MASTERDOWN" | "BUSY" | "TRYAGAIN" | "CLUSTERDOWN" | "NOREPLICAS"
-        | "MISCONF" | "NOSCRIPT" => ErrorClass::no_effect(Error::unavailable(words)),
-        _ => ErrorClass::perhaps_touched(Error::protocol(words)),
+        | "MISCONF" | "NOSCRIPT" => ErrorClass::no_effect(Error::unavailable(message)),
+        _ => ErrorClass::maybe_executed(Error::protocol(message)),
     }
 }
 
-/// The code word of an error. Old servers bury that of an error raised inside a script.
-fn code<'a>(code: &'a str, words: &'a str) -> &'a str {
+/// Returns the error code. Older servers embed the code of a script error in the message.
+fn error_code<'a>(code: &'a str, message: &'a str) -> &'a str {
     if code != "ERR" && !code.starts_with('@') {
         return code;
     }
-    let mut inside = words
+    let mut words = message
         .split_whitespace()
         .map(|word| word.trim_start_matches('-'));
-    inside.find(|word| CODES.contains(word)).unwrap_or(code)
+    words
+        .find(|word| SCRIPT_ERROR_CODES.contains(word))
+        .unwrap_or(code)
 }
 
-/// The server's own words, on one line and without what it repeats of the command.
+/// Returns the server's message without the echoed command arguments, which may contain secrets.
 pub(super) fn words(error: &ServerError) -> String {
     let details = error.details().unwrap_or_default();
     let details = details
@@ -161,18 +163,18 @@ pub(super) fn words(error: &ServerError) -> String {
     format!("{} {}", error.code(), details.trim_end())
 }
 
-/// Why a connection could not be set up. `server` is its address, which is no secret; `plain` says
-/// that it was not asked for TLS.
-pub(super) fn refused_connection(error: RedisError, server: &str, plain: bool) -> Error {
+/// Converts a handshake failure. `server` is the address, and `is_plaintext` is `true` for TCP
+/// without TLS.
+pub(super) fn refused_connection(error: RedisError, server: &str, is_plaintext: bool) -> Error {
     if let Ok(error) = ServerError::try_from(error.clone()) {
         return match classify(&error, "").error {
-            // The server's words are about the handshake, which nobody wrote.
-            Error::Refused(Refusal::Auth(words)) if words.starts_with("NOAUTH") => {
-                let words = format!("{server} requires a password, but none was given");
-                Error::Refused(Refusal::Auth(words))
+            // The server's message describes `HELLO`, which would not help the user.
+            Error::Refused(Refusal::Auth(message)) if message.starts_with("NOAUTH") => {
+                let message = format!("{server} requires a password, but none was given");
+                Error::Refused(Refusal::Auth(message))
             }
-            // Without the handshake's command nothing works, scripts or not.
-            Error::Refused(Refusal::ScriptsDisabled(words)) => Error::protocol(words),
+            // The unknown command is part of the handshake, so this is not about scripting.
+            Error::Refused(Refusal::ScriptsDisabled(message)) => Error::protocol(message),
             other => other,
         };
     }
@@ -183,17 +185,17 @@ pub(super) fn refused_connection(error: RedisError, server: &str, plain: bool) -
         ErrorKind::RESP3NotSupported => Error::protocol(format!(
             "{server} does not support RESP3: it is too old, or the HELLO command is disabled"
         )),
-        // The only setting that the handshake sends beside the log-in is the database number.
+        // Apart from credentials, the handshake's only setting is the database number.
         ErrorKind::Server(_) => {
-            let words = error.detail().unwrap_or("no reason given").to_owned();
-            if words.contains("no permissions") {
-                Error::Refused(Refusal::Permission(words))
+            let message = error.detail().unwrap_or("no reason given").to_owned();
+            if message.contains("no permissions") {
+                Error::Refused(Refusal::Permission(message))
             } else {
-                Error::config(format!("{server} rejected the database number: {words}"))
+                Error::config(format!("{server} rejected the database number: {message}"))
             }
         }
         _ if error.is_connection_dropped() => {
-            let tls = if plain {
+            let tls = if is_plaintext {
                 "requires TLS (rediss://) or "
             } else {
                 ""
@@ -211,7 +213,7 @@ pub(super) fn refused_connection(error: RedisError, server: &str, plain: bool) -
     }
 }
 
-/// The server cannot be reached; no command was sent.
+/// Builds the error for a failed connection attempt. No command was sent.
 pub(super) fn unreachable(
     server: &str,
     cause: impl std::error::Error + Send + Sync + 'static,
@@ -223,7 +225,7 @@ pub(super) fn unreachable(
     }
 }
 
-/// The connection failed under a command that may have run.
+/// Builds the error for a connection that was lost while a command may have been executing.
 pub(super) fn broken(server: &str, cause: RedisError) -> Error {
     Error::Unavailable {
         message: format!("the connection to {server} was lost: {cause}"),
@@ -236,17 +238,17 @@ pub(super) fn broken(server: &str, cause: RedisError) -> Error {
 mod tests {
     use super::*;
 
-    fn judged(reply: &str) -> ErrorClass {
+    fn classify_reply(reply: &str) -> ErrorClass {
         let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
         let redis::Value::ServerError(error) = value else {
-            panic!("{reply} is no error");
+            panic!("{reply} is not an error");
         };
         classify(&error, "a key")
     }
 
     #[test]
-    fn a_refusal_is_told_by_its_code_word_wherever_it_stands() {
-        for (reply, said) in [
+    fn errors_are_classified_by_leading_or_embedded_code() {
+        for (reply, expected) in [
             ("NOAUTH Authentication required.", "authentication"),
             ("WRONGPASS invalid username-password pair", "authentication"),
             ("NOPERM this user has no permissions", "permission"),
@@ -272,27 +274,30 @@ mod tests {
             ("LOADING Redis is loading", "unavailable"),
             ("ERR max number of clients reached", "unavailable"),
         ] {
-            let class = judged(reply);
+            let class = classify_reply(reply);
             let text = class.error.to_string();
-            assert!(text.contains(said) && class.no_effect, "{reply}: {class:?}");
+            assert!(
+                text.contains(expected) && class.no_effect,
+                "{reply}: {class:?}"
+            );
         }
     }
 
     #[test]
-    fn a_right_missed_inside_a_script_may_have_been_missed_too_late() {
+    fn an_acl_error_inside_a_script_may_follow_a_write() {
         for reply in [
             "ERR The user executing the script can't run this command or subcommand script: 1",
             "NOPERM The user executing the script can't run this command or subcommand",
             "ERR ACL failure in script: User u has no permissions to run the 'pexpire' command",
         ] {
-            let class = judged(reply);
+            let class = classify_reply(reply);
             let denied = matches!(class.error, Error::Refused(Refusal::Permission(_)));
             assert!(denied && !class.no_effect, "{reply}: {class:?}");
         }
     }
 
     #[test]
-    fn a_server_that_quotes_the_log_in_is_not_quoted() {
+    fn credentials_echoed_by_the_server_are_removed() {
         let quoting = "ERR unknown command 'HELLO', with args beginning with: 'AUTH' 'u' 'hunter2'";
         let value = redis::parse_redis_value(format!("-{quoting}\r\n").as_bytes()).unwrap();
         let error = refused_connection(value.extract_error().unwrap_err(), "host:1", true);
@@ -301,9 +306,9 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_error_keeps_the_servers_words_and_says_nothing_of_the_outcome() {
-        let class = judged("ERR something new");
-        assert!(matches!(&class.error, Error::Protocol(words) if words == "ERR something new"));
+    fn an_unknown_error_keeps_its_message_and_may_have_had_an_effect() {
+        let class = classify_reply("ERR something new");
+        assert!(matches!(&class.error, Error::Protocol(message) if message == "ERR something new"));
         assert!(!class.no_effect);
     }
 }

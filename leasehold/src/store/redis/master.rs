@@ -1,69 +1,61 @@
-//! Finds the one of several servers that is the master, and notices when it is none any more.
-
-mod unique;
+//! Finds the master in a host list, and detects when it is demoted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use redis::Value;
 use redis::aio::MultiplexedConnection;
+use redis::{Pipeline, Value};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use super::dial::{Endpoint, RawConnection};
+use super::peers::Peer;
 use super::pubsub::Kind;
-use super::reply::text;
+use super::reply::{info_fields, text};
 use super::{error, script};
 use crate::error::{Error, Refusal, Result};
-use crate::model::Timestamp;
+use crate::model::{ClientId, Timestamp};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
 use crate::store::{Clock, SharedClientInfo};
 
-/// How soon one of several servers is tried again while another one has not answered yet.
-const AGAIN: Duration = Duration::from_millis(250);
-/// How often one of several servers is asked whether it still is the master.
-const LOOK: Duration = Duration::from_secs(1);
-/// How long it has for the answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The delay before retrying a failed host while other hosts are still pending.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// How often the master of a host list is polled with `ROLE`.
+const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout for that poll.
+const ROLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What came of dialling.
+/// A connection that has completed the handshake.
 pub(super) struct Dialled {
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) connection: RawConnection,
     pub(super) peer: Option<Peer>,
 }
 
-/// How a server knows a connection.
-#[derive(Clone, Debug)]
-pub(super) struct Peer {
-    pub(super) id: String,
-    pub(super) address: String,
-}
-
-/// Connects to the one of them that is the master.
+/// Connects to the master among `masters`.
 ///
-/// Fails once each of them has failed. Until then who has failed is asked again: one that is silent
-/// must not hide for long that another one has become the master.
+/// Fails once every host has failed. Until then, failed hosts are retried, so that an unresponsive
+/// host does not delay the discovery of a promoted replica.
 ///
 /// A client's first connection also fails if there are several masters, so it gives the other hosts
 /// a third of the connect timeout to reply. A reconnection does not wait, because leases are
-/// running out and the old master may never reply.
+/// expiring and the old master may never reply.
 pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
     let is_reconnect = masters
         .iter()
         .any(|endpoint| endpoint.was_selected.load(Ordering::Relaxed));
     let mut dials = JoinSet::new();
     for endpoint in masters {
-        dials.spawn(try_one(Arc::clone(endpoint), Duration::ZERO));
+        dials.spawn(dial_after(Arc::clone(endpoint), Duration::ZERO));
     }
     let mut failed: Vec<(Arc<Endpoint>, Error)> = vec![];
     let (mut candidates, mut deadline) = (vec![], Timestamp::NEVER);
     while candidates.len() + failed.len() < masters.len()
         && let Some(Some(joined)) = Clock::Boot.timeout_at(deadline, dials.join_next()).await
     {
-        match joined.map_err(|ended| Error::unavailable(ended.to_string()))? {
+        match joined.map_err(|join_error| Error::unavailable(join_error.to_string()))? {
             Ok(dialled) if is_reconnect => return Ok(dialled),
             Ok(dialled) => {
                 failed.retain(|(other, _)| !Arc::ptr_eq(other, &dialled.endpoint));
@@ -74,37 +66,37 @@ pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
             Err((endpoint, error)) => {
                 failed.retain(|(other, _)| !Arc::ptr_eq(other, &endpoint));
                 failed.push((Arc::clone(&endpoint), error));
-                dials.spawn(try_one(endpoint, AGAIN));
+                dials.spawn(dial_after(endpoint, RETRY_DELAY));
             }
         }
     }
     drop(dials);
     if !candidates.is_empty() {
-        let master = unique::select(candidates).await?;
+        let master = select_unique(candidates).await?;
         master.endpoint.was_selected.store(true, Ordering::Relaxed);
         return Ok(master);
     }
-    // What does not pass by itself first.
+    // Report errors that are not retryable first.
     failed.sort_by_key(|(_, error)| error.is_retryable());
-    let why = |(endpoint, error): &(Arc<Endpoint>, Error)| format!("{endpoint}: {error}");
+    let describe = |(endpoint, error): &(Arc<Endpoint>, Error)| format!("{endpoint}: {error}");
     Err(match failed.as_slice() {
         [(_, error)] => error.clone(),
         [(_, error), ..] if failed.iter().all(|(_, error)| !error.is_retryable()) => error.clone(),
         all => {
-            let why: Vec<_> = all.iter().map(why).collect();
-            Error::unavailable(format!("no master is reachable: {}", why.join("; ")))
+            let causes: Vec<_> = all.iter().map(describe).collect();
+            Error::unavailable(format!("no master is reachable: {}", causes.join("; ")))
         }
     })
 }
 
-async fn try_one(
+async fn dial_after(
     endpoint: Arc<Endpoint>,
-    pause: Duration,
+    delay: Duration,
 ) -> Result<Dialled, (Arc<Endpoint>, Error)> {
     Clock::Boot
-        .sleep_until(Clock::Boot.now().after(pause))
+        .sleep_until(Clock::Boot.now().after(delay))
         .await;
-    match endpoint.dial(None, greet).await {
+    match endpoint.dial(None, handshake).await {
         Ok((connection, peer)) => Ok(Dialled {
             endpoint,
             connection,
@@ -114,16 +106,19 @@ async fn try_one(
     }
 }
 
-/// Returns once the server says that it is no master any more. Its clients may stay connected.
-pub(super) async fn demoted(line: Option<Arc<Connection>>) {
-    let Some(line) = line else {
+/// Completes once the server reports that it is a replica. A demotion does not always close client
+/// connections.
+pub(super) async fn demoted(connection: Option<Arc<Connection>>) {
+    let Some(connection) = connection else {
         return std::future::pending().await;
     };
     loop {
-        let next = Clock::Boot.now().after(LOOK);
+        let next = Clock::Boot.now().after(ROLE_POLL_INTERVAL);
         Clock::Boot.sleep_until(next).await;
-        let limit = next.after(PATIENCE);
-        let role = line.send(&redis::cmd("ROLE"), limit, PATIENCE).await;
+        let deadline = next.after(ROLE_TIMEOUT);
+        let role = connection
+            .send(&redis::cmd("ROLE"), deadline, ROLE_TIMEOUT)
+            .await;
         if let Ok(role) = role
             && is_replica(&role)
         {
@@ -132,20 +127,23 @@ pub(super) async fn demoted(line: Option<Arc<Connection>>) {
     }
 }
 
-/// What is said first on a connection for commands, all in one piece.
-async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Result<Option<Peer>> {
-    let mut hello = redis::pipe();
-    hello.cmd("ROLE");
-    hello.cmd("CLIENT").arg("INFO");
-    hello.cmd("CLIENT").arg("SETNAME").arg(&endpoint.name);
-    // Where loading is refused, the first call of a script says why.
-    script::load_all(&mut hello);
+/// Runs the handshake of a command connection as one pipeline.
+async fn handshake(
+    endpoint: &Endpoint,
+    handle: &mut MultiplexedConnection,
+) -> Result<Option<Peer>> {
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("ROLE");
+    pipeline.cmd("CLIENT").arg("INFO");
+    pipeline.cmd("CLIENT").arg("SETNAME").arg(&endpoint.name);
+    // If `SCRIPT LOAD` is rejected, the first script call reports the error.
+    script::load_all(&mut pipeline);
     let record = endpoint.introduction.record();
     if let Some(record) = &record {
-        hello.add_command(script::call(record, Kind::Global)?);
+        pipeline.add_command(script::call(record, Kind::Global)?);
     }
     let replies = handle
-        .send_packed_commands(&hello, 0, hello.len())
+        .send_packed_commands(&pipeline, 0, pipeline.len())
         .await
         .map_err(|cause| {
             Error::unavailable(format!(
@@ -154,20 +152,21 @@ async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Resul
         })?;
     check_role(replies.first())?;
     if let (Some(_), Some(reply)) = (record, replies.last()) {
-        introduced(&endpoint.introduction, reply.clone());
+        on_record_reply(&endpoint.introduction, reply.clone());
     }
-    Ok(replies.get(1).and_then(peer))
+    Ok(replies.get(1).and_then(parse_peer))
 }
 
-/// Takes the answer to the record. A user without the rights for it has locks all the same.
-fn introduced(introduction: &SharedClientInfo, reply: Value) {
+/// Handles the reply to writing the client record. A failure is only logged, because locks work
+/// without the record.
+fn on_record_reply(client_info: &SharedClientInfo, reply: Value) {
     match script::raw(reply).and_then(WriteRecord::parse) {
-        Ok(since) => introduction.written(since),
+        Ok(since) => client_info.written(since),
         Err(error) => tracing::debug!(%error, "cannot write the client record"),
     }
 }
 
-/// Whether a server said that it is a replica, when asked for its role.
+/// Returns `true` if a reply to `ROLE` comes from a replica.
 pub(super) fn is_replica(reply: &Value) -> bool {
     matches!(
         check_role(Some(reply)),
@@ -175,13 +174,13 @@ pub(super) fn is_replica(reply: &Value) -> bool {
     )
 }
 
-/// Only a master may answer: a replica's absence of a lock says nothing.
+/// Rejects any server but a master: a replica may be missing locks that are held.
 fn check_role(reply: Option<&Value>) -> Result<()> {
     let role = match reply {
         Some(Value::Array(items)) => items.first().map(text).unwrap_or_default(),
-        Some(Value::ServerError(refused)) => {
-            // Where the user may not ask, each script's first call finds out.
-            return match error::classify(refused, "").error {
+        Some(Value::ServerError(rejection)) => {
+            // If `ROLE` is not permitted, a script's first write detects a replica instead.
+            return match error::classify(rejection, "").error {
                 Error::Refused(Refusal::Permission(_) | Refusal::ScriptsDisabled(_)) => Ok(()),
                 other => Err(other),
             };
@@ -202,8 +201,8 @@ fn check_role(reply: Option<&Value>) -> Result<()> {
     }
 }
 
-/// How the server knows this connection. None where the user may not ask.
-fn peer(reply: &Value) -> Option<Peer> {
+/// Parses the reply to `CLIENT INFO`. Returns `None` if the server rejected the command.
+fn parse_peer(reply: &Value) -> Option<Peer> {
     let info = text(reply);
     let field = |name: &str| {
         let mut fields = info
@@ -218,27 +217,131 @@ fn peer(reply: &Value) -> Option<Peer> {
     })
 }
 
+/// The lifetime of the temporary key in seconds, in case the client cannot delete it.
+const PROBE_KEY_TTL_SECS: u32 = 60;
+
+/// A host that accepts writes, or reports that it is a master.
+struct Master {
+    dialled: Dialled,
+    /// The current replication ID, if the user may run `INFO`.
+    id: Option<String>,
+    /// The replication ID of the master that this one was promoted from.
+    previous_id: Option<String>,
+}
+
+/// Returns the connection to the only master among `candidates`.
+///
+/// Several hosts of a valid list can pass the handshake: two addresses of one server, two proxies
+/// in front of it, or a replica whose ACL denies `ROLE`. To tell these from independent masters,
+/// the client creates one temporary key through each host in turn. A host that already has the key
+/// shares its data with an earlier one.
+async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
+    if candidates.len() == 1 {
+        return Ok(candidates.remove(0));
+    }
+    // The documented ACL allows this prefix, for client records.
+    let key = format!("leasehold:client:{}", ClientId::random());
+    let mut probe = redis::pipe();
+    probe
+        .cmd("SET")
+        .arg(&key)
+        .arg(1)
+        .arg("NX")
+        .arg("EX")
+        .arg(PROBE_KEY_TTL_SECS);
+    probe.cmd("ROLE").cmd("INFO").arg("replication");
+    let (mut masters, mut undetermined) = (Vec::<Master>::new(), None);
+    for mut dialled in candidates {
+        let replies = send_probe(&mut dialled, &probe).await;
+        let Some([set, role, info]) = replies.as_deref() else {
+            continue;
+        };
+        let is_master = match set {
+            Value::Nil => false,
+            Value::ServerError(rejection) => match error::classify(rejection, &key).error {
+                Error::Refused(Refusal::ReadOnly(_)) => continue,
+                cluster @ Error::Config(_) => return Err(cluster),
+                _ => reports_master(role),
+            },
+            _ => true,
+        };
+        let mut info = info_fields(info);
+        let id = info.remove("master_replid");
+        let previous_id = info.remove("master_replid2");
+        let is_known = id.is_some() && masters.iter().any(|master| master.id == id);
+        if is_master && !is_known {
+            masters.push(Master {
+                dialled,
+                id,
+                previous_id,
+            });
+        } else {
+            undetermined.get_or_insert(dialled);
+        }
+    }
+    for master in &mut masters {
+        send_probe(&mut master.dialled, redis::pipe().cmd("DEL").arg(&key)).await;
+    }
+    if masters.len() > 1 {
+        return Err(several_masters(&masters));
+    }
+    let chosen = masters.pop().map(|master| master.dialled).or(undetermined);
+    chosen.ok_or_else(|| Error::unavailable("none of the listed hosts accepts writes"))
+}
+
+/// Returns `None` if the connection fails or times out.
+async fn send_probe(dialled: &mut Dialled, pipeline: &Pipeline) -> Option<Vec<Value>> {
+    let deadline = Clock::Boot.now().after(dialled.endpoint.connect_timeout());
+    let handle = &mut dialled.connection.handle;
+    let replies = handle.send_packed_commands(pipeline, 0, pipeline.len());
+    Clock::Boot.timeout_at(deadline, replies).await?.ok()
+}
+
+fn reports_master(role: &Value) -> bool {
+    matches!(role, Value::Array(items) if items.first().is_some_and(|role| text(role) == "master"))
+}
+
+fn several_masters(masters: &[Master]) -> Error {
+    let address = |master: &Master| master.dialled.endpoint.to_string();
+    let mut addresses: Vec<_> = masters.iter().map(address).collect();
+    addresses.sort();
+    let addresses = addresses.join(", ");
+    let was_replaced =
+        |old: &Master| old.id.is_some() && masters.iter().any(|new| new.previous_id == old.id);
+    if masters.iter().any(was_replaced) {
+        return Error::unavailable(format!(
+            "the URL lists several masters ({addresses}) because a failover is incomplete; \
+             stop the old master or make it a replica"
+        ));
+    }
+    Error::config(format!(
+        "the URL lists independent masters ({addresses}), which would each grant the same lock; \
+         list one master and its replicas, or use a RedLock with one client (or one --url) \
+         for each server"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_server_tells_who_we_are() {
+    fn parses_the_peer_from_client_info() {
         let info = Value::VerbatimString {
             format: redis::VerbatimFormat::Text,
             text: "id=7 addr=127.0.0.1:5001 laddr=127.0.0.1:6379 fd=8 name=\n".to_owned(),
         };
-        let peer = peer(&info).unwrap();
+        let peer = parse_peer(&info).unwrap();
         assert_eq!(
             (peer.id.as_str(), peer.address.as_str()),
             ("7", "127.0.0.1:5001")
         );
-        assert!(super::peer(&Value::Nil).is_none());
+        assert!(parse_peer(&Value::Nil).is_none());
     }
 
     #[test]
-    fn only_a_master_will_do() {
-        let role = |word: &str| Value::Array(vec![Value::BulkString(word.into()), Value::Int(0)]);
+    fn the_role_check_accepts_only_a_master() {
+        let role = |name: &str| Value::Array(vec![Value::BulkString(name.into()), Value::Int(0)]);
         assert!(check_role(Some(&role("master"))).is_ok());
         let replica = check_role(Some(&role("slave"))).unwrap_err();
         assert!(matches!(replica, Error::Refused(Refusal::ReadOnly(_))));

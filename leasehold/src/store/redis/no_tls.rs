@@ -1,4 +1,4 @@
-//! What stands for TLS where the feature `tls` is off: nothing can be set, nothing connects.
+//! Stubs for builds without the `tls` feature. A TLS URL is a configuration error.
 
 use std::error::Error as StdError;
 
@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use crate::error::{Error, Result};
 use crate::store::url::Options;
 
-/// Nothing can be set.
+/// An empty TLS configuration.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TlsConfig {}
 
@@ -23,12 +23,12 @@ impl TlsConfig {
     }
 }
 
-/// There is none.
+/// Uninhabited, because [`Tls::new`] always fails.
 #[derive(Clone)]
 pub(super) enum Tls {}
 
 impl Tls {
-    pub(super) fn new(_host: &str, _trust: &TlsConfig) -> Result<Self> {
+    pub(super) fn new(_host: &str, _config: &TlsConfig) -> Result<Self> {
         Err(Error::config(
             "the URL requires TLS, but leasehold was built without the Cargo feature \"tls\"",
         ))
@@ -43,6 +43,6 @@ impl Tls {
     }
 }
 
-pub(super) fn refusal(_failed: &(dyn StdError + 'static), _server: &str) -> Option<Error> {
+pub(super) fn refusal(_cause: &(dyn StdError + 'static), _server: &str) -> Option<Error> {
     None
 }

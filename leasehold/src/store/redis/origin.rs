@@ -1,56 +1,63 @@
-//! Since when a server has forgotten nothing.
+//! Determines a server's identity and the last time it may have lost data.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use super::connection::Connection;
-use super::reply::{lines, pairs};
+use super::reply::{info_fields, pairs};
 use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::store::Clock;
 
-/// What decides whether a server remembers after a restart, and the value with which it does.
-const DURABLE: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "always")];
-/// A server counts whole seconds.
-const SECOND: Duration = Duration::from_secs(1);
+/// The settings with which a server keeps every write across a restart.
+const DURABLE_SETTINGS: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "always")];
+/// `INFO` reports the uptime in whole seconds.
+const UPTIME_RESOLUTION: Duration = Duration::from_secs(1);
 
-/// Of a server that cannot be asked now.
+/// Returns the epoch to assume for an unreachable server: it may have lost data just now.
 pub(super) fn unknown() -> ServerEpoch {
     let since = Some(Clock::Boot.now());
     ServerEpoch { since, store: None }
 }
 
-/// Asks the server. What its user may not see counts as forgetful: then it remembers since the
-/// connection was `made`, which a restart would have ended.
+/// Queries the server's epoch.
+///
+/// If the user may not read the settings, the server counts as not durable. If the uptime is
+/// unavailable too, the epoch starts at `connected_at`, because a later restart would have closed
+/// the connection.
 pub(super) async fn ask(
-    line: &Connection,
-    made: Timestamp,
+    connection: &Connection,
+    connected_at: Timestamp,
     deadline: Timestamp,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<ServerEpoch> {
-    let mut questions = redis::pipe();
-    questions.cmd("INFO").arg("server");
-    for (setting, _) in DURABLE {
-        questions.cmd("CONFIG").arg("GET").arg(setting);
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("INFO").arg("server");
+    for (setting, _) in DURABLE_SETTINGS {
+        pipeline.cmd("CONFIG").arg("GET").arg(setting);
     }
-    let replies = line.send_pipeline(&questions, deadline, limit).await?;
+    let replies = connection
+        .send_pipeline(&pipeline, deadline, timeout)
+        .await?;
     let now = Clock::Boot.now();
-    let info = replies.first().map(lines).unwrap_or_default();
-    let mut settings = replies.iter().skip(1).flat_map(pairs);
-    let is_durable = |(name, value): (String, String)| DURABLE.contains(&(&name, &value));
-    let lasting = settings.by_ref().filter(|pair| is_durable(pair.clone()));
-    let remembers = lasting.count() == DURABLE.len();
-    let up = info.get("uptime_in_seconds");
-    let up = up.and_then(|up| up.parse().ok()).map(Duration::from_secs);
-    let started = up.map(|up| now.before(up.saturating_sub(SECOND)));
-    let store = info.get("run_id").map(|run| {
+    let info = replies.first().map(info_fields).unwrap_or_default();
+    let settings = replies.iter().skip(1).flat_map(pairs);
+    let matching = settings.filter(|(name, value)| DURABLE_SETTINGS.contains(&(name, value)));
+    let is_durable = matching.count() == DURABLE_SETTINGS.len();
+    let uptime = info.get("uptime_in_seconds");
+    let uptime = uptime
+        .and_then(|uptime| uptime.parse().ok())
+        .map(Duration::from_secs);
+    let started = uptime.map(|uptime| now.before(uptime.saturating_sub(UPTIME_RESOLUTION)));
+    let store = info.get("run_id").map(|run_id| {
         let mut hasher = DefaultHasher::new();
-        run.hash(&mut hasher);
+        run_id.hash(&mut hasher);
         hasher.finish()
     });
     Ok(ServerEpoch {
-        since: (!remembers).then(|| started.map_or(made, |started| started.min(made))),
+        since: (!is_durable)
+            .then(|| started.map_or(connected_at, |started| started.min(connected_at))),
         store,
     })
 }

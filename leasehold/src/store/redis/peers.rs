@@ -9,13 +9,19 @@ use std::time::Duration;
 use redis::Value;
 
 use super::connection::Connection;
-use super::master::Peer;
 use crate::error::Result;
 use crate::model::Timestamp;
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::Mutex;
 
-/// How many connections are remembered.
-const REMEMBERED: usize = 256;
+/// The number of connections to track. The oldest is evicted first.
+const MAX_PEERS: usize = 256;
+
+/// A connection's identity at the server, from `CLIENT INFO`.
+#[derive(Clone, Debug)]
+pub(super) struct Peer {
+    pub(super) id: String,
+    pub(super) address: String,
+}
 
 /// The client id and address of each connection to one node, by connection number.
 #[derive(Debug, Default)]
@@ -23,26 +29,31 @@ pub(super) struct Peers(Mutex<BTreeMap<u64, Peer>>);
 
 impl Peers {
     pub(super) fn remember(&self, number: u64, peer: Peer) {
-        let mut peers = self.lock();
+        let mut peers = self.0.lock();
         peers.insert(number, peer);
-        if peers.len() > REMEMBERED {
+        if peers.len() > MAX_PEERS {
             peers.pop_first();
         }
     }
 
-    /// Kills the connections from `oldest` up to, but excluding, `line`: each may carry a retry.
+    /// Kills the connections from `oldest` up to, but excluding, `connection`: each may carry a
+    /// retry.
     ///
-    /// Fails if the server does not reply. A refusal is not an error, because the permission for
+    /// Fails if the server does not reply. A rejection is not an error, because the permission for
     /// `CLIENT KILL` is optional.
     pub(super) async fn kill_since(
         &self,
         oldest: u64,
-        line: &Connection,
+        connection: &Connection,
         deadline: Timestamp,
         timeout: Duration,
     ) -> Result<()> {
         let (mut kills, mut numbers) = (redis::pipe(), vec![]);
-        for (number, peer) in self.lock().range(oldest.min(line.number)..line.number) {
+        for (number, peer) in self
+            .0
+            .lock()
+            .range(oldest.min(connection.number)..connection.number)
+        {
             // A restarted server reuses client ids, so match the address too.
             let kill = kills.cmd("CLIENT").arg("KILL");
             kill.arg("ID").arg(&peer.id).arg("ADDR").arg(&peer.address);
@@ -51,16 +62,12 @@ impl Peers {
         if numbers.is_empty() {
             return Ok(());
         }
-        let replies = line.send_pipeline(&kills, deadline, timeout).await?;
+        let replies = connection.send_pipeline(&kills, deadline, timeout).await?;
         for (number, reply) in numbers.iter().zip(replies) {
             if matches!(reply, Value::Int(_)) {
-                self.lock().remove(number);
+                self.0.lock().remove(number);
             }
         }
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.0.lock()
     }
 }

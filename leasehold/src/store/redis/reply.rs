@@ -1,10 +1,10 @@
-//! Reads replies that are texts, or names and values.
+//! Parses string, map and `INFO` replies.
 
 use std::collections::BTreeMap;
 
 use redis::Value;
 
-/// The text of a reply that is one.
+/// Returns a string reply, or an empty string for any other type.
 pub(super) fn text(reply: &Value) -> String {
     match reply {
         Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
@@ -13,7 +13,7 @@ pub(super) fn text(reply: &Value) -> String {
     }
 }
 
-/// Names and values of a reply, which is a map or a list of both in turn.
+/// Parses a map, or a flat array of alternating names and values.
 pub(super) fn pairs(reply: &Value) -> BTreeMap<String, String> {
     match reply {
         Value::Map(pairs) => {
@@ -29,8 +29,8 @@ pub(super) fn pairs(reply: &Value) -> BTreeMap<String, String> {
     }
 }
 
-/// What `INFO` tells: names and values, whatever section they stand in.
-pub(super) fn lines(reply: &Value) -> BTreeMap<String, String> {
+/// Parses the fields of an `INFO` reply, ignoring section headers.
+pub(super) fn info_fields(reply: &Value) -> BTreeMap<String, String> {
     let text = text(reply);
     let pairs = text.lines().filter_map(|line| line.split_once(':'));
     pairs

@@ -1,8 +1,8 @@
-//! Asks sentinels which server is the master, and hears from them when another one is.
+//! Discovers the master through Redis Sentinel and follows failovers.
 //!
-//! All of them are asked and listened to, since any may be the first to know. What they say is
-//! ordered by the epoch of their configuration: one that was cut off does not count against those
-//! that have moved on.
+//! The client polls and subscribes to every sentinel, since any of them may learn of a failover
+//! first. The report with the highest configuration epoch wins, so a partitioned sentinel cannot
+//! override the others.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -15,152 +15,160 @@ use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
 use super::dial::{Address, Endpoint};
-use super::reply::text;
-use super::{Masters, error};
+use super::error;
+use super::reply::{pairs, text};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, observe};
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::Mutex;
 
-/// How often each sentinel is asked, should an announcement be missed.
-const POLL: Duration = Duration::from_secs(1);
-/// How long the others have for their first answer after one has given it.
-const GRACE: Duration = Duration::from_millis(100);
-/// What sentinels announce a new master on: each that has heard of it, and before that who has made
-/// it one.
-const CHANGES: [&str; 2] = ["+switch-master", "+promoted-slave"];
+/// How often each sentinel is polled, in case a notification is missed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long startup waits for the other sentinels after the first one has replied.
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_millis(100);
+/// The failover channels. Every sentinel publishes `+switch-master`; the failover leader publishes
+/// `+promoted-slave` before that.
+const FAILOVER_CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
 
-/// Sentinels, and the group of servers that they watch.
+/// The sentinels of a URL and the master that they monitor.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// Each with the ways to log in that may be right.
+    /// For each sentinel, the logins to try in order.
     pub(super) sentinels: Vec<Vec<Endpoint>>,
-    /// What the sentinels call the group.
+    /// The master name.
     pub(super) service: String,
-    /// How to log in to its servers. The address is of no use.
+    /// The credentials and TLS settings for the monitored servers. Its address is unused.
     pub(super) server: Endpoint,
 }
 
-/// Listens to the sentinels until it is dropped.
+/// Monitors the sentinels until it is dropped.
 #[derive(Debug)]
 pub(super) struct Watch {
-    pub(super) masters: Masters,
+    pub(super) masters: watch::Receiver<Vec<Arc<Endpoint>>>,
     _tasks: JoinSet<()>,
 }
 
 impl Watch {
-    /// Returns once a sentinel has said who the master is and the others had their say, or with the
-    /// error of the last to fail.
-    pub(super) async fn start(group: Group, limit: Duration) -> Result<Self> {
+    /// Starts monitoring, and waits until a sentinel has reported the master and the others have
+    /// had time to reply. If all fail, returns the last error.
+    pub(super) async fn start(group: Group, timeout: Duration) -> Result<Self> {
         let (sender, masters) = watch::channel(vec![]);
-        let (first, mut outcomes) = mpsc::unbounded_channel();
-        let board = Arc::new(Board {
+        let (startup, mut outcomes) = mpsc::unbounded_channel();
+        let state = Arc::new(SentinelState {
             service: group.service,
             server: group.server,
-            limit,
-            said: Mutex::default(),
+            timeout,
+            reports: Mutex::default(),
             masters: sender,
         });
         let mut tasks = JoinSet::new();
         for sentinel in group.sentinels {
-            tasks.spawn(Arc::clone(&board).attend(sentinel, first.clone()));
+            tasks.spawn(Arc::clone(&state).monitor(sentinel, startup.clone()));
         }
-        drop(first);
-        let mut failed = Error::config("the URL does not specify a sentinel");
-        let (mut known, mut end) = (false, Timestamp::NEVER);
-        while let Some(Some(outcome)) = Clock::Boot.timeout_at(end, outcomes.recv()).await {
+        drop(startup);
+        let mut last_error = Error::config("the URL does not specify a sentinel");
+        let (mut known, mut deadline) = (false, Timestamp::NEVER);
+        while let Some(Some(outcome)) = Clock::Boot.timeout_at(deadline, outcomes.recv()).await {
             match outcome {
-                Err(error) => failed = error,
-                // The first to answer may be the last to hear of a change.
-                Ok(()) if !known => (known, end) = (true, Clock::Boot.now().after(GRACE)),
+                Err(error) => last_error = error,
+                // The first reply may be stale, so wait briefly for the others.
+                Ok(()) if !known => {
+                    (known, deadline) = (true, Clock::Boot.now().after(STARTUP_GRACE_PERIOD));
+                }
                 Ok(()) => {}
             }
         }
-        match known {
-            true => Ok(Self {
-                masters,
-                _tasks: tasks,
-            }),
-            false => Err(failed),
+        if !known {
+            return Err(last_error);
         }
+        Ok(Self {
+            masters,
+            _tasks: tasks,
+        })
     }
 }
 
-/// What a sentinel says: the epoch of its configuration, and the address of the master.
-type Said = (u64, Address);
+/// A sentinel's configuration epoch and the master address that it reports.
+type MasterReport = (u64, Address);
 
-/// What the first look of each sentinel has come to.
-type First = mpsc::UnboundedSender<Result<()>>;
+/// Receives the result of each sentinel's first query.
+type StartupSender = mpsc::UnboundedSender<Result<()>>;
 
-/// What all sentinels say.
-struct Board {
+/// The state shared by the per-sentinel tasks.
+struct SentinelState {
     service: String,
     server: Endpoint,
-    limit: Duration,
-    /// By the sentinel's address.
-    said: Mutex<BTreeMap<String, Said>>,
+    timeout: Duration,
+    /// The latest report of each sentinel, by its address.
+    reports: Mutex<BTreeMap<String, MasterReport>>,
     masters: watch::Sender<Vec<Arc<Endpoint>>>,
 }
 
-impl Board {
-    /// Keeps in touch with one sentinel for ever.
-    async fn attend(self: Arc<Self>, mut logins: Vec<Endpoint>, first: First) {
-        let (mut first, mut backoff) = (Some(first), Backoff::default());
+impl SentinelState {
+    /// Monitors one sentinel, reconnecting after every failure.
+    async fn monitor(self: Arc<Self>, mut logins: Vec<Endpoint>, startup: StartupSender) {
+        let (mut startup, mut backoff) = (Some(startup), Backoff::default());
         while let Some(sentinel) = logins.first().cloned() {
-            let Err(error) = self.listen(&sentinel, &mut first, &mut backoff).await;
+            let Err(error) = self
+                .run_connection(&sentinel, &mut startup, &mut backoff)
+                .await;
             if matches!(error, Error::Refused(Refusal::Auth(_))) && logins.len() > 1 {
                 logins.remove(0);
                 continue;
             }
             observe::sentinel_lost(&sentinel, &error);
-            if let Some(first) = first.take() {
-                let _ = first.send(Err(error));
+            if let Some(startup) = startup.take() {
+                let _ = startup.send(Err(error));
             }
-            self.forget(&sentinel);
+            self.discard_report(&sentinel);
             backoff.pause().await;
         }
     }
 
-    /// Asks and listens over one connection, until it fails.
-    async fn listen(
+    /// Subscribes and polls over one connection until it fails.
+    async fn run_connection(
         &self,
         sentinel: &Endpoint,
-        first: &mut Option<First>,
+        startup: &mut Option<StartupSender>,
         backoff: &mut Backoff,
     ) -> Result<Infallible> {
         let (sender, mut pushes) = mpsc::unbounded_channel();
         let (mut connection, ()) = sentinel.dial(Some(sender), async |_, _| Ok(())).await?;
         backoff.connected();
         let mut subscribe = redis::pipe();
-        for channel in CHANGES {
+        for channel in FAILOVER_CHANNELS {
             subscribe.cmd("SUBSCRIBE").arg(channel);
         }
         let count = subscribe.len();
         let subscribed = connection.handle.send_packed_commands(&subscribe, 0, count);
-        // A user may have no right to the second, which only saves time.
-        if let Some(reply) = self.answer(sentinel, subscribed).await?.first() {
-            self.read(reply)?;
+        // Ignore a rejection of the second channel, which only speeds up detection.
+        if let Some(reply) = self.await_reply(sentinel, subscribed).await?.first() {
+            self.check_reply(reply)?;
         }
         loop {
-            // In one piece, so that nothing changes between them. In the middle of a change the
-            // leader's list has the new epoch beside the old address, but sends clients rightly.
-            let mut questions = redis::pipe();
-            for question in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
-                questions.cmd("SENTINEL").arg(question).arg(&self.service);
+            // Pipeline both commands so that they see the same state. During a failover, the
+            // leader's `SENTINEL MASTER` pairs the new epoch with the old address, so take the
+            // address from `GET-MASTER-ADDR-BY-NAME`.
+            let mut pipeline = redis::pipe();
+            for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
+                pipeline.cmd("SENTINEL").arg(subcommand).arg(&self.service);
             }
-            let asked = connection.handle.send_packed_commands(&questions, 0, 2);
-            let replies = self.answer(sentinel, asked).await?;
-            let [master, place] = replies.as_slice() else {
+            let request = connection.handle.send_packed_commands(&pipeline, 0, 2);
+            let replies = self.await_reply(sentinel, request).await?;
+            let [master, address] = replies.as_slice() else {
                 return Err(Error::protocol("a sentinel sent an incomplete reply"));
             };
-            self.hear(
+            self.record_report(
                 sentinel,
-                (epoch(self.read(master)?), address(self.read(place)?)?),
+                (
+                    parse_epoch(self.check_reply(master)?),
+                    parse_address(self.check_reply(address)?)?,
+                ),
             )?;
-            if let Some(first) = first.take() {
-                let _ = first.send(Ok(()));
+            if let Some(startup) = startup.take() {
+                let _ = startup.send(Ok(()));
             }
-            let next = Clock::Boot.now().after(POLL);
+            let next = Clock::Boot.now().after(POLL_INTERVAL);
             loop {
                 match Clock::Boot.timeout_at(next, pushes.recv()).await {
                     Some(Some(push)) if push.kind == PushKind::Message => break,
@@ -176,47 +184,44 @@ impl Board {
         }
     }
 
-    async fn answer<T>(
+    async fn await_reply<T>(
         &self,
         sentinel: &Endpoint,
-        asked: impl Future<Output = Result<T, RedisError>>,
+        request: impl Future<Output = Result<T, RedisError>>,
     ) -> Result<T> {
-        let end = Clock::Boot.now().after(self.limit);
-        match Clock::Boot.timeout_at(end, asked).await {
-            Some(answer) => answer.map_err(|cause| {
+        let deadline = Clock::Boot.now().after(self.timeout);
+        match Clock::Boot.timeout_at(deadline, request).await {
+            Some(reply) => reply.map_err(|cause| {
                 Error::unavailable(format!(
                     "the connection to sentinel {sentinel} was lost: {cause}"
                 ))
             }),
             None => Err(Error::unavailable(format!(
                 "sentinel {sentinel} did not reply within {:?}",
-                self.limit
+                self.timeout
             ))),
         }
     }
 
-    /// What a sentinel replied, unless it is a refusal.
-    fn read<'a>(&self, reply: &'a Value) -> Result<&'a Value> {
-        let Value::ServerError(refused) = reply else {
+    /// Converts an error reply into an `Err`.
+    fn check_reply<'a>(&self, reply: &'a Value) -> Result<&'a Value> {
+        let Value::ServerError(rejection) = reply else {
             return Ok(reply);
         };
-        Err(match error::words(refused).contains("No such master") {
-            true => Error::config(format!(
+        if error::words(rejection).contains("No such master") {
+            return Err(Error::config(format!(
                 "the sentinels do not monitor a master named {:?}; check the name in the URL",
                 self.service
-            )),
-            false => error::classify(refused, "").error,
-        })
+            )));
+        }
+        Err(error::classify(rejection, "").error)
     }
 
-    fn said(&self) -> MutexGuard<'_, BTreeMap<String, Said>> {
-        self.said.lock()
-    }
-
-    fn hear(&self, sentinel: &Endpoint, answer: Said) -> Result<()> {
-        let mut said = self.said();
-        said.insert(sentinel.to_string(), answer);
-        let newest = said.values().max_by_key(|(epoch, _)| *epoch);
+    /// Stores a sentinel's report, and publishes the master with the highest epoch.
+    fn record_report(&self, sentinel: &Endpoint, report: MasterReport) -> Result<()> {
+        let mut reports = self.reports.lock();
+        reports.insert(sentinel.to_string(), report);
+        let newest = reports.values().max_by_key(|(epoch, _)| *epoch);
         let Some((_, address)) = newest else {
             return Ok(());
         };
@@ -231,17 +236,17 @@ impl Board {
         Ok(())
     }
 
-    /// Forgets what a sentinel has said, unless nobody else says anything.
-    fn forget(&self, sentinel: &Endpoint) {
-        let mut said = self.said();
-        if said.len() > 1 {
-            said.remove(&sentinel.to_string());
+    /// Discards a sentinel's report, unless it is the only one.
+    fn discard_report(&self, sentinel: &Endpoint) {
+        let mut reports = self.reports.lock();
+        if reports.len() > 1 {
+            reports.remove(&sentinel.to_string());
         }
     }
 }
 
-/// Reads where a sentinel sends clients.
-fn address(reply: &Value) -> Result<Address> {
+/// Parses the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
+pub(super) fn parse_address(reply: &Value) -> Result<Address> {
     if let Value::Array(items) = reply
         && let [host, port] = items.as_slice()
         && let Ok(port) = text(port).parse()
@@ -254,18 +259,12 @@ fn address(reply: &Value) -> Result<Address> {
     ))
 }
 
-/// The epoch in what a sentinel says of a master: a list of names and values, or a map.
-fn epoch(reply: &Value) -> u64 {
-    let pairs: Vec<_> = match reply {
-        Value::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
-        Value::Array(items) => items
-            .chunks_exact(2)
-            .map(|pair| (&pair[0], &pair[1]))
-            .collect(),
-        _ => vec![],
-    };
-    let found = pairs.iter().find(|(name, _)| text(name) == "config-epoch");
-    let epoch = found.and_then(|(_, value)| text(value).parse().ok());
+/// Extracts `config-epoch` from the reply to `SENTINEL MASTER`, defaulting to 0.
+fn parse_epoch(reply: &Value) -> u64 {
+    let fields = pairs(reply);
+    let epoch = fields
+        .get("config-epoch")
+        .and_then(|epoch| epoch.parse().ok());
     epoch.unwrap_or(0)
 }
 
@@ -273,28 +272,29 @@ fn epoch(reply: &Value) -> u64 {
 mod tests {
     use super::*;
 
-    fn words(all: &[&str]) -> Vec<Value> {
-        let word = |word: &&str| Value::BulkString(word.as_bytes().to_vec());
-        all.iter().map(word).collect()
+    fn bulk_strings(all: &[&str]) -> Vec<Value> {
+        let bulk = |text: &&str| Value::BulkString(text.as_bytes().to_vec());
+        all.iter().map(bulk).collect()
     }
 
     #[test]
-    fn an_epoch_is_read_from_a_list_and_from_a_map() {
-        let fields = words(&["name", "m", "port", "7000", "config-epoch", "3"]);
+    fn parses_the_epoch_from_an_array_or_a_map() {
+        let fields = bulk_strings(&["name", "m", "port", "7000", "config-epoch", "3"]);
         let pairs = fields
             .chunks_exact(2)
             .map(|pair| (pair[0].clone(), pair[1].clone()));
-        assert_eq!(epoch(&Value::Map(pairs.collect())), 3);
-        assert_eq!(epoch(&Value::Array(fields)), 3);
-        assert_eq!(epoch(&Value::Nil), 0);
+        assert_eq!(parse_epoch(&Value::Map(pairs.collect())), 3);
+        assert_eq!(parse_epoch(&Value::Array(fields)), 3);
+        assert_eq!(parse_epoch(&Value::Nil), 0);
     }
 
     #[test]
-    fn a_master_is_where_clients_are_sent() {
-        let Address { host, port } = address(&Value::Array(words(&["::1", "7000"]))).unwrap();
+    fn parses_the_master_address() {
+        let Address { host, port } =
+            parse_address(&Value::Array(bulk_strings(&["::1", "7000"]))).unwrap();
         assert_eq!((host.as_str(), port), ("::1", 7000));
-        for bad in [Value::Nil, Value::Array(words(&["::1"]))] {
-            assert!(address(&bad).is_err(), "{bad:?}");
+        for bad in [Value::Nil, Value::Array(bulk_strings(&["::1"]))] {
+            assert!(parse_address(&bad).is_err(), "{bad:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! TLS: whom a client trusts, how it shows who it is, and what a failed handshake means.
+//! TLS configuration, connection setup and handshake errors.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -19,16 +19,16 @@ use super::error;
 use crate::error::{Error, Refusal, Result};
 use crate::store::url::Options;
 
-/// Whom a client trusts and how it shows who it is, as it was set. Shows no key.
+/// The CA certificate and the client certificate and key, in PEM. `Debug` omits their contents.
 #[derive(Clone, Default)]
 pub(crate) struct TlsConfig {
-    authority: Option<Vec<u8>>,
+    ca_certificate: Option<Vec<u8>>,
     identity: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl TlsConfig {
     pub(crate) fn set_authority(&mut self, pem: Vec<u8>) {
-        self.authority = Some(pem);
+        self.ca_certificate = Some(pem);
     }
 
     pub(crate) fn set_identity(&mut self, certificate: Vec<u8>, key: Vec<u8>) {
@@ -37,30 +37,33 @@ impl TlsConfig {
 
     /// Adds the certificate files that a URL names.
     pub(crate) fn with_files(&self, options: &Options) -> Result<Self> {
-        let mut trust = self.clone();
+        let mut config = self.clone();
         if let Some(file) = &options.ca_file {
             set_from_url(
-                &mut trust.authority,
-                read(file, "ssl_ca_certs")?,
+                &mut config.ca_certificate,
+                read_file(file, "ssl_ca_certs")?,
                 "ssl_ca_certs",
             )?;
         }
         if let Some(file) = &options.cert_file {
             let key_file = options.key_file.as_ref().unwrap_or(file);
-            let identity = (read(file, "ssl_certfile")?, read(key_file, "ssl_keyfile")?);
-            set_from_url(&mut trust.identity, identity, "ssl_certfile")?;
+            let identity = (
+                read_file(file, "ssl_certfile")?,
+                read_file(key_file, "ssl_keyfile")?,
+            );
+            set_from_url(&mut config.identity, identity, "ssl_certfile")?;
         }
-        Ok(trust)
+        Ok(config)
     }
 
-    /// Whether anything was set, so that a connection without TLS cannot be meant.
+    /// Returns `true` if any certificate is configured, in which case the URL must enable TLS.
     pub(crate) fn is_set(&self) -> bool {
-        self.authority.is_some() || self.identity.is_some()
+        self.ca_certificate.is_some() || self.identity.is_some()
     }
 
     fn roots(&self) -> Result<RootCertStore> {
         let mut roots = RootCertStore::empty();
-        let Some(pem) = &self.authority else {
+        let Some(pem) = &self.ca_certificate else {
             let found = rustls_native_certs::load_native_certs();
             roots.add_parsable_certificates(found.certs);
             if roots.is_empty() {
@@ -71,15 +74,16 @@ impl TlsConfig {
             return Ok(roots);
         };
         for certificate in certificates(pem, "CA")? {
-            roots
-                .add(certificate)
-                .map_err(|bad| Error::config(format!("the CA certificate is invalid: {bad}")))?;
+            roots.add(certificate).map_err(|error| {
+                Error::config(format!("the CA certificate is invalid: {error}"))
+            })?;
         }
         Ok(roots)
     }
 
-    fn config(&self) -> Result<ClientConfig> {
-        // Named, so that nothing depends on what else the program has made the default.
+    fn client_config(&self) -> Result<ClientConfig> {
+        // Choose the provider explicitly, so that the application's process-wide default is
+        // irrelevant.
         #[allow(
             deprecated,
             reason = "rustls 0.23.48 deprecates ring for lacking post-quantum key exchange; \
@@ -88,18 +92,18 @@ impl TlsConfig {
         let provider = Arc::new(crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|bad| Error::config(format!("cannot initialize TLS: {bad}")))?
+            .map_err(|error| Error::config(format!("cannot initialize TLS: {error}")))?
             .with_root_certificates(self.roots()?);
         let Some((certificate, key)) = &self.identity else {
             return Ok(builder.with_no_client_auth());
         };
         let chain = certificates(certificate, "client")?;
-        // What is wrong with a key is not said in the parser's words: they might quote it.
+        // Omit the parser's error, which might quote the key.
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|_| Error::config("the client private key is not an unencrypted PEM key"))?;
-        builder.with_client_auth_cert(chain, key).map_err(|bad| {
+        builder.with_client_auth_cert(chain, key).map_err(|error| {
             Error::config(format!(
-                "the client certificate and private key do not match or are unsupported: {bad}"
+                "the client certificate and private key do not match or are unsupported: {error}"
             ))
         })
     }
@@ -107,14 +111,14 @@ impl TlsConfig {
 
 impl fmt::Debug for TlsConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Trust")
-            .field("authority", &self.authority.is_some())
+        f.debug_struct("TlsConfig")
+            .field("ca_certificate", &self.ca_certificate.is_some())
             .field("identity", &self.identity.is_some())
             .finish()
     }
 }
 
-fn read(file: &Path, parameter: &str) -> Result<Vec<u8>> {
+fn read_file(file: &Path, parameter: &str) -> Result<Vec<u8>> {
     std::fs::read(file).map_err(|error| {
         Error::config(format!(
             "cannot read the file in URL parameter {parameter:?}: {error}"
@@ -134,19 +138,19 @@ fn set_from_url<T: PartialEq>(setting: &mut Option<T>, value: T, parameter: &str
 }
 
 fn certificates(pem: &[u8], role: &str) -> Result<Vec<CertificateDer<'static>>> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match read {
-        Ok(read) if !read.is_empty() => Ok(read),
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    match parsed {
+        Ok(parsed) if !parsed.is_empty() => Ok(parsed),
         Ok(_) => Err(Error::config(format!(
             "the {role} certificate is not in PEM format: no BEGIN CERTIFICATE section was found"
         ))),
-        Err(bad) => Err(Error::config(format!(
-            "the {role} certificate contains malformed PEM: {bad}"
+        Err(error) => Err(Error::config(format!(
+            "the {role} certificate contains malformed PEM: {error}"
         ))),
     }
 }
 
-/// How to speak TLS to one server.
+/// The TLS connector for one server.
 #[derive(Clone)]
 pub(super) struct Tls {
     name: ServerName<'static>,
@@ -154,18 +158,18 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    /// The certificate of the server must be for `host`, a name or an address.
-    pub(super) fn new(host: &str, trust: &TlsConfig) -> Result<Self> {
+    /// Creates a connector that requires a certificate for `host`, a DNS name or IP address.
+    pub(super) fn new(host: &str, config: &TlsConfig) -> Result<Self> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| Error::config("the host in the URL is not a valid TLS server name"))?;
-        let config = Arc::new(trust.config()?);
+        let config = Arc::new(config.client_config()?);
         Ok(Self {
             name,
             connector: config.into(),
         })
     }
 
-    /// The same for another server.
+    /// Returns a connector with the same configuration for another host.
     pub(super) fn of(&self, host: &str) -> Result<Self> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| {
@@ -182,34 +186,34 @@ impl Tls {
         stream: TcpStream,
         server: &str,
     ) -> Result<TlsStream<TcpStream>> {
-        let shaken = self.connector.connect(self.name.clone(), stream).await;
-        shaken.map_err(|failed| {
-            refusal(&failed, server).unwrap_or_else(|| error::unreachable(server, failed))
+        let result = self.connector.connect(self.name.clone(), stream).await;
+        result.map_err(|cause| {
+            refusal(&cause, server).unwrap_or_else(|| error::unreachable(server, cause))
         })
     }
 }
 
-/// What the two sides could not agree on, if that is why something failed.
-pub(super) fn refusal(failed: &(dyn StdError + 'static), server: &str) -> Option<Error> {
-    let why = match class(failed)? {
-        TlsError::InvalidCertificate(bad) => certificate(bad),
-        TlsError::AlertReceived(alert) => alerted(*alert),
+/// Converts `cause` into [`Refusal::Tls`] if it stems from a TLS error.
+pub(super) fn refusal(cause: &(dyn StdError + 'static), server: &str) -> Option<Error> {
+    let reason = match find_tls_error(cause)? {
+        TlsError::InvalidCertificate(error) => describe_certificate_error(error),
+        TlsError::AlertReceived(alert) => describe_alert(*alert),
         TlsError::InvalidMessage(_) => {
             "the server did not reply with TLS; check the port and the URL scheme".to_owned()
         }
         other => other.to_string(),
     };
-    Some(Error::Refused(Refusal::Tls(format!("{server}: {why}"))))
+    Some(Error::Refused(Refusal::Tls(format!("{server}: {reason}"))))
 }
 
-/// The reason of TLS inside an error: it may stand in an I/O error, which may stand in another.
-fn class<'a>(failed: &'a (dyn StdError + 'static)) -> Option<&'a TlsError> {
-    let mut next = Some(failed);
+/// Finds the rustls error in a chain of errors.
+fn find_tls_error<'a>(cause: &'a (dyn StdError + 'static)) -> Option<&'a TlsError> {
+    let mut next = Some(cause);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref() {
             return Some(found);
         }
-        // Both name as their source what is behind the error that they hold, not that error.
+        // For `Arc` and `io::Error`, `source()` skips the wrapped error, so unwrap them directly.
         next = if let Some(shared) = error.downcast_ref::<Arc<dyn StdError + Send + Sync>>() {
             Some(&**shared)
         } else if let Some(inner) = error.downcast_ref().and_then(io::Error::get_ref) {
@@ -221,8 +225,8 @@ fn class<'a>(failed: &'a (dyn StdError + 'static)) -> Option<&'a TlsError> {
     None
 }
 
-fn certificate(bad: &CertificateError) -> String {
-    let words = match bad {
+fn describe_certificate_error(error: &CertificateError) -> String {
+    let message = match error {
         CertificateError::UnknownIssuer => {
             "the server certificate is not signed by a trusted CA; configure its CA certificate"
         }
@@ -237,12 +241,12 @@ fn certificate(bad: &CertificateError) -> String {
         }
         other => return format!("the server certificate is invalid: {other:?}"),
     };
-    words.to_owned()
+    message.to_owned()
 }
 
-/// The server refused.
-fn alerted(alert: AlertDescription) -> String {
-    let words = match alert {
+/// Describes an alert sent by the server.
+fn describe_alert(alert: AlertDescription) -> String {
+    let message = match alert {
         AlertDescription::CertificateRequired => "the server requires a client certificate",
         AlertDescription::UnknownCA => "the server does not trust the CA of the client certificate",
         AlertDescription::CertificateExpired => "the client certificate has expired",
@@ -251,12 +255,12 @@ fn alerted(alert: AlertDescription) -> String {
         | AlertDescription::CertificateRevoked
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => "the server rejected the client certificate",
-        // Before TLS 1.3 a missing client certificate has no word of its own.
+        // Before TLS 1.3, there is no dedicated alert for a missing client certificate.
         AlertDescription::HandshakeFailure => {
             "no cipher suite in common, or the server requires a client certificate"
         }
         AlertDescription::ProtocolVersion => "the server supports neither TLS 1.2 nor TLS 1.3",
         other => return format!("the server sent the alert {other:?}"),
     };
-    words.to_owned()
+    message.to_owned()
 }

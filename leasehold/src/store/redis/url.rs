@@ -1,5 +1,4 @@
-//! Which servers a URL names: one, several of which one is the master, sentinels that know it, or
-//! some of a cluster.
+//! Converts a URL into the endpoints of a host list, a Sentinel deployment or a cluster.
 
 use super::Settings;
 use super::dial::Endpoint;
@@ -7,14 +6,14 @@ use super::sentinel::Group;
 use crate::error::{Error, Result};
 use crate::store::url::{Host, StoreUrl, Target};
 
-/// Where to look for the master.
+/// How the client finds the master.
 #[derive(Debug)]
 pub(super) enum Servers {
-    /// It is one of these.
+    /// A host list that contains the master.
     Listed(Vec<Endpoint>),
-    /// Sentinels say it.
+    /// Sentinels that report the master.
     Watched(Box<Group>),
-    /// There are several, each for some slots. These know the others.
+    /// The seed nodes of a cluster.
     Cluster(Vec<Endpoint>),
 }
 
@@ -34,7 +33,10 @@ impl Servers {
             Target::Sentinels(hosts, service) => {
                 let sentinels = endpoints(hosts)?;
                 Self::Watched(Box::new(Group {
-                    sentinels: sentinels.iter().map(|each| logins(each, url)).collect(),
+                    sentinels: sentinels
+                        .iter()
+                        .map(|sentinel| logins(sentinel, url))
+                        .collect(),
                     service: service.clone(),
                     server: sentinels.into_iter().next().ok_or_else(no_server)?,
                 }))
@@ -43,8 +45,8 @@ impl Servers {
     }
 }
 
-/// The logins to try at a sentinel: its own credentials if the URL has any; otherwise none, and
-/// then those of the servers.
+/// Returns the logins to try at a sentinel: its own credentials if the URL has any; otherwise no
+/// credentials, and then those of the servers.
 fn logins(sentinel: &Endpoint, url: &StoreUrl) -> Vec<Endpoint> {
     let (own, servers) = (&url.options.sentinel_credentials, &url.options.credentials);
     let mut logins = vec![sentinel.to_sentinel(own)];

@@ -1,4 +1,4 @@
-//! The supervisor of the subscriptions: one connection for the channels that are listened to.
+//! Maintains the pub/sub connection and its subscriptions.
 
 mod state;
 
@@ -19,36 +19,37 @@ use super::reply::text;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::store::{Clock, EventHandler, observe};
-use state::{Desk, Order, Standing};
+use state::{Command, SubscriptionState, SubscriptionTable};
 
-/// So many commands are out at a time, so that many channels cost few round trips.
-const ABREAST: usize = 64;
-/// After this much silence the server is asked whether it is there.
-const BEAT: Duration = Duration::from_secs(1);
-/// The same for one whose slot has moved.
-const MOVED: Duration = Duration::from_millis(100);
-/// How long a channel that was refused is left alone.
-const REFUSED: Duration = Duration::from_secs(5);
+/// The number of commands to pipeline, so that many channels take few round trips.
+const MAX_IN_FLIGHT: usize = 64;
+/// How long the connection may be idle before a `PING` is sent.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before resubscribing after `MOVED` or `CLUSTERDOWN`.
+const MOVED_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The delay before resubscribing after any other rejection.
+const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Where announcements are heard.
+/// The pub/sub mode of release notifications.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// On every server.
+    /// Messages are broadcast to every node.
     Global,
-    /// On the server that has the slot of the channel.
+    /// Messages stay on the shard that owns the channel's slot.
     Sharded,
 }
 
 impl Kind {
-    /// The kind of one channel.
-    fn of(self, channel: &str) -> Self {
-        match Name::is_cross_slot(channel) {
-            true => Self::Global,
-            false => self,
+    /// Returns the mode for `channel`. A channel outside its lock's slot cannot be sharded.
+    fn for_channel(self, channel: &str) -> Self {
+        if Name::is_cross_slot(channel) {
+            Self::Global
+        } else {
+            self
         }
     }
 
-    /// By which command a script announces.
+    /// Returns the command that scripts publish with.
     pub(super) fn publish(self) -> &'static str {
         match self {
             Self::Global => "PUBLISH",
@@ -56,8 +57,8 @@ impl Kind {
         }
     }
 
-    /// The commands that begin and end a subscription, and what confirms them.
-    fn verbs(self) -> [(&'static str, PushKind); 2] {
+    /// Returns the subscribe and unsubscribe commands, each with the kind of its confirmation.
+    fn commands(self) -> [(&'static str, PushKind); 2] {
         match self {
             Self::Global => [
                 ("SUBSCRIBE", PushKind::Subscribe),
@@ -71,230 +72,248 @@ impl Kind {
     }
 }
 
-/// Which kind, and who is told that a channel may be another server's.
-pub(super) type Channels = (Kind, Arc<Notify>);
-
-/// What this client listens to. Dropping it ends the connection.
+/// A handle to the pub/sub task. Dropping it closes the connection.
 #[derive(Debug)]
 pub(super) struct PubSub {
-    orders: UnboundedSender<Order>,
+    commands: UnboundedSender<Command>,
     _supervisor: JoinSet<()>,
 }
 
 impl PubSub {
-    /// Starts the task. It connects when something is first listened to.
+    /// Starts the task, which connects on the first subscription.
     ///
-    /// It connects anew whenever `server` changes, where the commands go.
+    /// The task reconnects whenever `server` changes, to follow the command connection. It notifies
+    /// `slots_stale` when a channel may have moved to another cluster node.
     pub(super) fn start(
         server: watch::Receiver<Arc<Endpoint>>,
-        limit: Duration,
+        timeout: Duration,
         events: Arc<dyn EventHandler>,
-        channels: Channels,
+        (kind, slots_stale): (Kind, Arc<Notify>),
     ) -> Self {
-        let (sender, orders) = mpsc::unbounded_channel();
+        let (sender, commands) = mpsc::unbounded_channel();
         let supervisor = Supervisor {
             server,
-            limit,
-            channels,
-            orders,
-            desk: Desk::new(events),
+            timeout,
+            kind,
+            slots_stale,
+            commands,
+            table: SubscriptionTable::new(events),
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(supervisor.run());
         Self {
-            orders: sender,
+            commands: sender,
             _supervisor: tasks,
         }
     }
 
     pub(super) fn subscribe(&self, channel: &str) {
-        let _ = self.orders.send(Order::Listen(channel.to_owned()));
+        let _ = self.commands.send(Command::Subscribe(channel.to_owned()));
     }
 
     pub(super) fn unsubscribe(&self, channel: &str) {
-        let _ = self.orders.send(Order::Unlisten(channel.to_owned()));
+        let _ = self.commands.send(Command::Unsubscribe(channel.to_owned()));
     }
 }
 
-/// One connection for subscriptions, while it lasts.
+/// The state of one pub/sub connection.
 struct Session {
     server: Arc<Endpoint>,
-    channels: Channels,
+    kind: Kind,
+    slots_stale: Arc<Notify>,
     handle: MultiplexedConnection,
     pushes: UnboundedReceiver<PushInfo>,
-    out: JoinSet<Answer>,
-    /// Channels that were ended here, each as often as the server has still to say so.
-    ended: Vec<String>,
-    limit: Duration,
-    /// When the server was last heard.
-    heard: Timestamp,
-    /// The number of the last heartbeat, and whether it is out.
-    beat: (u64, bool),
-    refused: HashSet<String>,
-    retry: Timestamp,
+    in_flight: JoinSet<Completion>,
+    /// One entry per unsubscribe that was sent and whose push has not arrived yet.
+    pending_unsubscribes: Vec<String>,
+    timeout: Duration,
+    last_received: Timestamp,
+    /// The sequence number of the last `PING`.
+    ping_sequence: u64,
+    ping_in_flight: bool,
+    rejected: HashSet<String>,
+    retry_at: Timestamp,
     warned: bool,
     _driver: JoinSet<()>,
 }
 
-/// What came of a command; none if nothing came in time.
-struct Answer {
-    to: Question,
+/// A finished request. `reply` is `None` if it timed out.
+struct Completion {
+    request: Request,
     reply: Option<Result<Value, RedisError>>,
 }
 
 #[derive(Debug)]
-enum Question {
+enum Request {
     Subscribe(String),
     Unsubscribe(String),
-    Beat(String),
+    Ping(String),
 }
 
 impl Session {
     fn new(
         server: Arc<Endpoint>,
-        channels: Channels,
+        kind: Kind,
+        slots_stale: Arc<Notify>,
         connection: RawConnection,
         pushes: UnboundedReceiver<PushInfo>,
-        limit: Duration,
+        timeout: Duration,
     ) -> Self {
         Self {
             server,
-            channels,
+            kind,
+            slots_stale,
             handle: connection.handle,
             pushes,
-            out: JoinSet::new(),
-            ended: vec![],
-            limit,
-            heard: Clock::Boot.now(),
-            beat: (0, false),
-            refused: HashSet::new(),
-            retry: Timestamp::NEVER,
+            in_flight: JoinSet::new(),
+            pending_unsubscribes: vec![],
+            timeout,
+            last_received: Clock::Boot.now(),
+            ping_sequence: 0,
+            ping_in_flight: false,
+            rejected: HashSet::new(),
+            retry_at: Timestamp::NEVER,
             warned: false,
             _driver: connection.driver,
         }
     }
 
-    fn ask(&mut self, command: Cmd, to: Question) {
+    fn send(&mut self, command: Cmd, request: Request) {
         let mut handle = self.handle.clone();
-        let end = Clock::Boot.now().after(self.limit);
-        self.out.spawn(async move {
+        let deadline = Clock::Boot.now().after(self.timeout);
+        self.in_flight.spawn(async move {
             let sent = handle.send_packed_command(&command);
-            let reply = Clock::Boot.timeout_at(end, sent).await;
-            Answer { to, reply }
+            let reply = Clock::Boot.timeout_at(deadline, sent).await;
+            Completion { request, reply }
         });
     }
 
-    /// Moves as many channels as may be moved now.
-    fn advance(&mut self, desk: &mut Desk) {
-        while self.out.len() < ABREAST {
-            let Some((name, subscribe)) = desk.next() else {
+    /// Sends pending subscribes and unsubscribes, up to [`MAX_IN_FLIGHT`].
+    fn send_changes(&mut self, table: &mut SubscriptionTable) {
+        while self.in_flight.len() < MAX_IN_FLIGHT {
+            let Some((name, subscribe)) = table.next_change() else {
                 return;
             };
-            let [begin, end] = self.channels.0.of(&name).verbs();
-            let mut command = redis::cmd(if subscribe { begin.0 } else { end.0 });
+            let [(on, _), (off, _)] = self.kind.for_channel(&name).commands();
+            let mut command = redis::cmd(if subscribe { on } else { off });
             command.arg(&name);
-            let question = if subscribe {
-                Question::Subscribe(name)
+            let request = if subscribe {
+                Request::Subscribe(name)
             } else {
-                self.ended.push(name.clone());
-                Question::Unsubscribe(name)
+                self.pending_unsubscribes.push(name.clone());
+                Request::Unsubscribe(name)
             };
-            self.ask(command, question);
+            self.send(command, request);
         }
     }
 
-    /// When something is to be done although nothing is heard.
-    fn due(&self) -> Timestamp {
-        let beat = if self.beat.1 {
+    /// Returns when the next `PING` or retry is due.
+    fn next_timer(&self) -> Timestamp {
+        let ping_at = if self.ping_in_flight {
             Timestamp::NEVER
         } else {
-            self.heard.after(BEAT)
+            self.last_received.after(PING_INTERVAL)
         };
-        beat.min(self.retry)
+        ping_at.min(self.retry_at)
     }
 
-    fn timer(&mut self, desk: &mut Desk) {
+    fn on_timer(&mut self, table: &mut SubscriptionTable) {
         let now = Clock::Boot.now();
-        if now >= self.retry {
-            self.retry = Timestamp::NEVER;
-            desk.retry(self.refused.drain());
+        if now >= self.retry_at {
+            self.retry_at = Timestamp::NEVER;
+            table.retry(self.rejected.drain());
         }
-        if !self.beat.1 && now >= self.heard.after(BEAT) {
-            self.beat = (self.beat.0 + 1, true);
-            let nonce = format!("leasehold-{}", self.beat.0);
+        if !self.ping_in_flight && now >= self.last_received.after(PING_INTERVAL) {
+            self.ping_sequence += 1;
+            self.ping_in_flight = true;
+            let nonce = format!("leasehold-{}", self.ping_sequence);
             let mut ping = redis::cmd("PING");
             ping.arg(&nonce);
-            self.ask(ping, Question::Beat(nonce));
+            self.send(ping, Request::Ping(nonce));
         }
     }
 
-    /// Takes an answer. An error says why the connection is of no more use.
-    fn answered(&mut self, answer: Answer, desk: &mut Desk) -> Result<(), String> {
-        let reply = match answer.reply {
+    /// Handles a reply. An error means that the connection must be replaced.
+    fn on_reply(
+        &mut self,
+        completion: Completion,
+        table: &mut SubscriptionTable,
+    ) -> Result<(), String> {
+        let reply = match completion.reply {
             Some(Ok(reply)) => reply,
             Some(Err(cause)) => return Err(cause.to_string()),
             None => return Err("the server did not reply in time".to_owned()),
         };
-        self.heard = Clock::Boot.now();
-        if let (Value::ServerError(refused), Question::Subscribe(name)) = (&reply, &answer.to) {
-            self.refuse(name, refused);
-            desk.refused(name);
+        self.last_received = Clock::Boot.now();
+        if let (Value::ServerError(rejected), Request::Subscribe(name)) =
+            (&reply, &completion.request)
+        {
+            self.on_rejected(name, rejected);
+            table.on_rejected(name);
             return Ok(());
         }
-        let (Question::Subscribe(about) | Question::Unsubscribe(about) | Question::Beat(about)) =
-            &answer.to;
-        let [(_, begun), (_, ended)] = self.channels.0.of(about).verbs();
-        match (&answer.to, confirmed(&reply)) {
-            (Question::Subscribe(name), Some((kind, on))) if *name == on && kind == begun => {
-                desk.stands(name, Standing::On);
+        let (Request::Subscribe(subject) | Request::Unsubscribe(subject) | Request::Ping(subject)) =
+            &completion.request;
+        let [(_, subscribed), (_, unsubscribed)] = self.kind.for_channel(subject).commands();
+        match (&completion.request, parse_confirmation(&reply)) {
+            (Request::Subscribe(name), Some((kind, on))) if *name == on && kind == subscribed => {
+                table.confirm(name, SubscriptionState::Subscribed);
             }
-            (Question::Unsubscribe(name), Some((kind, off))) if *name == off && kind == ended => {
-                desk.stands(name, Standing::Off);
+            (Request::Unsubscribe(name), Some((kind, off)))
+                if *name == off && kind == unsubscribed =>
+            {
+                table.confirm(name, SubscriptionState::Unsubscribed);
             }
-            (Question::Beat(nonce), None) if *nonce == text(&reply) => self.beat.1 = false,
-            // A server that refuses is there: the user lacks the right, or a script is slow.
-            (Question::Beat(_), None) if matches!(reply, Value::ServerError(_)) => {
-                self.beat.1 = false;
+            (Request::Ping(nonce), None) if *nonce == text(&reply) => self.ping_in_flight = false,
+            // An error reply, such as `NOPERM` or `BUSY`, still shows that the server is alive.
+            (Request::Ping(_), None) if matches!(reply, Value::ServerError(_)) => {
+                self.ping_in_flight = false;
             }
-            (question, _) => return Err(format!("unexpected reply to {question:?}: {reply:?}")),
+            (request, _) => return Err(format!("unexpected reply to {request:?}: {reply:?}")),
         }
         Ok(())
     }
 
-    /// Whether the server has ended a subscription by itself. The crate takes such a word for the
-    /// answer to a command, so the connection is of no more use.
+    /// Matches an unsubscribe push to a request, and returns `false` if there is none.
     ///
-    /// How the channel stands does not tell: it may have begun a moment ago, and the answer to that
-    /// be read later.
-    fn lost(&mut self, push: &PushInfo) -> bool {
+    /// The server unsubscribes clients on its own when a slot moves. The `redis` crate mistakes
+    /// that push for the reply to a command, so the connection must then be replaced. The
+    /// subscription table cannot detect this, because the reply to a recent subscribe may still be
+    /// unread.
+    fn match_unsubscribe(&mut self, push: &PushInfo) -> bool {
         let channel = push.data.first().map(text).unwrap_or_default();
-        let here = self.ended.iter().position(|ended| *ended == channel);
-        here.map(|at| self.ended.swap_remove(at)).is_none()
+        let pending = &mut self.pending_unsubscribes;
+        let index = pending.iter().position(|name| *name == channel);
+        index.map(|index| pending.swap_remove(index)).is_some()
     }
 
-    fn refuse(&mut self, name: &str, refused: &redis::ServerError) {
-        if ["MOVED", "CLUSTERDOWN"].contains(&refused.code()) {
-            // Whoever knows the slots moves it there, unless it comes back first.
-            self.channels.1.notify_one();
-            self.refused.insert(name.to_owned());
-            self.retry = self.retry.min(Clock::Boot.now().after(MOVED));
+    fn on_rejected(&mut self, name: &str, rejected: &redis::ServerError) {
+        if ["MOVED", "CLUSTERDOWN"].contains(&rejected.code()) {
+            // The cluster moves the subscription after a refresh. Retry here in case it does not.
+            self.slots_stale.notify_one();
+            self.rejected.insert(name.to_owned());
+            self.retry_at = self
+                .retry_at
+                .min(Clock::Boot.now().after(MOVED_RETRY_DELAY));
             return;
         }
         if !std::mem::replace(&mut self.warned, true) {
-            let words = error::words(refused);
+            let words = error::words(rejected);
             tracing::warn!(
                 channel = name,
                 words,
                 "cannot subscribe to release notifications; waiters fall back to polling"
             );
         }
-        self.refused.insert(name.to_owned());
-        self.retry = self.retry.min(Clock::Boot.now().after(REFUSED));
+        self.rejected.insert(name.to_owned());
+        self.retry_at = self
+            .retry_at
+            .min(Clock::Boot.now().after(REJECTED_RETRY_DELAY));
     }
 }
 
-/// Which channel a confirmation is about, and of what.
-fn confirmed(reply: &Value) -> Option<(PushKind, String)> {
+/// Returns the kind and channel of a subscribe or unsubscribe confirmation.
+fn parse_confirmation(reply: &Value) -> Option<(PushKind, String)> {
     match reply {
         Value::Push { kind, data } => Some((kind.clone(), data.first().map(text)?)),
         _ => None,
@@ -303,69 +322,72 @@ fn confirmed(reply: &Value) -> Option<(PushKind, String)> {
 
 struct Supervisor {
     server: watch::Receiver<Arc<Endpoint>>,
-    limit: Duration,
-    channels: Channels,
-    orders: UnboundedReceiver<Order>,
-    desk: Desk,
+    timeout: Duration,
+    kind: Kind,
+    slots_stale: Arc<Notify>,
+    commands: UnboundedReceiver<Command>,
+    table: SubscriptionTable,
 }
 
 impl Supervisor {
-    /// Runs until nobody can give orders any more.
+    /// Runs until the [`PubSub`] handle is dropped.
     async fn run(mut self) {
         let mut backoff = Backoff::default();
-        let mut again = false;
+        let mut is_reconnect = false;
         loop {
-            while self.desk.is_idle() {
-                let Some(order) = self.orders.recv().await else {
+            while self.table.is_idle() {
+                let Some(command) = self.commands.recv().await else {
                     return;
                 };
-                self.desk.take(order);
+                self.table.apply(command);
             }
-            let Some(mut session) = self.connect(&mut backoff, again).await else {
+            let Some(mut session) = self.connect(&mut backoff, is_reconnect).await else {
                 return;
             };
-            again = true;
+            is_reconnect = true;
             let Err(reason) = self.serve(&mut session).await else {
                 return;
             };
             observe::ConnectionKind::Announcements.disconnected(&session.server, &reason);
             drop(session);
-            // What another server is listened to for by now is not told of.
-            while let Ok(order) = self.orders.try_recv() {
-                self.desk.take(order);
+            // Apply queued commands first, so that a channel that has already moved to another node
+            // is not reported as interrupted.
+            while let Ok(command) = self.commands.try_recv() {
+                self.table.apply(command);
             }
-            self.desk.lost();
+            self.table.on_disconnect();
         }
     }
 
-    /// Connects, however long it takes. None when nobody can give orders any more.
-    async fn connect(&mut self, backoff: &mut Backoff, again: bool) -> Option<Session> {
+    /// Retries until connected. Returns `None` if the [`PubSub`] handle is dropped.
+    async fn connect(&mut self, backoff: &mut Backoff, is_reconnect: bool) -> Option<Session> {
         let Self {
             server,
-            limit,
-            channels,
-            orders,
-            desk,
+            timeout,
+            kind,
+            slots_stale,
+            commands,
+            table,
         } = self;
         let dialling = async {
-            if again {
+            if is_reconnect {
                 backoff.pause().await;
             }
-            let mut told = false;
+            let mut logged = false;
             loop {
                 let (sender, pushes) = mpsc::unbounded_channel();
                 let endpoint = Arc::clone(&server.borrow_and_update());
                 let dialled = tokio::select! {
-                    dialled = endpoint.dial(Some(sender), greet) => dialled,
+                    dialled = endpoint.dial(Some(sender), set_client_name) => dialled,
                     Ok(()) = server.changed() => continue,
                 };
                 match dialled {
                     Ok((connection, ())) => {
                         backoff.connected();
-                        let channels = channels.clone();
-                        return Session::new(endpoint, channels, connection, pushes, *limit);
+                        let stale = Arc::clone(slots_stale);
+                        return Session::new(endpoint, *kind, stale, connection, pushes, *timeout);
                     }
-                    Err(error) if !std::mem::replace(&mut told, true) => {
+                    Err(error) if !std::mem::replace(&mut logged, true) => {
                         observe::ConnectionKind::Announcements.unreachable(&endpoint, &error);
                     }
                     Err(_) => {}
@@ -380,66 +402,67 @@ impl Supervisor {
         loop {
             tokio::select! {
                 session = &mut dialling => {
-                    match again {
-                        true => observe::ConnectionKind::Announcements.reconnected(&session.server),
-                        false => observe::ConnectionKind::Announcements.connected(&session.server),
+                    if is_reconnect {
+                        observe::ConnectionKind::Announcements.reconnected(&session.server);
+                    } else {
+                        observe::ConnectionKind::Announcements.connected(&session.server);
                     }
                     return Some(session);
                 }
-                order = orders.recv() => desk.take(order?),
+                command = commands.recv() => table.apply(command?),
             }
         }
     }
 
-    /// Serves one connection. The error says why it ended; without one, the orders ended.
+    /// Serves one connection until it fails, or returns `Ok` if the [`PubSub`] handle is dropped.
     async fn serve(&mut self, session: &mut Session) -> Result<(), String> {
         let Self {
             server,
-            orders,
-            desk,
+            commands,
+            table,
             ..
         } = self;
         loop {
-            session.advance(desk);
-            let due = session.due();
+            session.send_changes(table);
+            let next_timer = session.next_timer();
             tokio::select! {
                 Ok(()) = server.changed() => {
                     return Err("the command connection was replaced".to_owned());
                 }
                 push = session.pushes.recv() => match push {
                     Some(push) => {
-                        session.heard = Clock::Boot.now();
-                        let ends = [PushKind::SUnsubscribe, PushKind::Unsubscribe];
-                        if ends.contains(&push.kind) && session.lost(&push) {
-                            session.channels.1.notify_one();
+                        session.last_received = Clock::Boot.now();
+                        let unsubscribes = [PushKind::SUnsubscribe, PushKind::Unsubscribe];
+                        if unsubscribes.contains(&push.kind) && !session.match_unsubscribe(&push) {
+                            session.slots_stale.notify_one();
                             return Err("a channel's slot moved to another node".to_owned());
                         }
-                        hear(&push, desk)?;
+                        on_push(&push, table)?;
                     }
                     None => return Err("the socket was closed".to_owned()),
                 },
-                order = orders.recv() => match order {
-                    Some(order) => desk.take(order),
+                command = commands.recv() => match command {
+                    Some(command) => table.apply(command),
                     None => return Ok(()),
                 },
-                Some(answer) = session.out.join_next() => match answer {
-                    Ok(answer) => session.answered(answer, desk)?,
-                    Err(failed) => return Err(failed.to_string()),
+                Some(completion) = session.in_flight.join_next() => match completion {
+                    Ok(completion) => session.on_reply(completion, table)?,
+                    Err(error) => return Err(error.to_string()),
                 },
-                () = Clock::Boot.sleep_until(due), if !desk.is_idle() => {
-                    session.timer(desk);
+                () = Clock::Boot.sleep_until(next_timer), if !table.is_idle() => {
+                    session.on_timer(table);
                 }
             }
         }
     }
 }
 
-/// Takes what the server sent without being asked. Confirmations arrive as answers, too.
-fn hear(push: &PushInfo, desk: &Desk) -> Result<(), String> {
+/// Handles a push. Confirmations are ignored here, because they also arrive as replies.
+fn on_push(push: &PushInfo, table: &SubscriptionTable) -> Result<(), String> {
     match push.kind {
         PushKind::Message | PushKind::SMessage => {
             if let Some(channel) = push.data.first() {
-                desk.message(&text(channel));
+                table.on_message(&text(channel));
             }
             Ok(())
         }
@@ -448,8 +471,8 @@ fn hear(push: &PushInfo, desk: &Desk) -> Result<(), String> {
     }
 }
 
-/// Gives the connection a name for operators, where the user may.
-async fn greet(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Result<()> {
+/// Names the connection for `CLIENT LIST`, ignoring a rejection.
+async fn set_client_name(endpoint: &Endpoint, handle: &mut MultiplexedConnection) -> Result<()> {
     let mut name = redis::cmd("CLIENT");
     name.arg("SETNAME").arg(&endpoint.name);
     match handle.send_packed_command(&name).await {

@@ -1,43 +1,43 @@
-//! What is listened to, and how it stands at the server. Pure bookkeeping, without a connection.
+//! Tracks the desired and actual state of each subscription. Performs no I/O.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::store::{Event, EventHandler};
 
-/// What a caller asks for.
+/// A request to the pub/sub task.
 #[derive(Debug)]
-pub(super) enum Order {
-    Listen(String),
-    Unlisten(String),
+pub(super) enum Command {
+    Subscribe(String),
+    Unsubscribe(String),
 }
 
-/// What is wanted of each channel, and how it stands on the present connection.
-pub(super) struct Desk {
+/// The desired state of each channel, and its state on the current connection.
+pub(super) struct SubscriptionTable {
     events: Arc<dyn EventHandler>,
     channels: HashMap<String, Channel>,
-    /// Channels that may not stand as they are wanted.
+    /// Channels whose state may differ from the desired one.
     dirty: BTreeSet<String>,
 }
 
 #[derive(Debug)]
 struct Channel {
     wanted: bool,
-    standing: Standing,
-    /// Whether whoever listens now was told that it is live.
-    live: bool,
+    state: SubscriptionState,
+    /// Whether the current subscriber has received [`Event::Subscribed`].
+    notified: bool,
 }
 
-/// How a channel stands at the server. One command for it is out at a time, so that commands
-/// and their confirmations cannot overtake each other.
+/// A channel's state at the server. At most one command per channel is in flight, so a confirmation
+/// cannot be attributed to the wrong command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Standing {
-    Off,
-    Moving,
-    On,
+pub(super) enum SubscriptionState {
+    Unsubscribed,
+    Pending,
+    Subscribed,
 }
 
-impl Desk {
+impl SubscriptionTable {
     pub(super) fn new(events: Arc<dyn EventHandler>) -> Self {
         Self {
             events,
@@ -46,83 +46,85 @@ impl Desk {
         }
     }
 
-    pub(super) fn take(&mut self, order: Order) {
-        let (Order::Listen(name) | Order::Unlisten(name)) = &order;
+    pub(super) fn apply(&mut self, command: Command) {
+        let (Command::Subscribe(name) | Command::Unsubscribe(name)) = &command;
         let channel = self.channels.entry(name.clone()).or_insert(Channel {
             wanted: false,
-            standing: Standing::Off,
-            live: false,
+            state: SubscriptionState::Unsubscribed,
+            notified: false,
         });
-        channel.wanted = matches!(order, Order::Listen(_));
-        channel.live = false;
-        self.settle(name);
+        channel.wanted = matches!(command, Command::Subscribe(_));
+        channel.notified = false;
+        self.reconcile(name);
     }
 
-    /// The server confirmed how a channel stands.
-    pub(super) fn stands(&mut self, name: &str, standing: Standing) {
+    /// Records the server's confirmation of a subscribe or unsubscribe.
+    pub(super) fn confirm(&mut self, name: &str, state: SubscriptionState) {
         if let Some(channel) = self.channels.get_mut(name) {
-            channel.standing = standing;
-            self.settle(name);
+            channel.state = state;
+            self.reconcile(name);
         }
     }
 
-    /// The server refused to subscribe a channel: it is not asked again before [`Self::retry`].
-    pub(super) fn refused(&mut self, name: &str) {
+    /// Records a rejected subscribe. The channel is not retried until [`Self::retry`].
+    pub(super) fn on_rejected(&mut self, name: &str) {
         if let Some(channel) = self.channels.get_mut(name) {
-            channel.standing = Standing::Off;
+            channel.state = SubscriptionState::Unsubscribed;
             if !channel.wanted {
                 self.channels.remove(name);
             }
         }
     }
 
-    /// Looks again at channels that were refused.
+    /// Schedules rejected channels for another attempt.
     pub(super) fn retry(&mut self, names: impl Iterator<Item = String>) {
         self.dirty.extend(names);
     }
 
-    /// Tells the listener if the channel stands as wanted; else something is to be done.
-    fn settle(&mut self, name: &str) {
+    /// Notifies the subscriber if the channel is subscribed, or marks it dirty if it needs a
+    /// command.
+    fn reconcile(&mut self, name: &str) {
         let Some(channel) = self.channels.get_mut(name) else {
             return;
         };
-        match (channel.wanted, channel.standing) {
-            (true, Standing::On) => {
-                if !std::mem::replace(&mut channel.live, true) {
+        match (channel.wanted, channel.state) {
+            (true, SubscriptionState::Subscribed) => {
+                if !std::mem::replace(&mut channel.notified, true) {
                     self.events.on_event(Event::Subscribed(name));
                 }
             }
-            (false, Standing::Off) => {
+            (false, SubscriptionState::Unsubscribed) => {
                 self.channels.remove(name);
                 self.dirty.remove(name);
             }
-            (_, Standing::Moving) => {}
-            (true, Standing::Off) | (false, Standing::On) => {
+            (_, SubscriptionState::Pending) => {}
+            (true, SubscriptionState::Unsubscribed) | (false, SubscriptionState::Subscribed) => {
                 self.dirty.insert(name.to_owned());
             }
         }
     }
 
-    /// The next channel to be moved, and whether to subscribe it.
-    pub(super) fn next(&mut self) -> Option<(String, bool)> {
+    /// Returns the next channel that needs a command and whether to subscribe, and marks it
+    /// pending.
+    pub(super) fn next_change(&mut self) -> Option<(String, bool)> {
         while let Some(name) = self.dirty.pop_first() {
             let Some(channel) = self.channels.get_mut(&name) else {
                 continue;
             };
-            let subscribed = match channel.standing {
-                Standing::Off => false,
-                Standing::On => true,
-                Standing::Moving => continue,
+            let subscribed = match channel.state {
+                SubscriptionState::Unsubscribed => false,
+                SubscriptionState::Subscribed => true,
+                SubscriptionState::Pending => continue,
             };
             if channel.wanted != subscribed {
-                channel.standing = Standing::Moving;
+                channel.state = SubscriptionState::Pending;
                 return Some((name, channel.wanted));
             }
         }
         None
     }
 
-    pub(super) fn message(&self, channel: &str) {
+    pub(super) fn on_message(&self, channel: &str) {
         if self
             .channels
             .get(channel)
@@ -132,13 +134,13 @@ impl Desk {
         }
     }
 
-    /// The connection is gone, and every subscription with it.
-    pub(super) fn lost(&mut self) {
+    /// Resets every subscription after the connection was lost.
+    pub(super) fn on_disconnect(&mut self) {
         self.channels.retain(|_, channel| channel.wanted);
         self.dirty = self.channels.keys().cloned().collect();
         for (name, channel) in &mut self.channels {
-            channel.standing = Standing::Off;
-            if std::mem::replace(&mut channel.live, false) {
+            channel.state = SubscriptionState::Unsubscribed;
+            if std::mem::replace(&mut channel.notified, false) {
                 self.events.on_event(Event::Interrupted(name));
             }
         }
@@ -156,121 +158,124 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Heard(Mutex<Vec<String>>);
+    struct EventLog(Mutex<Vec<String>>);
 
-    impl EventHandler for Heard {
+    impl EventHandler for EventLog {
         fn on_event(&self, event: Event<'_>) {
             self.0.lock().unwrap().push(format!("{event:?}"));
         }
     }
 
-    fn desk() -> (Desk, Arc<Heard>) {
-        let heard = Arc::new(Heard::default());
-        let events = Arc::clone(&heard) as Arc<dyn EventHandler>;
-        (Desk::new(events), heard)
+    fn table() -> (SubscriptionTable, Arc<EventLog>) {
+        let log = Arc::new(EventLog::default());
+        let events = Arc::clone(&log) as Arc<dyn EventHandler>;
+        (SubscriptionTable::new(events), log)
     }
 
-    fn listen(desk: &mut Desk) {
-        desk.take(Order::Listen("c".to_owned()));
+    fn subscribe(table: &mut SubscriptionTable) {
+        table.apply(Command::Subscribe("c".to_owned()));
     }
 
-    fn unsubscribe(desk: &mut Desk) {
-        desk.take(Order::Unlisten("c".to_owned()));
+    fn unsubscribe(table: &mut SubscriptionTable) {
+        table.apply(Command::Unsubscribe("c".to_owned()));
     }
 
-    fn told(heard: &Heard) -> Vec<String> {
-        std::mem::take(&mut heard.0.lock().unwrap())
-    }
-
-    #[test]
-    fn a_channel_is_live_once_the_server_confirmed_it() {
-        let (mut desk, heard) = desk();
-        listen(&mut desk);
-        assert_eq!(desk.next(), Some(("c".to_owned(), true)));
-        assert_eq!((desk.next(), told(&heard)), (None, vec![]));
-        desk.stands("c", Standing::On);
-        desk.message("c");
-        desk.message("other");
-        assert_eq!(told(&heard), [r#"Live("c")"#, r#"Message("c")"#]);
+    fn take_events(log: &EventLog) -> Vec<String> {
+        std::mem::take(&mut log.0.lock().unwrap())
     }
 
     #[test]
-    fn listening_again_while_the_end_is_under_way_ends_subscribed_and_live() {
-        let (mut desk, heard) = desk();
-        listen(&mut desk);
-        desk.next();
-        desk.stands("c", Standing::On);
-        unsubscribe(&mut desk);
-        assert_eq!(desk.next(), Some(("c".to_owned(), false)));
-        listen(&mut desk);
-        desk.message("c");
-        told(&heard);
-        // The confirmation of the end must not count as one of the new beginning.
-        desk.stands("c", Standing::Off);
+    fn subscribed_is_reported_after_the_confirmation() {
+        let (mut table, log) = table();
+        subscribe(&mut table);
+        assert_eq!(table.next_change(), Some(("c".to_owned(), true)));
+        assert_eq!((table.next_change(), take_events(&log)), (None, vec![]));
+        table.confirm("c", SubscriptionState::Subscribed);
+        table.on_message("c");
+        table.on_message("other");
+        assert_eq!(take_events(&log), [r#"Subscribed("c")"#, r#"Message("c")"#]);
+    }
+
+    #[test]
+    fn subscribing_during_a_pending_unsubscribe_resubscribes() {
+        let (mut table, log) = table();
+        subscribe(&mut table);
+        table.next_change();
+        table.confirm("c", SubscriptionState::Subscribed);
+        unsubscribe(&mut table);
+        assert_eq!(table.next_change(), Some(("c".to_owned(), false)));
+        subscribe(&mut table);
+        table.on_message("c");
+        take_events(&log);
+        // The unsubscribe confirmation must not be mistaken for that of the new subscribe.
+        table.confirm("c", SubscriptionState::Unsubscribed);
         assert_eq!(
-            (desk.next(), told(&heard)),
+            (table.next_change(), take_events(&log)),
             (Some(("c".to_owned(), true)), vec![])
         );
-        desk.stands("c", Standing::On);
-        assert_eq!(told(&heard), [r#"Live("c")"#]);
+        table.confirm("c", SubscriptionState::Subscribed);
+        assert_eq!(take_events(&log), [r#"Subscribed("c")"#]);
     }
 
     #[test]
-    fn a_beginning_that_is_no_longer_wanted_is_undone_in_silence() {
-        let (mut desk, heard) = desk();
-        listen(&mut desk);
-        desk.next();
-        unsubscribe(&mut desk);
-        desk.stands("c", Standing::On);
-        assert_eq!(desk.next(), Some(("c".to_owned(), false)));
-        desk.stands("c", Standing::Off);
-        assert_eq!((desk.next(), told(&heard)), (None, vec![]));
-        assert!(desk.channels.is_empty() && desk.is_idle());
+    fn a_cancelled_subscribe_is_undone_without_events() {
+        let (mut table, log) = table();
+        subscribe(&mut table);
+        table.next_change();
+        unsubscribe(&mut table);
+        table.confirm("c", SubscriptionState::Subscribed);
+        assert_eq!(table.next_change(), Some(("c".to_owned(), false)));
+        table.confirm("c", SubscriptionState::Unsubscribed);
+        assert_eq!((table.next_change(), take_events(&log)), (None, vec![]));
+        assert!(table.channels.is_empty() && table.is_idle());
     }
 
     #[test]
-    fn a_subscription_that_still_stands_serves_the_next_listener_at_once() {
-        let (mut desk, heard) = desk();
-        listen(&mut desk);
-        desk.next();
-        unsubscribe(&mut desk);
-        listen(&mut desk);
-        desk.stands("c", Standing::On);
-        unsubscribe(&mut desk);
-        listen(&mut desk);
-        assert_eq!(told(&heard), [r#"Live("c")"#, r#"Live("c")"#]);
-        assert_eq!(desk.next(), None);
-    }
-
-    #[test]
-    fn a_lost_connection_is_a_gap_for_what_was_live_and_all_is_begun_again() {
-        let (mut desk, heard) = desk();
-        listen(&mut desk);
-        desk.next();
-        desk.stands("c", Standing::On);
-        desk.take(Order::Listen("pending".to_owned()));
-        desk.next();
-        desk.take(Order::Listen("left".to_owned()));
-        desk.take(Order::Unlisten("left".to_owned()));
-        told(&heard);
-        desk.lost();
-        assert_eq!(told(&heard), [r#"Gap("c")"#]);
-        let mut begun: Vec<_> = std::iter::from_fn(|| desk.next()).collect();
-        begun.sort();
+    fn an_active_subscription_is_reused_immediately() {
+        let (mut table, log) = table();
+        subscribe(&mut table);
+        table.next_change();
+        unsubscribe(&mut table);
+        subscribe(&mut table);
+        table.confirm("c", SubscriptionState::Subscribed);
+        unsubscribe(&mut table);
+        subscribe(&mut table);
         assert_eq!(
-            begun,
+            take_events(&log),
+            [r#"Subscribed("c")"#, r#"Subscribed("c")"#]
+        );
+        assert_eq!(table.next_change(), None);
+    }
+
+    #[test]
+    fn a_disconnect_interrupts_active_channels_and_resubscribes_all() {
+        let (mut table, log) = table();
+        subscribe(&mut table);
+        table.next_change();
+        table.confirm("c", SubscriptionState::Subscribed);
+        table.apply(Command::Subscribe("pending".to_owned()));
+        table.next_change();
+        table.apply(Command::Subscribe("left".to_owned()));
+        table.apply(Command::Unsubscribe("left".to_owned()));
+        take_events(&log);
+        table.on_disconnect();
+        assert_eq!(take_events(&log), [r#"Interrupted("c")"#]);
+        let mut resubscribed: Vec<_> = std::iter::from_fn(|| table.next_change()).collect();
+        resubscribed.sort();
+        assert_eq!(
+            resubscribed,
             [("c".to_owned(), true), ("pending".to_owned(), true)]
         );
     }
 
     #[test]
-    fn what_came_and_went_without_a_connection_is_forgotten() {
-        let (mut desk, _heard) = desk();
+    fn channels_dropped_while_disconnected_are_removed() {
+        let (mut table, _log) = table();
         for number in 0..1000 {
-            desk.take(Order::Listen(format!("c{number}")));
-            desk.take(Order::Unlisten(format!("c{number}")));
+            table.apply(Command::Subscribe(format!("c{number}")));
+            table.apply(Command::Unsubscribe(format!("c{number}")));
         }
-        assert!(desk.channels.is_empty());
-        assert_eq!(desk.dirty.len(), 0);
+        assert!(table.channels.is_empty());
+        assert_eq!(table.dirty.len(), 0);
     }
 }
