@@ -15,7 +15,7 @@ macro_rules! with_leases {
             $crate::op::check::DAMAGED,
             $crate::op::check::HOLD_COUNT,
             $crate::op::check::HOLD,
-            include_str!("rw/leases.lua"),
+            include_str!("fragments/rw_leases.lua"),
             $($part),+
         )
     };

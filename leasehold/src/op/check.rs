@@ -5,17 +5,17 @@
 use super::wrong_type;
 use crate::error::Error;
 
-pub(super) const DAMAGED: &str = include_str!("damaged.lua");
+pub(super) const DAMAGED: &str = include_str!("fragments/damaged.lua");
 /// Requires [`DAMAGED`].
-pub(super) const BLAME: &str = include_str!("blame.lua");
-pub(super) const HOLD_COUNT: &str = include_str!("hold_count.lua");
+pub(super) const BLAME: &str = include_str!("fragments/blame.lua");
+pub(super) const HOLD_COUNT: &str = include_str!("fragments/hold_count.lua");
 /// Requires [`HOLD_COUNT`].
-pub(super) const HOLD: &str = include_str!("hold.lua");
+pub(super) const HOLD: &str = include_str!("fragments/hold.lua");
 /// Requires [`DAMAGED`] and [`HOLD`].
-pub(super) const RW_LOCK: &str = include_str!("rw_lock.lua");
-pub(super) const INTEGER: &str = include_str!("integer.lua");
-pub(super) const FLOAT: &str = include_str!("float.lua");
-pub(super) const PERMIT_COUNT: &str = include_str!("permit_count.lua");
+pub(super) const RW_LOCK: &str = include_str!("fragments/rw_fields.lua");
+pub(super) const INTEGER: &str = include_str!("fragments/integer.lua");
+pub(super) const FLOAT: &str = include_str!("fragments/float.lua");
+pub(super) const PERMIT_COUNT: &str = include_str!("fragments/permit_count.lua");
 
 /// The largest read-write lock that an operation reads in full, as in `rw_lock.lua`.
 pub(super) const MAX_FIELDS: usize = 100_000;
