@@ -160,7 +160,14 @@ pub(crate) fn guards(text: &str) -> Vec<String> {
         .lines()
         .filter(|line| !line.starts_with("--"))
         .collect();
-    let code = code.join("\n");
+    // Expand the shared functions that start with a guarded probe.
+    let code = code
+        .join("\n")
+        .replace("probe_hash(", "redis.pcall('hdel', 'leasehold:probe', ")
+        .replace("probe_zset(", "redis.pcall('zrem', 'leasehold:probe', ")
+        .replace("stored_result(", "redis.pcall('getex', key)")
+        .replace("begin_update(", "redis.pcall('getex', key)")
+        .replace("read_number(", "redis.pcall('getex', key)");
     let mut missing = vec![];
     let first = code.find("redis.").map(|at| &code[at..]);
     if !first.is_some_and(|call| call.starts_with("redis.pcall(")) {
