@@ -1,76 +1,77 @@
-//! Who holds: the identity of one acquisition.
+//! The IDs of clients and holds.
 
 use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::Digits;
 use crate::error::{Error, Result};
 
-/// What the keys of all clients' records begin with.
+/// The prefix of the keys of client records.
 pub(crate) const RECORDS: &str = "leasehold:client:";
-/// How long the identity of a client is as text.
-const CLIENT: usize = uuid::fmt::Hyphenated::LENGTH;
-/// How many bits of a client's identity are 0, so that its permits have room for a number there.
-const SERIAL: u32 = 40;
+/// The length of a formatted client ID.
+const CLIENT_ID_LEN: usize = uuid::fmt::Hyphenated::LENGTH;
+/// The number of digits in `u64::MAX`.
+const MAX_SERIAL_LEN: usize = 20;
+/// How many low bits of a client ID are zero, leaving room for the serial number of a permit.
+const SERIAL_BITS: u32 = 40;
 
-/// The random identity of one client, fresh for every client.
+/// The random ID of one client.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ClientId(uuid::Uuid);
 
 impl ClientId {
     pub(crate) fn random() -> Self {
-        Self::begin_of(uuid::Uuid::new_v4().as_u128())
+        Self::from_prefix(uuid::Uuid::new_v4().as_u128())
     }
 
-    /// What a permit and its client have in common.
-    fn begin_of(id: u128) -> Self {
-        Self(uuid::Uuid::from_u128(id >> SERIAL << SERIAL))
+    /// Returns the client ID that a permit ID starts with.
+    fn from_prefix(id: u128) -> Self {
+        Self(uuid::Uuid::from_u128(id >> SERIAL_BITS << SERIAL_BITS))
     }
 
-    /// The identity of this client's acquisition number `serial`.
+    /// Returns the ID of this client's hold number `serial`.
     pub(crate) fn hold(self, serial: u64) -> HoldId {
-        // Every acquisition has one, so it is put together in place.
-        let mut text = [b':'; CLIENT + 1 + Digits::MOST];
+        // Every acquire needs an ID, so build it with a single allocation.
+        let mut text = [b':'; CLIENT_ID_LEN + 1 + MAX_SERIAL_LEN];
         self.0.hyphenated().encode_lower(&mut text);
-        let digits = Digits::of(serial);
-        let digits = digits.as_ref().as_bytes();
-        let (from, end) = (CLIENT + 1, CLIENT + 1 + digits.len());
+        let mut buffer = itoa::Buffer::new();
+        let digits = buffer.format(serial).as_bytes();
+        let (from, end) = (CLIENT_ID_LEN + 1, CLIENT_ID_LEN + 1 + digits.len());
         text[from..end].copy_from_slice(digits);
         HoldId(str::from_utf8(&text[..end]).unwrap_or_default().into())
     }
 
-    /// The identity of `count` permits of this client, which are its numbers from `serial` on.
+    /// Returns the ID of a hold of `count` permits, numbered from `serial`.
     pub(crate) fn permits(self, serial: u64, count: u16) -> HoldId {
-        let serial = u128::from(serial) % (1 << SERIAL);
+        let serial = u128::from(serial) % (1 << SERIAL_BITS);
         HoldId::of_permits(self.0.as_u128() | serial, count)
     }
 
-    /// The client of a hold, if the hold's identity names one.
+    /// Returns the client that a hold ID names, if any.
     pub(crate) fn of(hold: &HoldId) -> Option<Self> {
         if let Some(permits) = hold.permits() {
-            // That of another library is random, and hardly ever looks like this.
-            let client = Self::begin_of(permits.start);
+            // Other libraries' permit IDs are random, so few of them have this UUID version.
+            let client = Self::from_prefix(permits.start);
             return Some(client).filter(|client| client.0.get_version_num() == 4);
         }
         let (client, _) = hold.as_str().split_once(':')?;
         uuid::Uuid::try_parse(client).ok().map(Self)
     }
 
-    /// The key of what this client says of itself.
+    /// Returns the key of this client's record.
     pub(crate) fn record(self) -> String {
         format!("{RECORDS}{}", self.0)
     }
 
-    /// Whether a key is that of a client's record.
+    /// Returns `true` if `key` is the key of a client record.
     pub(crate) fn is_record(key: &str) -> bool {
         let client = key.strip_prefix(RECORDS);
         client.is_some_and(|client| uuid::Uuid::try_parse(client).is_ok())
     }
 }
 
-/// How many permits one hold may have. Each is an entry of its own at the store.
+/// The most permits in one hold. Each is a separate entry in the store.
 pub(crate) const MOST_PERMITS: u16 = 1000;
 
 /// The unique ID of a hold, which is one acquisition of a lock.
@@ -91,12 +92,12 @@ impl HoldId {
         &self.0
     }
 
-    /// A field that was found in a lock, whoever wrote it.
+    /// Wraps a field that was read from a lock, without validating it.
     pub(crate) fn found(field: &str) -> Self {
         Self(field.into())
     }
 
-    /// The identity of `count` permits that follow each other.
+    /// Returns the ID of `count` consecutive permits.
     pub(crate) fn of_permits(first: u128, count: u16) -> Self {
         match count {
             1 => Self(format!("{first:032x}").into()),
@@ -104,7 +105,7 @@ impl HoldId {
         }
     }
 
-    /// The permits that are held by this identity; none if it is a hold of another kind.
+    /// Returns the permit IDs of this hold, or `None` if it is not a hold of permits.
     pub(crate) fn permits(&self) -> Option<Range<u128>> {
         let (first, count) = self.0.split_once('x').unwrap_or((&self.0, "1"));
         let count = count
@@ -116,14 +117,14 @@ impl HoldId {
         (Self::of_permits(first, count) == *self).then_some(first..end)
     }
 
-    /// Whether it has the form of a hold of a lock: `uuid:digits`, where digits may have a leading
-    /// minus, as Java's thread ids do.
-    pub(crate) fn is_of_lock(text: &str) -> bool {
+    /// Returns `true` if `text` has the form `uuid:digits`. The digits may have a minus sign, as
+    /// Java's thread IDs do.
+    pub(crate) fn is_lock_hold(text: &str) -> bool {
         let Some((client, serial)) = text.split_once(':') else {
             return false;
         };
         let digits = serial.strip_prefix('-').unwrap_or(serial);
-        let hyphenated = client.len() == CLIENT && uuid::Uuid::try_parse(client).is_ok();
+        let hyphenated = client.len() == CLIENT_ID_LEN && uuid::Uuid::try_parse(client).is_ok();
         hyphenated && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
     }
 }
@@ -140,7 +141,7 @@ impl FromStr for HoldId {
     /// Parses `uuid:number` or a permit ID. Returns [`Error::Config`] for any other string.
     fn from_str(text: &str) -> Result<Self> {
         let hold = Self(text.into());
-        if Self::is_of_lock(text) || hold.permits().is_some() {
+        if Self::is_lock_hold(text) || hold.permits().is_some() {
             return Ok(hold);
         }
         Err(Error::config(format!(
@@ -166,9 +167,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_id_reads_back() {
+    fn a_hold_id_round_trips() {
         let hold = ClientId::random().hold(7);
         assert_eq!(hold.as_str().parse::<HoldId>().unwrap(), hold);
+        for serial in [0, 9, 10, 30_000, u64::MAX] {
+            let client = ClientId::random();
+            assert_eq!(client.hold(serial).as_str(), format!("{client}:{serial}"));
+        }
         assert!(
             "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-12"
                 .parse::<HoldId>()
@@ -177,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn permits_of_one_hold_follow_each_other() {
+    fn the_permits_of_a_hold_are_consecutive() {
         let client = ClientId::random();
         let one = client.permits(7, 1);
         assert_eq!(one.as_str().len(), 32);
@@ -199,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_no_hold_id() {
+    fn invalid_hold_ids_are_rejected() {
         for bad in [
             "71b96ce827464f0c9d6e0d7c1f3a5b1",
             "71B96CE827464F0C9D6E0D7C1F3A5B11",

@@ -1,6 +1,5 @@
-//! Pure values: no I/O, no async, no clock.
+//! Plain values, without I/O, async or clocks.
 
-pub(crate) mod digits;
 pub(crate) mod finding;
 pub(crate) mod hold;
 pub(crate) mod kind;
@@ -15,7 +14,6 @@ pub(crate) mod wait;
 pub(crate) mod waiter_ttl;
 pub(crate) mod wire;
 
-pub(crate) use digits::Digits;
 pub(crate) use finding::{Examined, Finding, Severity, Topic};
 pub(crate) use hold::{ClientId, HoldId};
 pub(crate) use kind::LockKind;

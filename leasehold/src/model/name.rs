@@ -1,4 +1,4 @@
-//! Names of locks, and the names derived from them.
+//! Lock names, and the keys and channels derived from them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,17 +6,17 @@ use std::sync::Arc;
 use super::HoldId;
 use crate::error::{Error, Result};
 
-/// What the key of a semaphore's permits ends with.
-const PERMITS: &str = "timeout";
-/// What the channel of a latch begins with.
-const LATCH: &str = "redisson_countdownlatch__channel__{";
+/// The suffix of the key of a semaphore's acquired permits.
+const PERMITS_SUFFIX: &str = "timeout";
+/// The prefix of a latch's channel.
+const LATCH_PREFIX: &str = "redisson_countdownlatch__channel__{";
 
-/// The name of a lock as the server sees it: any text whose braces keep its keys in one slot.
+/// The key of a lock: any string whose braces keep all derived keys in one hash slot.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Name(Arc<str>);
 
 impl Name {
-    /// Checks a name.
+    /// Validates a name.
     ///
     /// A name without braces is wrapped in a hash tag wherever a sibling name is derived. A name
     /// with an opening brace keeps its own tag, so that tag must be usable.
@@ -38,7 +38,7 @@ impl Name {
         &self.0
     }
 
-    /// The part that decides the slot: the text between the first braces, else the whole name.
+    /// Returns the hash tag: the part between the first braces, or else the whole name.
     pub(crate) fn tag(&self) -> &str {
         self.0
             .find('{')
@@ -46,7 +46,7 @@ impl Name {
             .unwrap_or(&self.0)
     }
 
-    /// `prefix:{name}`, or `prefix:name` where the name has braces of its own.
+    /// Returns `prefix:{name}`, or `prefix:name` if the name has a hash tag.
     pub(crate) fn prefixed(&self, prefix: &str) -> String {
         if self.0.contains('{') {
             [prefix, ":", &self.0].concat()
@@ -55,7 +55,7 @@ impl Name {
         }
     }
 
-    /// `{name}:suffix`, or `name:suffix` where the name has braces of its own.
+    /// Returns `{name}:suffix`, or `name:suffix` if the name has a hash tag.
     fn suffixed(&self, suffix: &str) -> String {
         if self.0.contains('{') {
             [&self.0, ":", suffix].concat()
@@ -64,79 +64,76 @@ impl Name {
         }
     }
 
-    /// The channel on which a released mutex is announced.
+    /// Returns the channel on which the release of a mutex is published.
     pub(crate) fn mutex_channel(&self) -> String {
         self.prefixed("redisson_lock__channel")
     }
 
-    /// The channel on which a released lock of the plain format is announced.
+    /// Returns the channel on which the release of a plain lock is published.
     pub(crate) fn plain_channel(&self) -> String {
         self.prefixed("leasehold_plain")
     }
 
-    /// The channel on which a release of either side of a read-write lock is announced.
+    /// Returns the channel on which the release of a read or write lock is published.
     pub(crate) fn rw_channel(&self) -> String {
         self.prefixed("redisson_rwlock")
     }
 
-    /// The channel on which a semaphore says how many permits it has.
+    /// Returns the channel on which a semaphore's available count is published.
     pub(crate) fn semaphore_channel(&self) -> String {
         self.prefixed("redisson_sc")
     }
 
-    /// The list of those who wait for a fair lock.
+    /// Returns the key of a fair lock's queue.
     pub(crate) fn line_key(&self) -> String {
         self.prefixed("redisson_lock_queue")
     }
 
-    /// The key that holds the permits that are out, each with its end.
+    /// Returns the key of a semaphore's acquired permits.
     pub(crate) fn permits_key(&self) -> String {
-        self.suffixed(PERMITS)
+        self.suffixed(PERMITS_SUFFIX)
     }
 
-    /// The names whose [`permits_key`](Self::permits_key) this may be: braces around the whole name
-    /// may be its own.
+    /// Returns the names whose [`permits_key`](Self::permits_key) may be `key`. There can be two,
+    /// because braces around the whole name may be part of it.
     pub(crate) fn of_permits(key: &str) -> impl Iterator<Item = String> {
         let named = key
-            .strip_suffix(PERMITS)
+            .strip_suffix(PERMITS_SUFFIX)
             .and_then(|key| key.strip_suffix(':'));
         let bare = named.and_then(|name| name.strip_prefix('{')?.strip_suffix('}'));
         let bare = bare.filter(|name| !name.contains(['{', '}']));
         named.into_iter().chain(bare).map(str::to_owned)
     }
 
-    /// The channel on which a latch is announced. Wrapped whatever braces the name has, as there.
+    /// Returns the channel of a latch. As in Redisson, it adds braces even if the name has some.
     pub(crate) fn latch_channel(&self) -> String {
-        [LATCH, &self.0, "}"].concat()
+        [LATCH_PREFIX, &self.0, "}"].concat()
     }
 
-    /// Whether a channel has another slot than the lock that it is of: that of a latch whose name
-    /// has braces of its own.
+    /// Returns `true` if a channel is in a different slot than its lock, which happens only for a
+    /// latch whose name has a hash tag.
     pub(crate) fn is_cross_slot(channel: &str) -> bool {
-        let name = channel.strip_prefix(LATCH);
+        let name = channel.strip_prefix(LATCH_PREFIX);
         name.is_some_and(|name| name.contains('{'))
     }
 
-    /// The key that remembers what came of one request.
-    pub(crate) fn once_key(&self, request: &HoldId) -> String {
+    /// Returns the key that stores the result of `request`.
+    pub(crate) fn idempotency_key(&self, request: &HoldId) -> String {
         [&self.prefixed("leasehold_once"), ":", request.as_str()].concat()
     }
 
-    /// What the keys of all read holds of this lock begin with: `{name}:`, or `name:` where the
-    /// name has braces of its own.
+    /// Returns the prefix of the lease keys of read holds: `{name}:`, or `name:` if the name has a
+    /// hash tag.
     pub(crate) fn read_holds(&self) -> String {
-        match self.0.contains('{') {
-            true => [&self.0, ":"].concat(),
-            false => ["{", &self.0, "}:"].concat(),
-        }
+        self.suffixed("")
     }
 
-    /// The key that holds the newest fencing token of this lock.
+    /// Returns the key of this lock's fencing token counter.
     pub(crate) fn token_key(&self) -> String {
         self.prefixed("redisson_lock_token")
     }
 
-    /// The same as the name of a number.
+    /// Returns [`token_key`](Self::token_key) as the name of a counter.
     pub(crate) fn of_tokens(&self) -> Self {
         Self(self.token_key().into())
     }
@@ -160,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn siblings_share_the_hash_tag() {
+    fn derived_names_share_the_hash_tag() {
         let plain = Name::new("foo").unwrap();
         assert_eq!(plain.mutex_channel(), "redisson_lock__channel:{foo}");
         assert_eq!(plain.plain_channel(), "leasehold_plain:{foo}");
@@ -188,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_break_their_slot_are_refused() {
+    fn names_with_a_broken_hash_tag_are_rejected() {
         for bad in ["", "{x", "{}x", "a}b", "}{", "{}{a}"] {
             assert!(matches!(Name::new(bad), Err(Error::Config(_))), "{bad:?}");
         }

@@ -1,4 +1,4 @@
-//! Who may enter again, and how a hold is named in a question.
+//! Owners for reentrant locking, and the identities that queries accept.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -19,7 +19,7 @@ use super::{ClientId, HoldId};
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Owner {
     client: ClientId,
-    /// Never zero: then a request without an owner, which every waiter has, is no larger for it.
+    /// Non-zero, so that the `Option<Owner>` in every waiter takes no extra space.
     serial: NonZeroU64,
 }
 

@@ -1,33 +1,35 @@
-//! The arithmetic of a lock that most of several independent stores have to grant.
+//! The quorum arithmetic of a lock that a majority of independent stores must grant.
 
 use std::time::Duration;
 
 use super::Timestamp;
 use crate::planted::{Fault, planted};
 
-/// How many of `size` are needed, so that two groups of so many always have one in common.
+/// Returns the size of a majority. Any two majorities have a member in common.
 pub(crate) fn majority(size: usize) -> usize {
-    match planted(Fault::HalfIsEnough) {
-        true => (size / 2).max(1),
-        false => size / 2 + 1,
+    if planted(Fault::HalfIsEnough) {
+        (size / 2).max(1)
+    } else {
+        size / 2 + 1
     }
 }
 
-/// How few answers of `size` can decide anything, either way.
+/// Returns the fewest replies that can decide a vote, either way.
 pub(crate) fn fewest(size: usize) -> usize {
     majority(size).min(size - majority(size) + 1)
 }
 
-/// What votes come to.
+/// The state of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tally {
-    /// The rest decides.
+    /// The outcome depends on the remaining replies.
     Open,
     Won,
     Lost,
 }
 
-/// What it comes to when of `size` so many have voted for it, and so many can do so no more.
+/// Returns the state of a vote in which `votes` of `size` nodes have granted and `against` no
+/// longer can.
 pub(crate) fn tally(size: usize, votes: usize, against: usize) -> Tally {
     let need = majority(size);
     match (votes >= need, size.saturating_sub(against) < need) {
@@ -37,31 +39,31 @@ pub(crate) fn tally(size: usize, votes: usize, against: usize) -> Tally {
     }
 }
 
-/// The most that `need` of the values reach; none if there are fewer.
+/// Returns the largest value that `need` of the values reach, or `None` if there are too few.
 pub(crate) fn reached<T: Ord>(need: usize, values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<_> = values.collect();
     values.sort_by(|one, two| two.cmp(one));
     values.into_iter().nth(need.checked_sub(1)?)
 }
 
-/// Whether one more may count while so many others last. With fewer, somebody else may have had the
-/// lock before that one was made.
+/// Returns `true` if a late grant may count toward the quorum while `lasting` other leases are
+/// valid. With fewer than `need`, another client may have held the lock before that grant.
 pub(crate) fn may_join(need: usize, lasting: usize) -> bool {
     lasting >= need
 }
 
-/// Where a store's memory begins.
+/// The identity of a server, and the last time it may have lost data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ServerEpoch {
-    /// Since when it has surely forgotten nothing; none if it never does.
+    /// The time since which it has lost no data, or `None` if it never does.
     pub(crate) since: Option<Timestamp>,
-    /// Which store it is, where that is known.
+    /// Identifies the server, if known.
     pub(crate) store: Option<u64>,
 }
 
 impl ServerEpoch {
-    /// How long it may still have forgotten what somebody holds, if nobody holds anything for
-    /// longer than `longest` without asking again.
+    /// Returns how much longer a hold that the server has lost may still be valid, given that no
+    /// lease exceeds `longest`.
     pub(crate) fn doubtful(&self, now: Timestamp, longest: Duration) -> Duration {
         let since = self.since.filter(|_| !planted(Fault::ForgetfulVote));
         since.map_or(Duration::ZERO, |since| since.after(longest).since(now))
@@ -73,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_majorities_always_share_one() {
+    fn two_majorities_always_overlap() {
         for size in 1..=9 {
             assert!(2 * majority(size) > size, "{size}");
             assert!(majority(size) <= size, "{size}");
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_so_many_reach_is_the_least_of_the_best() {
+    fn reached_returns_the_nth_largest_value() {
         assert_eq!(reached(3, [4, 1, 9, 7, 2].into_iter()), Some(4));
         assert_eq!(reached(1, [4, 9].into_iter()), Some(9));
         assert_eq!(reached(3, [4, 9].into_iter()), None);
@@ -111,13 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn a_young_store_is_in_doubt_for_the_longest_lease() {
+    fn a_restarted_server_is_quarantined_for_the_maximum_ttl() {
         let second = Duration::from_secs(1);
         let at = |seconds| Timestamp::from_origin(second * seconds);
         let since = Some(at(100));
-        let young = ServerEpoch { since, store: None };
-        assert_eq!(young.doubtful(at(110), second * 30), second * 20);
-        assert_eq!(young.doubtful(at(130), second * 30), Duration::ZERO);
+        let restarted = ServerEpoch { since, store: None };
+        assert_eq!(restarted.doubtful(at(110), second * 30), second * 20);
+        assert_eq!(restarted.doubtful(at(130), second * 30), Duration::ZERO);
         assert_eq!(
             ServerEpoch::default().doubtful(at(0), second * 30),
             Duration::ZERO

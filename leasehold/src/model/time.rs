@@ -1,15 +1,15 @@
-//! Points in time as a store's clock tells them.
+//! Points in time on a store's clock.
 
 use std::time::Duration;
 
 /// A point on the store's own clock: the time since that clock's origin.
 ///
-/// Moments of two stores must not be compared.
+/// Timestamps of different stores must not be compared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Timestamp(Duration);
 
 impl Timestamp {
-    /// Later than every moment that a clock can tell.
+    /// Later than any time that a clock can return.
     pub(crate) const NEVER: Self = Self(Duration::MAX);
 
     pub(crate) const fn from_origin(elapsed: Duration) -> Self {
@@ -28,31 +28,31 @@ impl Timestamp {
         Self(self.0.saturating_sub(wait))
     }
 
-    /// The time from `earlier` to `self`, zero when `earlier` is later.
+    /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
     pub(crate) const fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// What one operation sees as the present, read once.
+/// The current time, read once per operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
-    /// Milliseconds on the store's clock; expiry counts in these.
+    /// Milliseconds on the store's clock, used for expiry.
     pub(crate) mono_ms: u64,
-    /// Milliseconds since the Unix epoch, as peers on other machines expect them.
+    /// Milliseconds since the Unix epoch, used for values that other hosts read.
     pub(crate) epoch_ms: u64,
     /// Microseconds since the Unix epoch, for tokens.
     pub(crate) epoch_us: u64,
 }
 
 impl Now {
-    /// A moment on the store's clock, and the time since the Unix epoch then.
+    /// Combines a time on the store's clock with the corresponding time since the Unix epoch.
     pub(crate) fn new(now: Timestamp, epoch: Duration) -> Self {
-        let whole = |units: u128| u64::try_from(units).unwrap_or(u64::MAX);
+        let saturate = |units: u128| u64::try_from(units).unwrap_or(u64::MAX);
         Self {
-            mono_ms: whole(now.since_origin().as_millis()),
-            epoch_ms: whole(epoch.as_millis()),
-            epoch_us: whole(epoch.as_micros()),
+            mono_ms: saturate(now.since_origin().as_millis()),
+            epoch_ms: saturate(epoch.as_millis()),
+            epoch_us: saturate(epoch.as_micros()),
         }
     }
 }

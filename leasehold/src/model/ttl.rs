@@ -1,29 +1,29 @@
-//! How long a lease lasts, checked once.
+//! The validated TTL of a lease.
 
 use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// The time that a key lives on the server, in whole milliseconds, within sane bounds.
+/// The TTL of a key in whole milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Ttl(u64);
 
 impl Ttl {
-    /// The lease of a lock that names none, as Redisson's watchdog has it.
+    /// The default lease, which is the same as Redisson's watchdog timeout.
     pub(crate) const DEFAULT: Self = Self(30_000);
-    /// Below this nothing is left after the safety margin and one round trip.
+    /// A shorter lease would be used up by the safety margin and one round trip.
     pub(crate) const SHORTEST: Duration = Duration::from_millis(10);
-    /// Below this a renewal every third of the lease could not be in time.
+    /// Renewals are sent every third of the TTL, and would arrive too late below this.
     pub(crate) const SHORTEST_RENEWED: Duration = Duration::from_millis(150);
-    /// A hundred years: beyond any use, below any server's limit.
+    /// 100 years, which is within every server's limit.
     pub(crate) const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-    /// A lease that is not renewed.
+    /// Validates the TTL of a lease that is not renewed.
     pub(crate) fn fixed(duration: Duration) -> Result<Self> {
         Self::within("a fixed lease or expiry", duration, Self::SHORTEST)
     }
 
-    /// A lease that is renewed every third of it.
+    /// Validates the TTL of a lease that the watchdog renews.
     pub(crate) fn renewed(duration: Duration) -> Result<Self> {
         Self::within("`ttl`", duration, Self::SHORTEST_RENEWED)
     }
@@ -34,11 +34,11 @@ impl Ttl {
                 "{what} must be between {shortest:?} and 100 years, got {duration:?}"
             )));
         }
-        let whole = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        Ok(Self(whole))
+        let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        Ok(Self(millis))
     }
 
-    /// What is left of a lease that was asked for before, however little.
+    /// Converts the remainder of an earlier lease, raising it to 1 ms if necessary.
     pub(crate) fn left(duration: Duration) -> Self {
         let longest = duration.min(Self::LONGEST).as_millis();
         Self(u64::try_from(longest).unwrap_or(u64::MAX).max(1))
@@ -52,17 +52,18 @@ impl Ttl {
         Duration::from_millis(self.0)
     }
 
-    /// The part of the lease that is not relied upon: 1 % for clock rates, 2 ms for resolution.
+    /// Returns the part of the lease that holders do not rely on: 1% for clock drift, and 2 ms for
+    /// clock resolution.
     pub(crate) const fn margin(self) -> Duration {
         Duration::from_micros(self.0 * 10 + 2_000)
     }
 
-    /// How long a holder may rely on the lease, counted from before the request was made.
+    /// Returns how long a holder may rely on the lease, counted from before the request was sent.
     pub(crate) const fn validity(self) -> Duration {
         self.as_duration().saturating_sub(self.margin())
     }
 
-    /// How often a renewed lease is renewed.
+    /// Returns the renewal interval.
     pub(crate) const fn period(self) -> Duration {
         Duration::from_micros(self.0 * 1000 / 3)
     }
@@ -82,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_that_cannot_work_are_refused() {
+    fn durations_out_of_range_are_rejected() {
         for bad in [Duration::ZERO, Duration::from_millis(9), Duration::MAX] {
             assert!(matches!(Ttl::fixed(bad), Err(Error::Config(_))), "{bad:?}");
         }

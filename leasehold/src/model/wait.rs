@@ -1,4 +1,4 @@
-//! How a busy lock is waited for.
+//! Strategies for waiting for a busy lock.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub enum Wait {
 }
 
 impl Wait {
-    /// The pauses, if it asks again and again.
+    /// Returns the backoff, if this strategy polls.
     pub(crate) fn polls(&self) -> Option<Box<Backoff>> {
         match self {
             Self::Notify => None,
@@ -84,12 +84,12 @@ impl Backoff {
         Err(Error::config(format!("the polling backoff's {problem}")))
     }
 
-    /// No pause is longer.
+    /// Returns the maximum delay.
     pub(crate) const fn longest(&self) -> Duration {
         self.most
     }
 
-    /// The pause before try number `attempt`, the first being 0; `random` is any number.
+    /// Returns the delay before the zero-based `attempt`, with jitter taken from `random`.
     pub(crate) fn pause(&self, attempt: u32, random: u64) -> Duration {
         let grown = self
             .first
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_the_most_and_stay_within_it() {
+    fn delays_grow_up_to_the_maximum() {
         let backoff = Backoff::default();
         for attempt in (0..200).chain([u32::MAX]) {
             for random in [0, 1, u64::MAX / 2, u64::MAX] {

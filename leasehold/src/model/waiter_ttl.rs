@@ -1,28 +1,28 @@
-//! How long a waiter keeps its place, checked once.
+//! The validated TTL of a fair lock's waiter.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// How long a place in a queue at the store outlives a sign of life. As small as can be, since
-/// every task that waits has it.
+/// How long a waiter stays in a fair lock's queue after its last heartbeat. Stored compactly,
+/// because every waiting task has one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct WaiterTtl(NonZeroU32);
 
 impl WaiterTtl {
-    /// Below this a sign of life every third of it could not be in time.
-    const SHORTEST: Duration = Duration::from_millis(150);
-    const LONGEST: Duration = Duration::from_secs(3600);
+    /// Heartbeats are sent every third of the TTL, and would arrive too late below this.
+    const MIN: Duration = Duration::from_millis(150);
+    const MAX: Duration = Duration::from_secs(3600);
 
-    pub(crate) fn new(longest: Duration) -> Result<Self> {
-        let range = Self::SHORTEST..=Self::LONGEST;
-        let millis = u32::try_from(longest.as_millis()).ok();
-        let millis = millis.filter(|_| range.contains(&longest));
+    pub(crate) fn new(ttl: Duration) -> Result<Self> {
+        let range = Self::MIN..=Self::MAX;
+        let millis = u32::try_from(ttl.as_millis()).ok();
+        let millis = millis.filter(|_| range.contains(&ttl));
         let millis = millis.and_then(NonZeroU32::new).map(Self);
         millis.ok_or_else(|| {
             Error::config(format!(
-                "`keep_place` must be between 150ms and 1 hour, got {longest:?}"
+                "`keep_place` must be between 150ms and 1 hour, got {ttl:?}"
             ))
         })
     }

@@ -1,4 +1,4 @@
-//! Formats in which a lock is kept.
+//! The key formats of a mutex.
 
 /// The key format of a mutex, which determines the libraries that it interoperates with.
 ///

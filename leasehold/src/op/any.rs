@@ -1,39 +1,29 @@
-//! What is asked of a name whose kind of lock is not known: the scripts find it.
+//! Inspection of a name whose kind of lock is unknown.
 
 use std::time::Duration;
 
 use super::check::{self, Expected};
-use super::join::joined;
 use super::keyspace::Value;
-use super::mutex::remaining;
 use super::permit::NEVER;
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::reply::{optional_string, remaining, unexpected};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LockKind, Name, Now};
 
-pub(crate) const INSPECT: Script = Script {
-    name: "any_inspect",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        include_str!("lua/any_inspect.lua")
-    ),
-};
+/// The most holders, and the most waiters, that a reply lists.
+const MAX_ENTRIES: usize = 100;
+/// A longer string is neither a number nor a hold ID.
+const MAX_VALUE_LEN: usize = 1024;
+/// The suffix of a write hold's field.
+const WRITE_SUFFIX: &str = ":write";
 
-/// How many holders, and how many waiters, are told.
-const MOST: usize = 100;
-/// What is longer is neither a number nor a hold.
-const LONGEST: usize = 1024;
-/// What stands behind the hold of who writes.
-const WRITE: &str = ":write";
-
-/// Looks at a lock of any kind.
+/// Inspects a lock of any kind.
 #[derive(Clone, Debug)]
 pub(crate) struct Inspect {
     name: Name,
-    /// Where those stand who wait, if it is a fair lock.
-    line: String,
-    /// Where the permits are that are out, if it is a semaphore.
+    /// The key of the queue, if it is a fair lock.
+    queue: String,
+    /// The key of the acquired permits, if it is a permit semaphore.
     permits: String,
 }
 
@@ -41,27 +31,27 @@ impl Inspect {
     pub(crate) fn at(name: &Name) -> Self {
         Self {
             name: name.clone(),
-            line: name.line_key(),
+            queue: name.line_key(),
             permits: name.permits_key(),
         }
     }
 }
 
-/// What stands under a name.
+/// The state of a lock of any kind.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Inspected {
     pub(crate) kind: LockKind,
-    /// What is left of the lease that all holds share, if there is one and it ends by itself.
+    /// The remaining TTL that all holds share, if there is one.
     pub(crate) remaining: Option<Duration>,
-    /// The holds, or the first of them.
+    /// The first [`MAX_ENTRIES`] holds.
     pub(crate) holds: Vec<Held>,
-    /// How many there are.
+    /// The total number of holds.
     pub(crate) holding: u64,
-    /// Those who wait for a fair lock, or the first of them.
+    /// The first [`MAX_ENTRIES`] waiters of a fair lock.
     pub(crate) line: Vec<HoldId>,
-    /// How many wait.
+    /// The total number of waiters.
     pub(crate) waiting: u64,
-    /// The number, without a digit lost.
+    /// The value of a number, as a string so that no digit is lost.
     pub(crate) number: Option<String>,
 }
 
@@ -70,20 +60,20 @@ pub(crate) struct Inspected {
 pub(crate) struct Held {
     pub(crate) id: HoldId,
     pub(crate) count: u64,
-    /// Whether nobody else may hold beside it.
+    /// Whether the hold excludes all others.
     pub(crate) exclusive: bool,
-    /// What is left of a lease of its own, if that ends by itself.
+    /// The remaining TTL, if the hold has one of its own.
     pub(crate) remaining: Option<Duration>,
 }
 
-/// What the script tells, before anybody asks what it means.
+/// The script's reply, before the kind of lock is inferred.
 #[derive(Debug, Default)]
-struct Found {
+struct Snapshot {
     pttl: i64,
     text: Option<String>,
-    /// Permits that are over, but not taken back yet.
-    over: i64,
-    out: u64,
+    /// The number of expired permits that are still in the set.
+    expired: i64,
+    acquired: u64,
     permits: Vec<(PermitId, i64)>,
     mode: Option<String>,
     size: u64,
@@ -92,18 +82,19 @@ struct Found {
     line: Vec<String>,
 }
 
-/// Which permit it is.
+/// The ID of a permit.
 #[derive(Debug)]
 enum PermitId {
     Bytes(u128),
-    /// One that neither this library writes nor Redisson since 3.17, as it is shown.
+    /// The printable form of an ID that neither Leasehold nor Redisson 3.17 or later writes.
     Other(HoldId),
 }
 
-impl Found {
-    /// None if nothing is there; an error for what is no lock.
-    fn judge(self, key: &str) -> Result<Option<Inspected>> {
-        let no_lock = || Expected::Lock.at(key);
+impl Snapshot {
+    /// Infers the kind of lock. Returns `None` if the name is unused, and an error if it is not a
+    /// lock.
+    fn classify(self, key: &str) -> Result<Option<Inspected>> {
+        let not_a_lock = || Expected::Lock.at(key);
         let empty = self.text.is_none() && self.size == 0;
         if empty && self.waiting == 0 {
             return Ok(None);
@@ -111,24 +102,26 @@ impl Found {
         let mut number = None;
         let (kind, holding, holds) = match (&self.text, self.mode.as_deref()) {
             (Some(text), _) if is_number(text) => {
-                let free = text.parse().map(|free: i64| free.saturating_add(self.over));
+                let free = text
+                    .parse()
+                    .map(|free: i64| free.saturating_add(self.expired));
                 number = Some(free.map_or_else(|_| text.clone(), |free| free.to_string()));
-                let kind = match self.out {
+                let kind = match self.acquired {
                     0 => LockKind::Number,
                     _ => LockKind::Permits,
                 };
-                (kind, self.out, Held::permits(&self.permits))
+                (kind, self.acquired, Held::permits(&self.permits))
             }
             (Some(text), _) => (
                 LockKind::Plain,
                 1,
-                vec![Held::whole(text, "1").ok_or_else(no_lock)?],
+                vec![Held::exclusive(text, "1").ok_or_else(not_a_lock)?],
             ),
             (None, Some("read" | "write")) => {
                 let holds = self.fields.iter().filter(|(field, _)| field != "mode");
-                let holds = holds.map(|(field, count)| Held::side(field, count));
-                let mut holds = holds.collect::<Option<Vec<_>>>().ok_or_else(no_lock)?;
-                // Each store has an order of its own.
+                let holds = holds.map(|(field, count)| Held::read_or_write(field, count));
+                let mut holds = holds.collect::<Option<Vec<_>>>().ok_or_else(not_a_lock)?;
+                // Stores return fields in different orders.
                 holds.sort_by(|one, two| (&one.id, one.exclusive).cmp(&(&two.id, two.exclusive)));
                 (LockKind::ReadWrite, self.size - 1, holds)
             }
@@ -138,14 +131,14 @@ impl Found {
                     _ => LockKind::Fair,
                 };
                 let holds = self.fields.iter();
-                let holds = holds.map(|(field, count)| Held::whole(field, count));
+                let holds = holds.map(|(field, count)| Held::exclusive(field, count));
                 (
                     kind,
                     self.size,
-                    holds.collect::<Option<_>>().ok_or_else(no_lock)?,
+                    holds.collect::<Option<_>>().ok_or_else(not_a_lock)?,
                 )
             }
-            (None, _) => return Err(no_lock()),
+            (None, _) => return Err(not_a_lock()),
         };
         Ok(Some(Inspected {
             kind,
@@ -160,9 +153,9 @@ impl Found {
 }
 
 impl Held {
-    /// One that has the lock for itself alone.
-    fn whole(field: &str, count: &str) -> Option<Self> {
-        let count = check::hold_count(count).filter(|_| HoldId::is_of_lock(field))?;
+    /// Parses an exclusive hold.
+    fn exclusive(field: &str, count: &str) -> Option<Self> {
+        let count = check::hold_count(count).filter(|_| HoldId::is_lock_hold(field))?;
         Some(Self {
             id: HoldId::found(field),
             count,
@@ -171,22 +164,22 @@ impl Held {
         })
     }
 
-    /// One side of a read-write lock.
-    fn side(field: &str, count: &str) -> Option<Self> {
-        let writer = field.strip_suffix(WRITE);
+    /// Parses a read or write hold.
+    fn read_or_write(field: &str, count: &str) -> Option<Self> {
+        let writer = field.strip_suffix(WRITE_SUFFIX);
         Some(Self {
             exclusive: writer.is_some(),
-            ..Self::whole(writer.unwrap_or(field), count)?
+            ..Self::exclusive(writer.unwrap_or(field), count)?
         })
     }
 
-    /// Those who have these permits. The ids of several that were taken at once follow each other.
+    /// Groups permits into holds. Permits that were acquired together have consecutive IDs.
     fn permits(permits: &[(PermitId, i64)]) -> Vec<Self> {
         let hold = |id, count: u16, left| Self {
             id,
             count: count.into(),
             exclusive: false,
-            // Later than any moment that is meant.
+            // A score this late means that the permit never expires.
             remaining: remaining(left).filter(|_| left < NEVER / 2),
         };
         let mut runs: Vec<(u128, u16, i64)> = vec![];
@@ -208,15 +201,15 @@ impl Held {
 }
 
 impl Operation for Inspect {
-    const SCRIPT: Script = INSPECT;
+    const SCRIPT: Script = scripts::ANY_INSPECT;
     type Reply = Option<Inspected>;
 
     fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), &self.line, &self.permits]
+        vec![self.name.as_str(), &self.queue, &self.permits]
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(MOST.to_string());
+        out.text(MAX_ENTRIES.to_string());
     }
 
     fn parse(raw: Raw) -> Result<Option<Inspected>> {
@@ -224,8 +217,8 @@ impl Operation for Inspect {
         let [
             pttl,
             text,
-            over,
-            out,
+            expired,
+            acquired,
             permits,
             mode,
             size,
@@ -239,43 +232,39 @@ impl Operation for Inspect {
                 "the inspect script returned {reply:?}"
             )));
         };
-        let maybe = |raw: &Raw| match raw {
-            Raw::Nil => Ok(None),
-            text => text.text().map(Some),
-        };
-        let found = Found {
+        let found = Snapshot {
             pttl: pttl.int()?,
-            text: maybe(text)?,
-            over: over.int()?,
-            out: out.int()?.unsigned_abs(),
+            text: optional_string(text)?,
+            expired: expired.int()?,
+            acquired: acquired.int()?.unsigned_abs(),
             permits: pairs(permits, permit, Raw::int)?,
-            mode: maybe(mode)?,
+            mode: optional_string(mode)?,
             size: size.int()?.unsigned_abs(),
             fields: pairs(fields, Raw::text, Raw::text)?,
             waiting: waiting.int()?.unsigned_abs(),
             line: items(line)?.iter().map(Raw::text).collect::<Result<_>>()?,
         };
-        found.judge(&key.text()?)
+        found.classify(&key.text()?)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<Inspected>> {
         let key = self.name.as_str();
-        let mut found = Found {
+        let mut found = Snapshot {
             pttl: state.pttl(key, now.mono_ms),
-            ..Found::default()
+            ..Snapshot::default()
         };
         match state.value(key) {
             Some(Value::Text(text)) => {
                 found.text = Some(text.clone());
-                // Not the time of day, as on a server: these are ends on the store's own clock.
+                // Unlike on a server, these scores are on the store's monotonic clock.
                 let now = i64::try_from(now.mono_ms).unwrap_or(i64::MAX);
                 let mut permits: Vec<_> = state.sorted(&self.permits)?.into_iter().collect();
                 let all = permits.len();
                 permits.retain(|(_, end)| *end > now);
                 permits.sort_by_key(|(_, end)| *end);
-                found.out = permits.len() as u64;
-                found.over = i64::try_from(all - permits.len()).unwrap_or(i64::MAX);
-                let first = permits.into_iter().take(MOST);
+                found.acquired = permits.len() as u64;
+                found.expired = i64::try_from(all - permits.len()).unwrap_or(i64::MAX);
+                let first = permits.into_iter().take(MAX_ENTRIES);
                 let id = |id: &str| u128::from_str_radix(id, 16).map(PermitId::Bytes);
                 let id = |text: &str| id(text).map_err(|_| Expected::Lock.at(&self.permits));
                 let permits = first.map(|(permit, end)| Ok((id(&permit)?, end - now)));
@@ -285,22 +274,22 @@ impl Operation for Inspect {
                 let fields = state.hash(key)?;
                 found.mode = fields.get("mode").cloned();
                 found.size = fields.len() as u64;
-                found.fields = fields.into_iter().take(MOST).collect();
+                found.fields = fields.into_iter().take(MAX_ENTRIES).collect();
             }
         }
-        let line = state.list(&self.line)?;
+        let line = state.list(&self.queue)?;
         found.waiting = line.len() as u64;
-        found.line = line.into_iter().take(MOST).collect();
-        found.judge(key)
+        found.line = line.into_iter().take(MAX_ENTRIES).collect();
+        found.classify(key)
     }
 }
 
-/// Digits, perhaps with a sign before them and a point among them.
+/// Whether `text` is digits with an optional minus sign and decimal point.
 fn is_number(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
-    let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
-    let all = |part: &str| part.bytes().all(|b| b.is_ascii_digit());
-    !whole.is_empty() && text.len() <= LONGEST && all(whole) && all(part)
+    let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let all = |fraction: &str| fraction.bytes().all(|b| b.is_ascii_digit());
+    !integer.is_empty() && text.len() <= MAX_VALUE_LEN && all(integer) && all(fraction)
 }
 
 fn items(raw: &Raw) -> Result<&[Raw]> {
@@ -312,11 +301,11 @@ fn items(raw: &Raw) -> Result<&[Raw]> {
     }
 }
 
-/// The id of a permit: 16 bytes. Another is shown in brackets, since a text of 32 digits would look
-/// like the id of another permit.
+/// Parses a 16-byte permit ID. Any other ID is put in brackets, because a string of 32 digits would
+/// look like the ID of a different permit.
 fn permit(raw: &Raw) -> Result<PermitId> {
     let Raw::Bytes(id) = raw else {
-        return Err(super::unexpected(raw));
+        return Err(unexpected(raw));
     };
     let other = || HoldId::found(&format!("[{}]", id.escape_ascii()));
     let bytes = id.as_slice().try_into().map(u128::from_be_bytes);

@@ -1,23 +1,8 @@
-//! Validation of stored values: the Lua functions that scripts share, and the errors they cause.
-//!
-//! A script includes only the functions it calls, because every connection uploads it.
+//! Validation of stored values, and the errors for damaged keys.
 
-use super::wrong_type;
 use crate::error::Error;
 
-pub(super) const DAMAGED: &str = include_str!("fragments/damaged.lua");
-/// Requires [`DAMAGED`].
-pub(super) const BLAME: &str = include_str!("fragments/blame.lua");
-pub(super) const HOLD_COUNT: &str = include_str!("fragments/hold_count.lua");
-/// Requires [`HOLD_COUNT`].
-pub(super) const HOLD: &str = include_str!("fragments/hold.lua");
-/// Requires [`DAMAGED`] and [`HOLD`].
-pub(super) const RW_LOCK: &str = include_str!("fragments/rw_fields.lua");
-pub(super) const INTEGER: &str = include_str!("fragments/integer.lua");
-pub(super) const FLOAT: &str = include_str!("fragments/float.lua");
-pub(super) const PERMIT_COUNT: &str = include_str!("fragments/permit_count.lua");
-
-/// The largest read-write lock that an operation reads in full, as in `rw_lock.lua`.
+/// The largest read-write lock that an operation reads in full, as in `rw_fields.lua`.
 pub(super) const MAX_FIELDS: usize = 100_000;
 
 /// What a damaged key should have stored.
@@ -52,6 +37,14 @@ impl Expected {
             "the key {key:?} does not contain {expected}: repair the key or use another name"
         ))
     }
+}
+
+/// Returns the error for a key of the wrong Redis type.
+pub(crate) fn wrong_type(key: &str) -> Error {
+    Error::protocol(format!(
+        "the key {key:?} has the wrong type: it stores application data or another kind of lock; \
+         use another name, or the matching lock kind and key format"
+    ))
 }
 
 pub(super) fn overflow(key: &str) -> Error {

@@ -1,49 +1,30 @@
-//! Counts: whole numbers under a key, as semaphores and latches have them.
+//! The counts of semaphores and latches.
 //!
-//! Nothing in a count tells whose part of it is whose. So each request that changes one leaves what
-//! came of it under a key of its own, for a minute: who asks again finds that and changes nothing.
+//! A count does not record who changed it. To make retries safe, each request that changes one
+//! stores its result under an idempotency key, and a retry returns that result.
 
 use std::time::Duration;
 
 use super::check::{self, Expected};
-use super::counter::stored_number;
-use super::join::joined;
 use super::keyspace::Value;
-use super::{Args, Keyspace, Operation, Raw, Script};
-use crate::error::{Error, Result};
+use super::number::{parse_integer, stored_integer, stored_number};
+use super::reply::optional_string;
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
-pub(crate) const READ: Script = Script {
-    name: "count_read",
-    text: joined!(
-        check::DAMAGED,
-        check::INTEGER,
-        check::FLOAT,
-        include_str!("lua/count_read.lua")
-    ),
-};
-pub(crate) const PUT: Script = Script {
-    name: "count_put",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::INTEGER,
-        include_str!("lua/count_put.lua")
-    ),
-};
-
-/// For how long a request is remembered.
+/// The TTL of an idempotency key.
 pub(crate) const REMEMBERED: Duration = Duration::from_secs(60);
-/// How soon a waiter looks again, whatever is announced: no lease tells when there is more.
-pub(super) const LOOK: Duration = Duration::from_secs(5);
+/// How often a waiter polls even without a notification, since there is no lease to wait for.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What came of one request.
+/// The key that stores the result of one request.
 #[derive(Clone, Debug)]
 pub(crate) struct IdempotencyKey(String);
 
 impl IdempotencyKey {
     pub(crate) fn new(name: &Name, request: &HoldId) -> Self {
-        Self(name.once_key(request))
+        Self(name.idempotency_key(request))
     }
 
     pub(super) fn key(&self) -> &str {
@@ -51,7 +32,7 @@ impl IdempotencyKey {
     }
 
     /// Returns the stored result if the request has already run. `parse` validates it.
-    pub(super) fn before<T>(
+    pub(super) fn result<T>(
         &self,
         state: &Keyspace,
         parse: fn(&str) -> Option<T>,
@@ -59,20 +40,15 @@ impl IdempotencyKey {
         state.parsed(&self.0, parse, Expected::RequestResult)
     }
 
-    pub(super) fn keep(&self, state: &mut Keyspace, reply: &str, now: Now) {
+    pub(super) fn store_result(&self, state: &mut Keyspace, reply: &str, now: Now) {
         state.put_text(&self.0, reply);
-        state.extend_ttl(&self.0, millis(), now.mono_ms);
+        state.extend_ttl(&self.0, result_ttl_ms(), now.mono_ms);
     }
 }
 
-/// For how long a request is remembered, as scripts are told.
-pub(super) fn millis() -> u64 {
+/// Returns the TTL of an idempotency key in ms.
+pub(super) fn result_ttl_ms() -> u64 {
     u64::try_from(REMEMBERED.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Parses an integer in a reply. The operation has already validated it.
-pub(super) fn whole(text: &str) -> Result<i64> {
-    check::integer(text).ok_or_else(|| Error::protocol("a script returned an invalid integer"))
 }
 
 /// Parses the stored result of a request that replies with the previous count, if there was one.
@@ -83,36 +59,23 @@ pub(super) fn previous_count(text: &str) -> Option<Option<i64>> {
     }
 }
 
-/// Reads the text of a number, if there is one.
-pub(super) fn text(raw: Raw) -> Result<Option<String>> {
-    match raw {
-        Raw::Nil => Ok(None),
-        other => other.text().map(Some),
-    }
-}
-
-/// Reads a count, if there was one.
-pub(super) fn count(raw: Raw) -> Result<Option<i64>> {
-    let text = text(raw)?.filter(|text| !text.is_empty());
-    text.as_deref().map(whole).transpose()
-}
-
-/// The count at `key`, if there is one.
-pub(super) fn at(state: &Keyspace, key: &str) -> Result<Option<i64>> {
-    state.parsed(key, check::integer, Expected::Integer)
+/// Parses a reply that is the previous count, or empty if there was none.
+pub(super) fn parse_previous(raw: &Raw) -> Result<Option<i64>> {
+    let text = optional_string(raw)?.filter(|text| !text.is_empty());
+    text.as_deref().map(parse_integer).transpose()
 }
 
 /// Reads a number.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) name: Name,
-    /// Whether the number may have a fraction.
+    /// Whether the number is a float.
     pub(crate) float: bool,
 }
 
 impl Operation for Read {
-    const SCRIPT: Script = READ;
-    /// As it is written, if there is one.
+    const SCRIPT: Script = scripts::COUNT_READ;
+    /// The number as it is stored, if it exists.
     type Reply = Option<String>;
 
     fn keys(&self) -> Vec<&str> {
@@ -124,7 +87,7 @@ impl Operation for Read {
     }
 
     fn parse(raw: Raw) -> Result<Option<String>> {
-        text(raw)
+        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
@@ -132,30 +95,30 @@ impl Operation for Read {
     }
 }
 
-/// Makes a count where there is none, or changes or deletes the one that is there.
+/// Creates, updates or deletes a count.
 #[derive(Clone, Debug)]
 pub(crate) struct Put {
     pub(crate) name: Name,
     pub(crate) once: IdempotencyKey,
     pub(crate) wanted: Wanted,
     pub(crate) channel: String,
-    /// What is announced of a change, if anything is.
+    /// The payload to publish after a change, if any.
     pub(crate) payload: Option<String>,
 }
 
-/// What is to become of a count.
+/// The change to make to a count.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wanted {
-    /// There was none.
+    /// Creates the count if it is missing.
     New(i64, Option<Ttl>),
-    /// There was one.
+    /// Sets the count if it exists.
     Changed(i64),
     Deleted,
 }
 
 impl Operation for Put {
-    const SCRIPT: Script = PUT;
-    /// The count before, if there was one.
+    const SCRIPT: Script = scripts::COUNT_PUT;
+    /// The previous count, if there was one.
     type Reply = Option<i64>;
 
     fn keys(&self) -> Vec<&str> {
@@ -168,14 +131,17 @@ impl Operation for Put {
             Wanted::Changed(count) => (0, count.to_string(), 0),
             Wanted::Deleted => (0, String::new(), 0),
         };
-        out.number(new).text(count).number(ttl).number(millis());
+        out.number(new)
+            .text(count)
+            .number(ttl)
+            .number(result_ttl_ms());
         let payload = self.payload.as_deref().unwrap_or_default();
         out.text(&self.channel).text(payload);
         out.publish_on(&self.channel);
     }
 
     fn parse(raw: Raw) -> Result<Option<i64>> {
-        count(raw)
+        parse_previous(&raw)
     }
 
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {
@@ -184,14 +150,14 @@ impl Operation for Put {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
-        if let Some(before) = self.once.before(state, previous_count)? {
-            return Ok(before);
+        if let Some(stored) = self.once.result(state, previous_count)? {
+            return Ok(stored);
         }
         let key = self.name.as_str();
-        let have = at(state, key)?;
-        let said = have.map_or_else(String::new, |have| have.to_string());
-        self.once.keep(state, &said, now);
-        match (self.wanted, have) {
+        let previous = stored_integer(state, key)?;
+        let result = previous.map_or_else(String::new, |previous| previous.to_string());
+        self.once.store_result(state, &result, now);
+        match (self.wanted, previous) {
             (Wanted::New(count, ttl), None) => {
                 state.put_text(key, &count.to_string());
                 if let Some(ttl) = ttl {
@@ -202,11 +168,11 @@ impl Operation for Put {
                 state.change(key, Value::Text(count.to_string()));
             }
             (Wanted::Deleted, Some(_)) => drop(state.remove(key)),
-            _ => return Ok(have),
+            _ => return Ok(previous),
         }
         if let Some(payload) = &self.payload {
             state.publish(self.channel.clone(), payload.clone());
         }
-        Ok(have)
+        Ok(previous)
     }
 }

@@ -1,77 +1,26 @@
-//! Counters as Redisson keeps them: a number under the name, in decimal.
+//! Counters in Redisson's format: a decimal number under the name.
 //!
-//! They are sent once: what a request without an answer came to is not known.
+//! Updates are not idempotent, so the outcome of a request without a reply is unknown.
 
-use super::check::{self, Expected, overflow};
-use super::count::{at, text, whole};
-use super::join::joined;
+use super::check::overflow;
 use super::keyspace::Value;
-use super::{Args, Keyspace, Operation, Raw, Script};
-use crate::error::{Error, Result};
+use super::number::{parse_float, parse_integer, stored_integer, stored_number};
+use super::reply::optional_string;
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use crate::error::Result;
 use crate::model::{Name, Now};
 
-pub(crate) const ADD: Script = Script {
-    name: "counter_add",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        include_str!("lua/counter_add.lua")
-    ),
-};
-pub(crate) const ADD_FLOAT: Script = Script {
-    name: "float_add",
-    text: joined!(
-        check::DAMAGED,
-        check::FLOAT,
-        include_str!("lua/float_add.lua")
-    ),
-};
-pub(crate) const REPLACE: Script = Script {
-    name: "counter_replace",
-    text: joined!(
-        check::DAMAGED,
-        check::INTEGER,
-        check::FLOAT,
-        include_str!("lua/counter_replace.lua")
-    ),
-};
-
-/// The longest valid float, in bytes.
-const MAX_FLOAT_LEN: usize = 1024;
-
-/// Returns the validated number at `key`, as it is written there.
-pub(super) fn stored_number(state: &Keyspace, key: &str, is_float: bool) -> Result<Option<String>> {
-    if is_float {
-        let parse = |text: &str| float(text).is_ok().then(|| text.to_owned());
-        return state.parsed(key, parse, Expected::Float);
-    }
-    Ok(at(state, key)?.map(|number| number.to_string()))
-}
-
-/// Reads a whole number; none counts as 0.
+/// Parses an integer. A missing value counts as 0.
 pub(crate) fn read_whole(text: Option<String>) -> Result<i64> {
-    text.map_or(Ok(0), |text| whole(&text))
+    text.map_or(Ok(0), |text| parse_integer(&text))
 }
 
-/// Reads a number with a fraction; none counts as 0. Redisson may write an exponent.
+/// Parses a float. A missing value counts as 0. Redisson may write an exponent.
 pub(crate) fn read_float(text: Option<String>) -> Result<f64> {
-    text.map_or(Ok(0.0), |text| float(&text))
+    text.map_or(Ok(0.0), |text| parse_float(&text))
 }
 
-fn float(text: &str) -> Result<f64> {
-    let form = |c: char| c.is_ascii_digit() || ".eE+-".contains(c);
-    let begins = text
-        .trim_start_matches('-')
-        .starts_with(|c: char| c.is_ascii_digit());
-    let number = text
-        .parse::<f64>()
-        .ok()
-        .filter(|_| text.len() <= MAX_FLOAT_LEN);
-    let number = number.filter(|number| number.is_finite() && begins && text.chars().all(form));
-    number.ok_or_else(|| Error::protocol("a script returned an invalid number"))
-}
-
-/// A number as others read it: without an exponent, in as many digits as it needs.
+/// Formats a float without an exponent, in the fewest decimal places that round-trip.
 pub(crate) fn write_float(number: f64) -> String {
     let reads_back = |text: &String| text.parse() == Ok(number);
     let mut texts = (1..99).map(|digits| format!("{number:.digits$}"));
@@ -79,7 +28,7 @@ pub(crate) fn write_float(number: f64) -> String {
     text.unwrap_or_else(|| format!("{number:.99}"))
 }
 
-/// Adds to a whole number.
+/// Adds to an integer counter.
 #[derive(Clone, Debug)]
 pub(crate) struct Add {
     pub(crate) name: Name,
@@ -87,8 +36,8 @@ pub(crate) struct Add {
 }
 
 impl Operation for Add {
-    const SCRIPT: Script = ADD;
-    /// The number before, if there was one.
+    const SCRIPT: Script = scripts::COUNTER_ADD;
+    /// The previous value, if there was one.
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
 
@@ -101,20 +50,20 @@ impl Operation for Add {
     }
 
     fn parse(raw: Raw) -> Result<Option<String>> {
-        text(raw)
+        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
-        let have = at(state, key)?;
-        let sum = have.unwrap_or(0).checked_add(self.number);
+        let previous = stored_integer(state, key)?;
+        let sum = previous.unwrap_or(0).checked_add(self.number);
         let sum = sum.ok_or_else(|| overflow(key))?;
         state.change(key, Value::Text(sum.to_string()));
-        Ok(have.map(|have| have.to_string()))
+        Ok(previous.map(|previous| previous.to_string()))
     }
 }
 
-/// Adds to a number with a fraction.
+/// Adds to a float counter.
 #[derive(Clone, Debug)]
 pub(crate) struct AddFloat {
     pub(crate) name: Name,
@@ -122,8 +71,8 @@ pub(crate) struct AddFloat {
 }
 
 impl Operation for AddFloat {
-    const SCRIPT: Script = ADD_FLOAT;
-    /// The number before, if there was one.
+    const SCRIPT: Script = scripts::FLOAT_ADD;
+    /// The previous value, if there was one.
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
 
@@ -136,48 +85,48 @@ impl Operation for AddFloat {
     }
 
     fn parse(raw: Raw) -> Result<Option<String>> {
-        text(raw)
+        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
-        let have = stored_number(state, key, true)?;
-        let sum = read_float(have.clone())? + self.number;
+        let previous = stored_number(state, key, true)?;
+        let sum = read_float(previous.clone())? + self.number;
         if !sum.is_finite() {
             return Err(overflow(key));
         }
         state.change(key, Value::Text(write_float(sum)));
-        Ok(have)
+        Ok(previous)
     }
 }
 
-/// Puts another number in the place of one that lies between two others, or deletes it.
+/// Replaces or deletes a counter if its value is within an inclusive range.
 #[derive(Clone, Debug)]
 pub(crate) struct Replace {
     pub(crate) name: Name,
-    /// The new one, if the old one is not deleted.
+    /// The new value, or `None` to delete the counter.
     pub(crate) number: Option<String>,
     pub(crate) least: String,
     pub(crate) greatest: String,
-    /// Numbers with a fraction.
+    /// Whether the counter is a float.
     pub(crate) float: bool,
 }
 
 impl Replace {
-    fn fits(&self, have: Option<String>) -> Result<bool> {
+    fn is_in_range(&self, previous: Option<String>) -> Result<bool> {
         let (least, greatest) = (Some(self.least.clone()), Some(self.greatest.clone()));
         if self.float {
             let range = read_float(least)?..=read_float(greatest)?;
-            return Ok(range.contains(&read_float(have)?));
+            return Ok(range.contains(&read_float(previous)?));
         }
         let range = read_whole(least)?..=read_whole(greatest)?;
-        Ok(range.contains(&read_whole(have)?))
+        Ok(range.contains(&read_whole(previous)?))
     }
 }
 
 impl Operation for Replace {
-    const SCRIPT: Script = REPLACE;
-    /// The number before, if there was one.
+    const SCRIPT: Script = scripts::COUNTER_REPLACE;
+    /// The previous value, if there was one.
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
 
@@ -192,19 +141,19 @@ impl Operation for Replace {
     }
 
     fn parse(raw: Raw) -> Result<Option<String>> {
-        text(raw)
+        optional_string(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Option<String>> {
         let key = self.name.as_str();
-        let have = stored_number(state, key, self.float)?;
-        if self.fits(have.clone())? {
+        let previous = stored_number(state, key, self.float)?;
+        if self.is_in_range(previous.clone())? {
             match &self.number {
                 Some(number) => state.put_text(key, number),
                 None => drop(state.remove(key)),
             }
         }
-        Ok(have)
+        Ok(previous)
     }
 }
 
@@ -213,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fractions_are_written_as_people_and_java_read_them() {
+    fn floats_round_trip_without_an_exponent() {
         for (number, text) in [
             (1.0, "1.0"),
             (-2.5, "-2.5"),
@@ -224,17 +173,17 @@ mod tests {
             assert_eq!(write_float(number), text);
             assert_eq!(read_float(Some(text.to_owned())).unwrap(), number);
         }
-        assert_eq!(float("1.0E10").unwrap(), 1e10);
+        assert_eq!(parse_float("1.0E10").unwrap(), 1e10);
         for bad in ["", "inf", "nan", "+1", ".5", "0x10", "1e999", " 1", "--1"] {
-            assert!(float(bad).is_err(), "{bad:?}");
+            assert!(parse_float(bad).is_err(), "{bad:?}");
         }
     }
 
     #[test]
-    fn whole_numbers_are_read_as_servers_write_them() {
-        assert_eq!(whole("-9223372036854775808").unwrap(), i64::MIN);
+    fn integers_must_be_in_the_form_that_redis_writes() {
+        assert_eq!(parse_integer("-9223372036854775808").unwrap(), i64::MIN);
         for bad in ["", "007", "-0", "+1", " 7", "1.5", "9223372036854775808"] {
-            assert!(whole(bad).is_err(), "{bad:?}");
+            assert!(parse_integer(bad).is_err(), "{bad:?}");
         }
     }
 }

@@ -1,100 +1,44 @@
-//! The fair lock, as Redisson keeps it: a mutex, and a queue of who waits for it.
+//! The fair lock in Redisson's format: a mutex and a queue of waiters.
 //!
-//! Every waiter has a channel of its own, so that only the one whose turn it is gets woken.
+//! Each waiter has its own channel, so a release wakes only the first one.
 
 use std::time::Duration;
 
-use super::check;
-use super::join::joined;
-use super::mutex::{self, Acquired, Released, UNLOCKED};
+use super::mutex::{self, UNLOCKED};
 use super::queue::{Keys, Queue};
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::reply::{Acquired, Released, held};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::planted::{Fault, planted};
 
-const QUEUE: &str = include_str!("lua/fair_queue.lua");
-const END: &str = "end\n";
+/// The script's reply to a waiter that is not first in the queue.
+const NOT_FIRST: i64 = -6;
+/// How long such a waiter sleeps. It is notified when it becomes first.
+const NOT_FIRST_WAIT: Duration = Duration::from_secs(3600);
 
-pub(crate) const ACQUIRE: Script = Script {
-    name: "fair_acquire",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::HOLD_COUNT,
-        check::HOLD,
-        check::INTEGER,
-        "-- KEYS and ARGV as a mutex has them:\nlocal function take(KEYS, ARGV)\n",
-        mutex::ACQUIRE_BODY,
-        END,
-        QUEUE,
-        include_str!("lua/fair_acquire.lua"),
-    ),
-};
-pub(crate) const RELEASE: Script = Script {
-    name: "fair_release",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::HOLD_COUNT,
-        "-- KEYS and ARGV as a mutex has them:\nlocal function leave(KEYS, ARGV)\n",
-        mutex::RELEASE_BODY,
-        END,
-        QUEUE,
-        include_str!("lua/fair_release.lua"),
-    ),
-};
-pub(crate) const FORCE_UNLOCK: Script = Script {
-    name: "fair_force_unlock",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::HOLD_COUNT,
-        check::HOLD,
-        "-- KEYS and ARGV as a mutex has them:\nlocal function unlock(KEYS, ARGV)\n",
-        mutex::FORCE_UNLOCK_BODY,
-        END,
-        QUEUE,
-        include_str!("lua/fair_force_unlock.lua"),
-    ),
-};
-pub(crate) const ATTEND: Script = Script {
-    name: "fair_attend",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        QUEUE,
-        include_str!("lua/fair_attend.lua")
-    ),
-};
-
-/// The reply to who is not the first in the queue.
-const OTHERS_FIRST: i64 = -6;
-/// How long to wait for one's turn before looking: whose turn it is gets told.
-const TURN: Duration = Duration::from_secs(3600);
-
-/// The channel of one waiter.
+/// Returns the channel of one waiter.
 pub(crate) fn channel(name: &Name, waiter: &str) -> String {
     [&name.mutex_channel(), ":", waiter].concat()
 }
 
-/// Tells the first in the queue; where nobody waits there, those who wait for a mutex.
+/// Returns the channel of the first waiter, or the mutex's channel if the queue is empty.
 fn next_channel(name: &Name, first: Option<&str>) -> String {
     first.map_or_else(|| name.mutex_channel(), |first| channel(name, first))
 }
 
-/// Reaches a hold count, or stands in the queue.
+/// Raises the hold count, or joins the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) keys: Keys,
-    /// What is asked of the lock itself.
+    /// The operation on the lock itself.
     pub(crate) mutex: mutex::Acquire,
-    /// How long a place in the queue outlives this sign of life; none to take none.
+    /// The waiter TTL, or `None` to not join the queue.
     pub(crate) place: Option<Duration>,
 }
 
 impl Operation for Acquire {
-    const SCRIPT: Script = ACQUIRE;
+    const SCRIPT: Script = scripts::FAIR_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -110,7 +54,7 @@ impl Operation for Acquire {
 
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
-            Raw::Int(OTHERS_FIRST) => Ok(Acquired::Busy(Some(TURN))),
+            Raw::Int(NOT_FIRST) => Ok(Acquired::Busy(Some(NOT_FIRST_WAIT))),
             other => mutex::Acquire::parse(other),
         }
     }
@@ -123,19 +67,22 @@ impl Operation for Acquire {
         let hold = &self.mutex.hold;
         let mut queue = Queue::take(state, &self.keys, now)?;
         let first = queue.first();
-        let mine = first.as_deref() == Some(hold.as_str());
-        let others = first.is_some() && !mine;
-        let free = state.value(self.keys.lock.as_str()).is_none();
-        let mut reply = match free && others && self.mutex.count == 1 {
-            true => Ok(Acquired::Busy(Some(TURN))),
-            false => self.mutex.apply(state, now),
+        let is_first = first.as_deref() == Some(hold.as_str());
+        let is_behind = first.is_some() && !is_first;
+        let is_free = state.value(self.keys.lock.as_str()).is_none();
+        let mut reply = if is_free && is_behind && self.mutex.count == 1 {
+            Ok(Acquired::Busy(Some(NOT_FIRST_WAIT)))
+        } else {
+            self.mutex.apply(state, now)
         };
         match (&reply, self.place) {
-            (Ok(Acquired::Held(_)), _) if mine => queue.advance(self.mutex.ttl.as_millis()),
+            (Ok(Acquired::Held(_)), _) if is_first => {
+                queue.dequeue_head(self.mutex.ttl.as_millis());
+            }
             (Ok(Acquired::Busy(_)), Some(place)) => {
                 queue.stand(hold, millis(place));
                 if queue.waiters().next() != Some(hold.as_str()) {
-                    reply = Ok(Acquired::Busy(Some(TURN)));
+                    reply = Ok(Acquired::Busy(Some(NOT_FIRST_WAIT)));
                 }
             }
             _ => {}
@@ -145,7 +92,7 @@ impl Operation for Acquire {
     }
 }
 
-/// Leaves a hold count, or a place in the queue; tells who is first then.
+/// Lowers the hold count or leaves the queue, and notifies the first waiter.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) keys: Keys,
@@ -153,7 +100,7 @@ pub(crate) struct Release {
 }
 
 impl Operation for Release {
-    const SCRIPT: Script = RELEASE;
+    const SCRIPT: Script = scripts::FAIR_RELEASE;
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
@@ -174,7 +121,7 @@ impl Operation for Release {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let lock = self.keys.lock.as_str();
-        // Looked at first: a key that is no lock leaves the queue as it is.
+        // Check the type first, so that an error leaves the queue unchanged.
         state.hash(lock)?;
         let mut queue = Queue::take(state, &self.keys, now)?;
         if self.mutex.leave > 0 {
@@ -182,32 +129,33 @@ impl Operation for Release {
             return self.mutex.apply(state, now);
         }
         queue.leave(&self.mutex.hold);
-        let first = match planted(Fault::LastIsWoken) {
-            true => queue.waiters().last().map(str::to_owned),
-            false => queue.first(),
+        let first = if planted(Fault::LastIsWoken) {
+            queue.waiters().last().map(str::to_owned)
+        } else {
+            queue.first()
         };
         queue.keep(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
-        let released = self.mutex.published(state, now, channel.clone())?;
+        let released = self.mutex.apply_on(state, now, channel.clone())?;
         if released == Released::Gone && first.is_some() && state.value(lock).is_none() {
-            // Whose turn it is may not know: the one who left may have been told.
+            // The last notification may have gone to the waiter that just left, so pass it on.
             state.publish(channel, UNLOCKED);
         }
         Ok(released)
     }
 }
 
-/// Breaks the lock, whoever holds it, and tells the first in the queue.
+/// Force-unlocks the lock and notifies the first waiter.
 #[derive(Clone, Debug)]
 pub(crate) struct ForceUnlock {
     pub(crate) keys: Keys,
 }
 
 impl Operation for ForceUnlock {
-    const SCRIPT: Script = FORCE_UNLOCK;
-    /// Whether somebody held it.
+    const SCRIPT: Script = scripts::FAIR_FORCE_UNLOCK;
+    /// Whether the lock was held.
     type Reply = bool;
-    /// As that of a mutex.
+    /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
@@ -229,22 +177,21 @@ impl Operation for ForceUnlock {
         queue.keep(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
         let name = self.keys.lock.clone();
-        mutex::ForceUnlock { name }.published(state, channel)
+        mutex::ForceUnlock { name }.apply_on(state, channel)
     }
 }
 
-/// Says that waiters live, and puts right what is wrong with the queue. Replies whether each of
-/// them stands in it.
+/// Refreshes the heartbeats of waiters and repairs the queue. Replies whether each is queued.
 #[derive(Clone, Debug)]
 pub(crate) struct Heartbeat {
     pub(crate) keys: Keys,
     pub(crate) holds: Vec<HoldId>,
-    /// How long their places outlive this sign of life.
+    /// The waiter TTL.
     pub(crate) place: Duration,
 }
 
 impl Operation for Heartbeat {
-    const SCRIPT: Script = ATTEND;
+    const SCRIPT: Script = scripts::FAIR_ATTEND;
     type Reply = Vec<bool>;
 
     fn keys(&self) -> Vec<&str> {
@@ -254,26 +201,26 @@ impl Operation for Heartbeat {
     fn args(&self, out: &mut Args<'_>) {
         out.number(millis(self.place));
         out.text(self.keys.lock.mutex_channel()).publish();
-        self.holds.iter().for_each(|hold| {
+        for hold in &self.holds {
             out.text(hold.as_str());
-        });
+        }
     }
 
     fn parse(raw: Raw) -> Result<Vec<bool>> {
-        super::renew::held(raw)
+        held(raw)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let lock = &self.keys.lock;
-        let free = state.hash(lock.as_str())?.is_empty();
+        let is_free = state.hash(lock.as_str())?.is_empty();
         let mut queue = Queue::take(state, &self.keys, now)?;
-        let turn = queue.first().filter(|_| free);
-        let stand = queue.attend(&self.holds, millis(self.place), turn.as_deref());
+        let turn = queue.first().filter(|_| is_free);
+        let queued = queue.refresh(&self.holds, millis(self.place), turn.as_deref());
         queue.keep(state);
         if let Some(turn) = turn {
             state.publish(channel(lock, &turn), UNLOCKED);
         }
-        Ok(stand)
+        Ok(queued)
     }
 }
 

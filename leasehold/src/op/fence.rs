@@ -1,38 +1,39 @@
-//! Fencing tokens: what the acquire scripts do with the key that counts them.
+//! Fencing tokens: the in-memory specification of `fencing_token.lua`.
 
 use super::check::{Expected, integer};
-use super::{Keyspace, Raw, unexpected};
+use super::reply::unexpected;
+use super::{Keyspace, Raw};
 use crate::error::Result;
 use crate::model::{Now, Token};
 use crate::planted::{Fault, planted};
 
-/// Reads a token out of a reply: none where none was asked for.
+/// Parses the token in a reply, which is nil for an acquire without fencing.
 pub(crate) fn parse(raw: &Raw) -> Result<Option<Token>> {
     match raw {
         Raw::Nil => Ok(None),
-        other => number(&other.text()?)
+        other => parse_token(&other.text()?)
             .map(Some)
             .ok_or_else(|| unexpected(other)),
     }
 }
 
-/// The token of a hold: the one that it has when it is there `again`, else a new one.
+/// Returns the current token if the hold `is_held` already, and mints one otherwise.
 pub(crate) fn token(
     state: &mut Keyspace,
     key: Option<&str>,
-    again: bool,
+    is_held: bool,
     now: Now,
 ) -> Result<Option<Token>> {
     let Some(key) = key else { return Ok(None) };
     let damaged = || Expected::Token.at(key);
     let last = state.text(key).map_err(|_| damaged())?;
-    if let (true, Some(text)) = (again, last) {
-        return number(text).map(Some).ok_or_else(damaged);
+    if let (true, Some(text)) = (is_held, last) {
+        return parse_token(text).map(Some).ok_or_else(damaged);
     }
     let last = last.map_or(Some(0), integer);
     let next = last.and_then(|last| last.checked_add(1));
     let next = next.ok_or_else(damaged)?;
-    // So that a store that has forgotten its tokens does not begin again below them.
+    // The clock keeps tokens increasing after the store has lost the counter.
     let floor = ((now.epoch_us / 1_000_000) << 20) + now.epoch_us % 1_000_000;
     let floor = if planted(Fault::TokensBeginAnew) {
         0
@@ -46,7 +47,7 @@ pub(crate) fn token(
     Ok(Some(Token::new(minted)))
 }
 
-fn number(text: &str) -> Option<Token> {
+fn parse_token(text: &str) -> Option<Token> {
     u64::try_from(integer(text)?).ok().map(Token::new)
 }
 
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_rise_whether_time_passes_or_not_and_are_not_below_the_clock() {
+    fn tokens_always_increase_and_never_fall_below_the_clock() {
         let mut state = Keyspace::default();
         let first = mint(&mut state, 5 * SECOND + 7);
         assert_eq!(first, (5 << 20) + 7);
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_number_is_not_passed() {
+    fn minting_fails_at_the_largest_integer() {
         let mut state = Keyspace::default();
         state.put_text("token", &(i64::MAX - 1).to_string());
         assert_eq!(mint(&mut state, 0), i64::MAX.unsigned_abs());

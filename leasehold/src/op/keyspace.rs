@@ -1,43 +1,40 @@
-//! What a store holds: the same keys as a server, with the same types and expiries.
+//! The data of the in-memory and local stores: the same keys, types and TTLs as on a server.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::check::{Expected, hold_count};
-use super::rw::hold_of;
-use super::{counter, permit, wrong_type};
+use super::check::{Expected, hold_count, wrong_type};
 use crate::error::Result;
-use crate::model::HoldId;
 use crate::planted::{Fault, planted};
 
 /// The fields of a hash.
 pub(crate) type Fields = BTreeMap<String, String>;
 
-/// The keys of a store, and the announcements that its operations made.
+/// The keys of a store, and the notifications that its operations have published.
 ///
 /// The serde names in this file are part of local store format 1 and must not change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Keyspace {
     #[serde(rename = "keys")]
     keys: BTreeMap<String, Entry>,
-    /// Announcements in the order in which they were made, for the store to deliver.
+    /// Notifications that the store has yet to deliver, in order.
     #[serde(skip)]
     outbox: Vec<Notification>,
-    /// Nothing expires before then, so that not every operation walks over all keys.
+    /// A lower bound on all expiry times, which saves most operations a scan of the keys.
     #[serde(skip)]
-    soonest: u64,
+    next_expiry: u64,
 }
 
-/// States are equal when their keys are: the rest is not kept.
+/// Compares only the keys, because the other fields are not persisted.
 impl PartialEq for Keyspace {
     fn eq(&self, other: &Self) -> bool {
         self.keys == other.keys
     }
 }
 
-/// A message to everybody who listens on a channel.
+/// A message for the subscribers of a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Notification {
     pub(crate) channel: String,
@@ -48,12 +45,12 @@ pub(crate) struct Notification {
 struct Entry {
     #[serde(rename = "value")]
     value: Value,
-    /// Milliseconds on the store's clock; none for a key that stays.
+    /// The expiry time in ms on the store's clock, if the key has a TTL.
     #[serde(rename = "expires", default, skip_serializing_if = "Option::is_none")]
     expires: Option<u64>,
 }
 
-/// A value as a server would hold it.
+/// A value of one of the Redis types.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Value {
     #[serde(rename = "text")]
@@ -62,21 +59,21 @@ pub(crate) enum Value {
     Hash(BTreeMap<String, String>),
     #[serde(rename = "list")]
     List(VecDeque<String>),
-    /// A sorted set: the score of each member. Ours are all moments in ms.
+    /// A sorted set: the score of each member. Leasehold's scores are all times in ms.
     #[serde(rename = "sorted")]
     Sorted(BTreeMap<String, i64>),
 }
 
 impl Keyspace {
-    /// Forgets every key whose time has come.
+    /// Removes all expired keys.
     pub(crate) fn expire(&mut self, now_ms: u64) {
-        if now_ms < self.soonest {
+        if now_ms < self.next_expiry {
             return;
         }
         self.keys
             .retain(|_, entry| entry.expires.is_none_or(|at| now_ms < at));
         let ends = self.keys.values().filter_map(|entry| entry.expires);
-        self.soonest = ends.min().unwrap_or(u64::MAX);
+        self.next_expiry = ends.min().unwrap_or(u64::MAX);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -91,7 +88,7 @@ impl Keyspace {
         self.keys.get(key).map(|entry| &entry.value)
     }
 
-    /// The hash at `key`, empty when there is none; an error when the key is of another type.
+    /// Returns the hash at `key`, which is empty if the key is missing.
     pub(crate) fn hash(&self, key: &str) -> Result<BTreeMap<String, String>> {
         match self.value(key) {
             None => Ok(BTreeMap::new()),
@@ -100,7 +97,7 @@ impl Keyspace {
         }
     }
 
-    /// The list at `key`, empty when there is none; an error when the key is of another type.
+    /// Returns the list at `key`, which is empty if the key is missing.
     pub(crate) fn list(&self, key: &str) -> Result<VecDeque<String>> {
         match self.value(key) {
             None => Ok(VecDeque::new()),
@@ -109,7 +106,7 @@ impl Keyspace {
         }
     }
 
-    /// The sorted set at `key`, empty when there is none; an error when the key is of another type.
+    /// Returns the sorted set at `key`, which is empty if the key is missing.
     pub(crate) fn sorted(&self, key: &str) -> Result<BTreeMap<String, i64>> {
         match self.value(key) {
             None => Ok(BTreeMap::new()),
@@ -118,7 +115,7 @@ impl Keyspace {
         }
     }
 
-    /// The count in a field of the hash at `key`; 0 when there is none.
+    /// Returns the hold count in a field of the hash at `key`, or 0 if it is missing.
     pub(crate) fn count(&self, key: &str, field: &str) -> Result<u64> {
         let Some(Value::Hash(fields)) = self.value(key) else {
             return self.hash(key).map(|_| 0);
@@ -127,7 +124,7 @@ impl Keyspace {
         count.ok_or_else(|| Expected::HoldCount.at(key))
     }
 
-    /// The text at `key`; an error when the key is of another type.
+    /// Returns the string at `key`.
     pub(crate) fn text(&self, key: &str) -> Result<Option<&str>> {
         match self.value(key) {
             None => Ok(None),
@@ -147,48 +144,13 @@ impl Keyspace {
         self.text(key)?.map(parse).transpose()
     }
 
-    /// The ids of all holds at `key`, whatever its type.
-    pub(crate) fn holds(&self, key: &str) -> Vec<HoldId> {
-        match self.value(key) {
-            None => vec![],
-            Some(Value::Text(text)) if text.parse::<i64>().is_ok() => permit::holds(self, key),
-            Some(Value::Text(text)) => text.parse().into_iter().collect(),
-            Some(Value::Hash(fields)) => fields.keys().filter_map(|field| hold_of(field)).collect(),
-            Some(Value::List(_) | Value::Sorted(_)) => vec![],
-        }
-    }
-
-    /// Whether somebody who waits for `key` may get it: nobody holds it, or not all of it.
-    pub(crate) fn may_be_free(&self, key: &str) -> bool {
-        match self.value(key) {
-            None => true,
-            Some(Value::Text(text)) => text.parse().is_ok_and(|number: i64| number > 0),
-            Some(Value::Hash(fields)) => fields.get("mode").is_some_and(|mode| mode == "read"),
-            Some(Value::List(_) | Value::Sorted(_)) => false,
-        }
-    }
-
-    /// What outlives the machine's boot: numbers do, while holders and moments do not.
-    pub(crate) fn outlive(mut self) -> Self {
-        for key in self.names().map(str::to_owned).collect::<Vec<_>>() {
-            permit::return_all(&mut self, &key);
-        }
-        self.keys.retain(|_, entry| {
-            let Value::Text(text) = &entry.value else {
-                return false;
-            };
-            counter::read_float(Some(text.clone())).is_ok() && entry.expires.is_none()
-        });
-        self
-    }
-
-    /// Sets a field, making the hash where there is none. Keeps the expiry.
+    /// Sets a field like `HSET`, creating the hash if necessary and keeping its TTL.
     pub(crate) fn set_field(&mut self, key: &str, field: &str, value: impl ToString) -> Result<()> {
-        let fresh = || Entry {
+        let empty = || Entry {
             value: Value::Hash(BTreeMap::new()),
             expires: None,
         };
-        match &mut self.keys.entry(key.to_owned()).or_insert_with(fresh).value {
+        match &mut self.keys.entry(key.to_owned()).or_insert_with(empty).value {
             Value::Hash(fields) => {
                 fields.insert(field.to_owned(), value.to_string());
                 Ok(())
@@ -197,16 +159,15 @@ impl Keyspace {
         }
     }
 
-    /// Takes a value out, for [`change`](Self::change) to put it back: a copy of a long one takes
-    /// long. The key stays meanwhile.
+    /// Moves a value out to avoid copying it. The key keeps a placeholder until
+    /// [`change`](Self::change) puts the value back.
     pub(crate) fn take(&mut self, key: &str) -> Option<Value> {
         let entry = self.keys.get_mut(key)?;
-        let nothing = Value::Text(String::new());
-        Some(std::mem::replace(&mut entry.value, nothing))
+        let placeholder = Value::Text(String::new());
+        Some(std::mem::replace(&mut entry.value, placeholder))
     }
 
-    /// Puts a value in place of what is there and keeps the expiry, as a change on a server does.
-    /// An empty collection is no key.
+    /// Replaces a value and keeps the TTL. As in Redis, an empty collection deletes the key.
     pub(crate) fn change(&mut self, key: &str, value: Value) {
         let empty = match &value {
             Value::Text(_) => false,
@@ -223,12 +184,12 @@ impl Keyspace {
         }
     }
 
-    /// Puts a text in place of whatever is there, without expiry.
+    /// Sets `key` to a string without a TTL.
     pub(crate) fn put_text(&mut self, key: &str, text: &str) {
         self.put(key, Value::Text(text.to_owned()));
     }
 
-    /// Puts a value in place of whatever is there, without expiry.
+    /// Sets `key` to a value without a TTL.
     pub(crate) fn put(&mut self, key: &str, value: Value) {
         self.keys.insert(
             key.to_owned(),
@@ -239,12 +200,12 @@ impl Keyspace {
         );
     }
 
-    /// Removes a key; whether there was one.
+    /// Removes a key. Returns `true` if it existed.
     pub(crate) fn remove(&mut self, key: &str) -> bool {
         self.keys.remove(key).is_some()
     }
 
-    /// What is left of a key's time: -2 without the key, -1 without an expiry.
+    /// Returns the TTL like `PTTL`: -2 for a missing key, and -1 for a key without a TTL.
     pub(crate) fn pttl(&self, key: &str, now_ms: u64) -> i64 {
         match self.keys.get(key) {
             None => -2,
@@ -255,23 +216,23 @@ impl Keyspace {
         }
     }
 
-    /// Lets the key live for `ttl_ms` at least. Never shortens a life that has an end.
+    /// Raises the TTL to at least `ttl_ms`, or sets it if the key has none.
     pub(crate) fn extend_ttl(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
         if let Some(entry) = self.keys.get_mut(key) {
             let end = now_ms.saturating_add(ttl_ms);
             let before = entry.expires.filter(|_| !planted(Fault::LeaseIsCutShort));
             let end = before.map_or(end, |at| at.max(end));
             entry.expires = Some(end);
-            self.soonest = self.soonest.min(end);
+            self.next_expiry = self.next_expiry.min(end);
         }
     }
 
-    /// Lets the key end after `ttl_ms`: nobody has it for longer any more.
-    pub(crate) fn cut(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
+    /// Sets the TTL, even if that shortens it.
+    pub(crate) fn set_ttl(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
         if let Some(entry) = self.keys.get_mut(key) {
             let end = now_ms.saturating_add(ttl_ms);
             entry.expires = Some(end);
-            self.soonest = self.soonest.min(end);
+            self.next_expiry = self.next_expiry.min(end);
         }
     }
 
@@ -288,7 +249,7 @@ impl Keyspace {
                 members.values_mut().for_each(|at| *at -= delta);
             }
         }
-        self.soonest = 0;
+        self.next_expiry = 0;
     }
 
     pub(crate) fn publish(&mut self, channel: String, payload: impl Into<Cow<'static, str>>) {

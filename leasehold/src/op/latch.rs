@@ -1,36 +1,25 @@
-//! Latches as Redisson keeps them: under the name, how many are still to count down.
+//! Latches in Redisson's format: the remaining count under the name.
 
-use super::check::{self};
-use super::count::{self, IdempotencyKey, LOOK, at, count, millis, previous_count, text, whole};
-use super::join::joined;
+use super::count::{IdempotencyKey, POLL_INTERVAL, parse_previous, previous_count, result_ttl_ms};
 use super::keyspace::Value;
-use super::mutex::Acquired;
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::number::{parse_integer, stored_integer};
+use super::reply::{Acquired, optional_string};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now};
 
-pub(crate) const COUNT_DOWN: Script = Script {
-    name: "latch_count_down",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::INTEGER,
-        include_str!("lua/latch_count_down.lua")
-    ),
-};
-
-/// What waiters are told when a latch opens.
+/// The payload that is published when a latch opens.
 const OPEN: &str = "0";
-/// What is told of a latch that is new, or was deleted.
+/// The payload that is published when a latch is created or deleted.
 pub(crate) const CHANGED: &str = "1";
 
-/// Looks whether a latch is open; one that is not there is.
+/// Checks whether a latch is open. A missing latch is open.
 #[derive(Clone, Debug)]
 pub(crate) struct Check(pub(crate) Name);
 
 impl Operation for Check {
-    const SCRIPT: Script = count::READ;
-    /// Held for open, which leaves nothing.
+    const SCRIPT: Script = scripts::COUNT_READ;
+    /// `Held` if the latch is open, although there is nothing to release.
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -43,20 +32,23 @@ impl Operation for Check {
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
-        let count = text(raw)?.as_deref().map(whole).transpose()?;
+        let count = optional_string(&raw)?
+            .as_deref()
+            .map(parse_integer)
+            .transpose()?;
         Ok(match count {
-            Some(1..) => Acquired::Busy(Some(LOOK)),
+            Some(1..) => Acquired::Busy(Some(POLL_INTERVAL)),
             Some(_) | None => Acquired::Held(None),
         })
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Acquired> {
-        let text = at(state, self.0.as_str())?.map(|count| count.to_string());
+        let text = stored_integer(state, self.0.as_str())?.map(|count| count.to_string());
         Self::parse(text.map_or(Raw::Nil, |text| Raw::Bytes(text.into())))
     }
 }
 
-/// Counts down by one, and lets everybody go on at zero.
+/// Decrements a latch, and notifies the waiters at zero.
 #[derive(Clone, Debug)]
 pub(crate) struct CountDown {
     pub(crate) name: Name,
@@ -64,8 +56,8 @@ pub(crate) struct CountDown {
 }
 
 impl Operation for CountDown {
-    const SCRIPT: Script = COUNT_DOWN;
-    /// The count before, if there was one.
+    const SCRIPT: Script = scripts::LATCH_COUNT_DOWN;
+    /// The previous count, if there was one.
     type Reply = Option<i64>;
 
     fn keys(&self) -> Vec<&str> {
@@ -73,34 +65,31 @@ impl Operation for CountDown {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(millis());
+        out.number(result_ttl_ms());
         let channel = self.name.latch_channel();
         out.text(&channel).publish_on(&channel);
     }
 
     fn parse(raw: Raw) -> Result<Option<i64>> {
-        count(raw)
+        parse_previous(&raw)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
-        if let Some(before) = self.once.before(state, previous_count)? {
-            return Ok(before);
+        if let Some(stored) = self.once.result(state, previous_count)? {
+            return Ok(stored);
         }
         let key = self.name.as_str();
-        let have = at(state, key)?;
-        let said = have.map_or_else(String::new, |have| have.to_string());
-        self.once.keep(state, &said, now);
-        match have {
-            Some(2..) => {
-                let less = have.unwrap_or(2) - 1;
-                state.change(key, Value::Text(less.to_string()));
-            }
+        let previous = stored_integer(state, key)?;
+        let result = previous.map_or_else(String::new, |previous| previous.to_string());
+        self.once.store_result(state, &result, now);
+        match previous {
+            Some(count @ 2..) => state.change(key, Value::Text((count - 1).to_string())),
             Some(_) => drop(state.remove(key)),
             None => {}
         }
-        if have == Some(1) {
+        if previous == Some(1) {
             state.publish(self.name.latch_channel(), OPEN);
         }
-        Ok(have)
+        Ok(previous)
     }
 }

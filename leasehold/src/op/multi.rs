@@ -1,25 +1,14 @@
-//! Several mutexes in one step: all of them, or none.
+//! Atomic acquisition of several mutexes.
 
-use super::check::{self, Expected};
-use super::join::joined;
-use super::mutex::{Acquired, GONE, is_mutex, remaining};
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::check::Expected;
+use super::mutex::is_mutex;
+use super::reply::{Acquired, GONE, remaining};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
-pub(crate) const ACQUIRE: Script = Script {
-    name: "multi_acquire",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::HOLD_COUNT,
-        check::HOLD,
-        include_str!("lua/multi_acquire.lua")
-    ),
-};
-
-/// Takes every lock, each under a hold id of its own; or says of the first that is busy how long.
+/// Acquires every lock under its own hold ID, or reports the first one that is busy.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) wanted: Vec<(Name, HoldId)>,
@@ -27,8 +16,8 @@ pub(crate) struct Acquire {
 }
 
 impl Operation for Acquire {
-    const SCRIPT: Script = ACQUIRE;
-    /// `Gone` if some of these holds are there and others not, as after a repeat that came late.
+    const SCRIPT: Script = scripts::MULTI_ACQUIRE;
+    /// `Gone` if only some of the holds exist, as when one was lost before a retry.
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -47,9 +36,9 @@ impl Operation for Acquire {
             Raw::Nil => Ok(Acquired::Held(None)),
             Raw::Int(GONE) => Ok(Acquired::Gone),
             other => match other.list()?.as_slice() {
-                [number, left] => Ok(busy(
-                    usize::try_from(number.int()?).unwrap_or(usize::MAX),
-                    left.int()?,
+                [index, pttl] => Ok(busy(
+                    usize::try_from(index.int()?).unwrap_or(usize::MAX),
+                    pttl.int()?,
                 )),
                 _ => Err(Error::protocol(
                     "the multi-lock script did not return a two-element array",
@@ -63,23 +52,23 @@ impl Operation for Acquire {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
-        let (mut mine, mut first) = (0, None);
-        for (number, (name, hold)) in self.wanted.iter().enumerate() {
+        let (mut held, mut first) = (0, None);
+        for (index, (name, hold)) in self.wanted.iter().enumerate() {
             match state.count(name.as_str(), hold.as_str())? {
-                1.. => mine += 1,
+                1.. => held += 1,
                 0 if state.value(name.as_str()).is_none() => {}
-                0 => first = first.or(Some(number)),
+                0 => first = first.or(Some(index)),
             }
         }
-        if mine > 0 && mine < self.wanted.len() {
+        if held > 0 && held < self.wanted.len() {
             return Ok(Acquired::Gone);
         }
-        if let Some(number) = first.filter(|_| !planted(Fault::OneFreeIsAll)) {
-            let key = self.wanted[number].0.as_str();
+        if let Some(index) = first.filter(|_| !planted(Fault::OneFreeIsAll)) {
+            let key = self.wanted[index].0.as_str();
             if !is_mutex(&state.hash(key)?) {
                 return Err(Expected::Mutex.at(key));
             }
-            return Ok(busy(number, state.pttl(key, now.mono_ms)));
+            return Ok(busy(index, state.pttl(key, now.mono_ms)));
         }
         for (name, hold) in &self.wanted {
             state.set_field(name.as_str(), hold.as_str(), 1)?;
@@ -89,9 +78,9 @@ impl Operation for Acquire {
     }
 }
 
-fn busy(number: usize, pttl: i64) -> Acquired {
-    match number {
+fn busy(index: usize, pttl: i64) -> Acquired {
+    match index {
         0 => Acquired::Busy(remaining(pttl)),
-        _ => Acquired::Elsewhere(number),
+        _ => Acquired::Elsewhere(index),
     }
 }

@@ -1,92 +1,34 @@
-//! The plain reentrant lock, as Redisson keeps it: hash `name`, field `uuid:digits` → count.
+//! The reentrant mutex in Redisson's format: a hash that maps the hold ID to its count.
 
 use std::time::Duration;
 
 use super::check::{self, Expected};
-use super::count::whole;
 use super::fence::{parse, token};
-use super::join::joined;
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::number::parse_integer;
+use super::reply::{GONE, remaining};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Name, Now, Token, Ttl};
+use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
-// The scripts of the fair lock embed these.
-pub(super) const ACQUIRE_BODY: &str = include_str!("lua/mutex_acquire.lua");
-pub(super) const RELEASE_BODY: &str = include_str!("lua/mutex_release.lua");
-pub(super) const FORCE_UNLOCK_BODY: &str = include_str!("lua/mutex_force_unlock.lua");
+pub(crate) use super::reply::{Acquired, Released};
 
-pub(crate) const ACQUIRE: Script = Script {
-    name: "mutex_acquire",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::HOLD_COUNT,
-        check::HOLD,
-        check::INTEGER,
-        ACQUIRE_BODY
-    ),
-};
-pub(crate) const RELEASE: Script = Script {
-    name: "mutex_release",
-    text: joined!(check::DAMAGED, check::HOLD_COUNT, RELEASE_BODY),
-};
-pub(crate) const FORCE_UNLOCK: Script = Script {
-    name: "mutex_force_unlock",
-    text: joined!(
-        check::DAMAGED,
-        check::HOLD_COUNT,
-        check::HOLD,
-        FORCE_UNLOCK_BODY
-    ),
-};
-pub(crate) const INSPECT: Script = Script {
-    name: "mutex_inspect",
-    text: joined!(
-        check::DAMAGED,
-        check::HOLD_COUNT,
-        check::HOLD,
-        include_str!("lua/mutex_inspect.lua")
-    ),
-};
-
-/// What waiters are told when a lock is freed.
+/// The payload that is published when a lock is released.
 pub(super) const UNLOCKED: &str = "0";
-/// The step's base is gone, or there is no such hold.
-pub(super) const GONE: i64 = -3;
 
-/// Reaches a hold count: 1 takes the lock, more re-enters it.
+/// Raises the hold count to `count`: 1 acquires the lock, and more re-enters it.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) name: Name,
     pub(crate) hold: HoldId,
     pub(crate) count: u64,
     pub(crate) ttl: Ttl,
-    /// Where tokens are counted, if one is asked for.
+    /// The key of the fencing token counter, if the lock is fenced.
     pub(crate) token_key: Option<String>,
 }
 
-/// What came of an [`Acquire`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Acquired {
-    /// With the token of the hold, if one was asked for.
-    Held(Option<Token>),
-    /// Somebody else holds; what is left of that lease, if it ends by itself.
-    Busy(Option<Duration>),
-    /// Of several that were asked for together not the first is busy, but the one of this number.
-    Elsewhere(usize),
-    /// The count before this one is not there.
-    Gone,
-}
-
-impl Acquired {
-    pub(crate) fn is_held(&self) -> bool {
-        matches!(self, Self::Held(_))
-    }
-}
-
 impl Operation for Acquire {
-    const SCRIPT: Script = ACQUIRE;
+    const SCRIPT: Script = scripts::MUTEX_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -114,13 +56,14 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
-        let have = state.count(key, self.hold.as_str())?;
-        let first = self.count == 1 && state.value(key).is_none();
-        if first || (have > 0 && (have == self.count || have + 1 == self.count)) {
-            let token = token(state, self.token_key.as_deref(), have > 0, now)?;
-            let count = match planted(Fault::CopyCountsAgain) {
-                true => have + 1,
-                false => self.count,
+        let stored = state.count(key, self.hold.as_str())?;
+        let is_new = self.count == 1 && state.value(key).is_none();
+        if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
+            let token = token(state, self.token_key.as_deref(), stored > 0, now)?;
+            let count = if planted(Fault::CopyCountsAgain) {
+                stored + 1
+            } else {
+                self.count
             };
             state.set_field(key, self.hold.as_str(), count)?;
             if !planted(Fault::NoTtl) {
@@ -128,7 +71,7 @@ impl Operation for Acquire {
             }
             return Ok(Acquired::Held(token));
         }
-        if have > 0 || self.count > 1 {
+        if stored > 0 || self.count > 1 {
             return Ok(Acquired::Gone);
         }
         if !is_mutex(&state.hash(key)?) {
@@ -138,7 +81,7 @@ impl Operation for Acquire {
     }
 }
 
-/// Leaves a hold count: 0 frees the lock and tells the waiters.
+/// Lowers the hold count to `leave`. A count of 0 releases the lock and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) name: Name,
@@ -147,20 +90,8 @@ pub(crate) struct Release {
     pub(crate) ttl: Ttl,
 }
 
-/// What came of a [`Release`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Released {
-    /// Free; `announced` says whether the waiters could be told.
-    Freed {
-        published: bool,
-    },
-    StillHeld,
-    /// There was no such hold.
-    Gone,
-}
-
 impl Operation for Release {
-    const SCRIPT: Script = RELEASE;
+    const SCRIPT: Script = scripts::MUTEX_RELEASE;
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
@@ -175,14 +106,9 @@ impl Operation for Release {
     }
 
     fn parse(raw: Raw) -> Result<Released> {
-        match raw.int()? {
-            2 => Ok(Released::Freed { published: false }),
-            1 => Ok(Released::Freed { published: true }),
-            0 => Ok(Released::StillHeld),
-            GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!(
-                "the release script returned {other}"
-            ))),
+        match raw {
+            Raw::Int(0) => Ok(Released::StillHeld),
+            other => Released::parse(&other, "release"),
         }
     }
 
@@ -191,26 +117,26 @@ impl Operation for Release {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
-        self.published(state, now, self.name.mutex_channel())
+        self.apply_on(state, now, self.name.mutex_channel())
     }
 }
 
 impl Release {
-    /// What the script means, with the channel on which the end is announced.
-    pub(super) fn published(
+    /// Applies the release, publishing on `channel`.
+    pub(super) fn apply_on(
         &self,
         state: &mut Keyspace,
         now: Now,
         channel: String,
     ) -> Result<Released> {
         let key = self.name.as_str();
-        let have = state.count(key, self.hold.as_str())?;
-        let have = if planted(Fault::ReleaseWithoutOwner) {
+        let stored = state.count(key, self.hold.as_str())?;
+        let stored = if planted(Fault::ReleaseWithoutOwner) {
             self.leave + 1
         } else {
-            have
+            stored
         };
-        if have == 0 || (self.leave > 0 && have != self.leave && have != self.leave + 1) {
+        if stored == 0 || (self.leave > 0 && stored != self.leave && stored != self.leave + 1) {
             return Ok(Released::Gone);
         }
         if self.leave > 0 {
@@ -224,17 +150,17 @@ impl Release {
     }
 }
 
-/// Breaks the lock, whoever holds it, and tells the waiters.
+/// Force-unlocks the lock and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct ForceUnlock {
     pub(crate) name: Name,
 }
 
 impl Operation for ForceUnlock {
-    const SCRIPT: Script = FORCE_UNLOCK;
-    /// Whether somebody held it.
+    const SCRIPT: Script = scripts::MUTEX_FORCE_UNLOCK;
+    /// Whether the lock was held.
     type Reply = bool;
-    /// It names no hold, so a second one might break the lock of whoever came next.
+    /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
@@ -256,13 +182,13 @@ impl Operation for ForceUnlock {
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
-        self.published(state, self.name.mutex_channel())
+        self.apply_on(state, self.name.mutex_channel())
     }
 }
 
 impl ForceUnlock {
-    /// What the script means, with the channel on which that is announced.
-    pub(super) fn published(&self, state: &mut Keyspace, channel: String) -> Result<bool> {
+    /// Applies the force-unlock, publishing on `channel`.
+    pub(super) fn apply_on(&self, state: &mut Keyspace, channel: String) -> Result<bool> {
         let key = self.name.as_str();
         let fields = state.hash(key)?;
         if fields.is_empty() {
@@ -277,28 +203,28 @@ impl ForceUnlock {
     }
 }
 
-/// Looks at the lock.
+/// Inspects a mutex.
 #[derive(Clone, Debug)]
 pub(crate) struct Inspect {
     pub(crate) name: Name,
 }
 
-/// What stands under a lock's name.
+/// The state of a mutex.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Inspected {
-    /// What is left of the lease: -2 for no key, -1 for no end.
+    /// The TTL as `PTTL` returns it.
     pub(crate) pttl: i64,
-    /// Each field with its value; one field for a held mutex.
+    /// The fields and their values. A held mutex has exactly one.
     pub(crate) fields: Vec<(String, String)>,
 }
 
 impl Inspected {
-    /// What is left of the lease, if it ends by itself.
+    /// Returns the remaining TTL, if there is one.
     pub(crate) fn remaining(&self) -> Option<Duration> {
         remaining(self.pttl)
     }
 
-    /// The count of one hold; 0 if it does not hold.
+    /// Returns the count of a hold, or 0 if it does not hold the lock.
     pub(crate) fn count_of(&self, hold: &HoldId) -> u64 {
         let count = |(field, count): &(String, String)| {
             (field == hold.as_str()).then(|| count.parse().unwrap_or(0))
@@ -306,17 +232,20 @@ impl Inspected {
         self.fields.iter().find_map(count).unwrap_or(0)
     }
 
-    /// The hold and its count, if a mutex of this name is held.
+    /// Returns the hold ID and its count, if the mutex is held.
     pub(crate) fn holder(&self) -> Result<Option<(HoldId, u64)>> {
         let Some((field, count)) = self.fields.first() else {
             return Ok(None);
         };
-        Ok(Some((HoldId::found(field), whole(count)?.unsigned_abs())))
+        Ok(Some((
+            HoldId::found(field),
+            parse_integer(count)?.unsigned_abs(),
+        )))
     }
 }
 
 impl Operation for Inspect {
-    const SCRIPT: Script = INSPECT;
+    const SCRIPT: Script = scripts::MUTEX_INSPECT;
     type Reply = Inspected;
 
     fn keys(&self) -> Vec<&str> {
@@ -347,15 +276,11 @@ impl Operation for Inspect {
     }
 }
 
-pub(super) fn remaining(pttl: i64) -> Option<Duration> {
-    u64::try_from(pttl).ok().map(Duration::from_millis)
-}
-
-/// A mutex is a hash of exactly one hold with its count.
+/// Whether a hash consists of exactly one hold ID and its count.
 pub(super) fn is_mutex<'a>(fields: impl IntoIterator<Item = (&'a String, &'a String)>) -> bool {
     let mut fields = fields.into_iter();
     let Some((field, count)) = fields.next() else {
         return false;
     };
-    check::hold_count(count).is_some() && HoldId::is_of_lock(field) && fields.next().is_none()
+    check::hold_count(count).is_some() && HoldId::is_lock_hold(field) && fields.next().is_none()
 }

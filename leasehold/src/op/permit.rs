@@ -1,155 +1,134 @@
-//! The semaphore whose permits have leases, as Redisson keeps it: the string `name` counts what is
-//! available, a sorted set has the id of each permit that is out, with the end of its lease.
+//! The permit semaphore in Redisson's format: the available count under the name, and a sorted set
+//! of the acquired permits, scored by expiry time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::check::{self, Expected};
-use super::join::joined;
+use super::check::{self, Expected, overflow};
 use super::keyspace::Value;
-use super::mutex::{Acquired, GONE, Released, remaining};
-use super::renew::{Renewal, held, prolongs};
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::renew::{Renewal, extends_any};
+use super::reply::{Acquired, Released, held, remaining};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
-pub(crate) const ACQUIRE: Script = Script {
-    name: "permit_acquire",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::PERMIT_COUNT,
-        include_str!("lua/permit_acquire.lua")
-    ),
-};
-pub(crate) const RELEASE: Script = Script {
-    name: "permit_release",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::PERMIT_COUNT,
-        include_str!("lua/permit_release.lua")
-    ),
-};
-pub(crate) const RENEW: Script = Script {
-    name: "permit_renew",
-    text: include_str!("lua/permit_renew.lua"),
-};
-
-/// How many permits are struck off in one call, beyond those asked for.
-const STRUCK: usize = 100;
-/// Counts are less than this, so that scripts reckon without loss.
-pub(super) const MOST: i64 = 1 << 53;
+/// How many more expired permits one acquire removes than it acquires.
+const MAX_RECLAIMED: usize = 100;
+/// The bound on a count's magnitude, below which Lua's numbers are exact.
+const COUNT_LIMIT: i64 = 1 << 53;
 /// The deadline that Redisson gives a permit without a lease. Later ones mean the same.
 pub(super) const NEVER: i64 = 922_337_203_685_477;
 
-/// The keys of a semaphore, as each of its scripts takes them.
+/// The keys of a semaphore.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
-    pub(super) name: Name,
-    pub(super) out: String,
+    name: Name,
+    permits_key: String,
 }
 
 impl Keys {
     pub(crate) fn new(name: Name) -> Self {
-        let out = name.permits_key();
-        Self { name, out }
+        let permits_key = name.permits_key();
+        Self { name, permits_key }
     }
 
-    pub(super) fn both(&self) -> Vec<&str> {
-        vec![self.name.as_str(), &self.out]
+    fn all(&self) -> Vec<&str> {
+        vec![self.name.as_str(), &self.permits_key]
     }
 }
 
-/// What stands at the store of one semaphore. The ends are on the store's own clock, which on
-/// servers alone is the time of day.
-pub(super) struct Pool {
-    pub(super) available: Option<i64>,
-    pub(super) out: BTreeMap<String, i64>,
+/// The state of one semaphore. Expiry times are on the store's monotonic clock, whereas a server
+/// uses Unix time.
+struct Pool {
+    available: Option<i64>,
+    acquired: BTreeMap<String, i64>,
 }
 
 impl Pool {
-    pub(super) fn read(state: &Keyspace, keys: &Keys) -> Result<Self> {
-        let out = state.sorted(&keys.out)?;
-        let parse =
-            |text: &str| check::integer(text).filter(|count| (1 - MOST..MOST).contains(count));
+    fn read(state: &Keyspace, keys: &Keys) -> Result<Self> {
+        let acquired = state.sorted(&keys.permits_key)?;
+        let parse = |text: &str| {
+            check::integer(text).filter(|count| (1 - COUNT_LIMIT..COUNT_LIMIT).contains(count))
+        };
         let available = state.parsed(keys.name.as_str(), parse, Expected::PermitCount)?;
-        Ok(Self { available, out })
+        Ok(Self {
+            available,
+            acquired,
+        })
     }
 
-    pub(super) fn write(self, state: &mut Keyspace, keys: &Keys) {
+    fn write(self, state: &mut Keyspace, keys: &Keys) {
         if let Some(available) = self.available {
             state.change(keys.name.as_str(), Value::Text(available.to_string()));
         }
-        state.change(&keys.out, Value::Sorted(self.out));
+        state.change(&keys.permits_key, Value::Sorted(self.acquired));
     }
 
-    /// How many leases are over.
-    pub(super) fn over(&self, now: i64) -> i64 {
-        count(self.out.values().filter(|&&end| end <= now))
+    /// Counts the expired permits.
+    fn expired(&self, now: i64) -> i64 {
+        count(self.acquired.values().filter(|&&end| end <= now))
     }
 
-    /// How many permits of a hold are out, and how many of them have a lease that goes on.
-    fn of(&self, hold: &HoldId, now: i64) -> (i64, i64) {
-        let ends: Vec<_> = entries(hold)
-            .filter_map(|id| self.out.get(&id).copied())
+    /// Returns how many permits of a hold are in the set, and how many of those are unexpired.
+    fn count_of(&self, hold: &HoldId, now: i64) -> (i64, i64) {
+        let ends: Vec<_> = members(hold)
+            .filter_map(|id| self.acquired.get(&id).copied())
             .collect();
         (count(&ends), count(ends.iter().filter(|&&end| end > now)))
     }
 
-    /// Strikes off the permits whose leases ended first, `most` at most. How many they were.
-    fn strike(&mut self, now: i64, most: usize) -> i64 {
-        let over = self.out.iter().filter(|&(_, &end)| end <= now);
-        let mut over: Vec<_> = over.map(|(id, &end)| (end, id.clone())).collect();
-        over.sort_unstable();
-        over.truncate(most);
-        for (_, id) in &over {
-            self.out.remove(id);
+    /// Removes up to `limit` expired permits, oldest first. Returns how many it removed.
+    fn reclaim(&mut self, now: i64, limit: usize) -> i64 {
+        let expired = self.acquired.iter().filter(|&(_, &end)| end <= now);
+        let mut expired: Vec<_> = expired.map(|(id, &end)| (end, id.clone())).collect();
+        expired.sort_unstable();
+        expired.truncate(limit);
+        for (_, id) in &expired {
+            self.acquired.remove(id);
         }
-        count(&over)
+        count(&expired)
     }
 
-    /// Lets the permits of a hold last until `end` at least.
+    /// Adds the permits of a hold, or extends them to at least `end`.
     fn extend_ttl(&mut self, hold: &HoldId, end: i64) {
-        for id in entries(hold) {
-            let at = self.out.entry(id).or_insert(end);
+        for id in members(hold) {
+            let at = self.acquired.entry(id).or_insert(end);
             *at = end.max(*at);
         }
     }
 }
 
-pub(super) fn count<T>(items: impl IntoIterator<Item = T>) -> i64 {
+fn count<T>(items: impl IntoIterator<Item = T>) -> i64 {
     i64::try_from(items.into_iter().count()).unwrap_or(i64::MAX)
 }
 
-/// The permits of a hold as a [`Keyspace`] has them.
-pub(super) fn entries(hold: &HoldId) -> impl Iterator<Item = String> {
+/// Returns the permit IDs of a hold in hexadecimal, as a [`Keyspace`] stores them.
+fn members(hold: &HoldId) -> impl Iterator<Item = String> {
     let ids = hold.permits().into_iter().flatten();
     ids.map(|id| format!("{id:032x}"))
 }
 
-/// The permits of a hold as a server has them.
-pub(super) fn ids(hold: &HoldId, out: &mut Args<'_>) {
+/// Appends the permit IDs of a hold in binary, as a server stores them.
+fn ids(hold: &HoldId, out: &mut Args<'_>) {
     for id in hold.permits().into_iter().flatten() {
         out.bytes(&id.to_be_bytes());
     }
 }
 
-pub(super) fn moment(ms: u64) -> i64 {
+fn to_score(ms: u64) -> i64 {
     i64::try_from(ms).unwrap_or(i64::MAX)
 }
 
 fn end(ttl: Ttl, now: Now) -> i64 {
-    moment(now.mono_ms.saturating_add(ttl.as_millis()))
+    to_score(now.mono_ms.saturating_add(ttl.as_millis()))
 }
 
-/// The holds whose permits are out at the semaphore that `key` counts: the permits of one hold
-/// follow each other.
+/// Returns the holds of the semaphore at `key`. The permits of one hold have consecutive IDs.
 pub(super) fn holds(state: &Keyspace, key: &str) -> Vec<HoldId> {
-    let out = Name::new(key).and_then(|name| state.sorted(&name.permits_key()));
+    let acquired = Name::new(key).and_then(|name| state.sorted(&name.permits_key()));
     let mut runs: Vec<(u128, u16)> = vec![];
-    for id in out.unwrap_or_default().into_keys() {
+    for id in acquired.unwrap_or_default().into_keys() {
         let Ok(id) = u128::from_str_radix(&id, 16) else {
             continue;
         };
@@ -162,34 +141,33 @@ pub(super) fn holds(state: &Keyspace, key: &str) -> Vec<HoldId> {
     runs.into_iter().map(hold).collect()
 }
 
-/// Gives back every permit of the semaphore that `key` counts, as no holder is left.
+/// Releases every permit of the semaphore at `key`.
 pub(super) fn return_all(state: &mut Keyspace, key: &str) {
     let Ok(keys) = Name::new(key).map(Keys::new) else {
         return;
     };
     if let Ok(mut pool) = Pool::read(state, &keys) {
-        let out = count(std::mem::take(&mut pool.out));
-        pool.available = pool.available.map(|available| available + out);
+        let acquired = count(std::mem::take(&mut pool.acquired));
+        pool.available = pool.available.map(|available| available + acquired);
         pool.write(state, &keys);
     }
 }
 
-/// Lets the permits of a living holder last for `ttl_ms` from now, before the last third of that
-/// begins.
+/// Extends the permits of a live holder to `ttl_ms`, once at most two thirds of that remain.
 pub(crate) fn keep(state: &mut Keyspace, name: Name, hold: &HoldId, ttl_ms: u64, now: Now) {
     let keys = Keys::new(name);
     let Ok(mut pool) = Pool::read(state, &keys) else {
         return;
     };
-    let soon = moment(now.mono_ms.saturating_add(ttl_ms / 3 * 2));
-    let (mine, late) = pool.of(hold, soon);
-    if late < mine {
-        pool.extend_ttl(hold, moment(now.mono_ms.saturating_add(ttl_ms)));
+    let threshold = to_score(now.mono_ms.saturating_add(ttl_ms / 3 * 2));
+    let (present, live) = pool.count_of(hold, threshold);
+    if live < present {
+        pool.extend_ttl(hold, to_score(now.mono_ms.saturating_add(ttl_ms)));
         pool.write(state, &keys);
     }
 }
 
-/// Takes permits, all or none.
+/// Acquires all the permits of a hold, or none.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) keys: Keys,
@@ -198,11 +176,11 @@ pub(crate) struct Acquire {
 }
 
 impl Operation for Acquire {
-    const SCRIPT: Script = ACQUIRE;
+    const SCRIPT: Script = scripts::PERMIT_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
-        self.keys.both()
+        self.keys.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -224,39 +202,39 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let mut pool = Pool::read(state, &self.keys)?;
-        let (at, want) = (moment(now.mono_ms), count(entries(&self.hold)));
-        let (mine, live) = pool.of(&self.hold, at);
-        let enough = |available: &i64| live == want || available + pool.over(at) + live >= want;
+        let (at, want) = (to_score(now.mono_ms), count(members(&self.hold)));
+        let (present, live) = pool.count_of(&self.hold, at);
+        let enough = |available: &i64| live == want || available + pool.expired(at) + live >= want;
         let Some(available) = pool.available.filter(enough) else {
             let next = pool
-                .out
+                .acquired
                 .values()
                 .filter(|&&end| end > at && end < NEVER)
                 .min();
             let left = next.and_then(|end| u64::try_from(end - at).ok());
             return Ok(Acquired::Busy(left.map(Duration::from_millis)));
         };
-        let mine = if planted(Fault::PermitCountsTwice) {
+        let present = if planted(Fault::PermitCountsTwice) {
             0
         } else {
-            mine
+            present
         };
         pool.extend_ttl(&self.hold, end(self.ttl, now));
-        let struck = pool.strike(at, STRUCK + entries(&self.hold).count());
-        let free = available - (want - mine) + struck;
-        pool.available = Some(free);
+        let reclaimed = pool.reclaim(at, MAX_RECLAIMED + members(&self.hold).count());
+        let new_count = available - (want - present) + reclaimed;
+        pool.available = Some(new_count);
         pool.write(state, &self.keys);
         if let Ok(left) = u64::try_from(state.pttl(self.keys.name.as_str(), now.mono_ms)) {
-            state.extend_ttl(&self.keys.out, left, now.mono_ms);
+            state.extend_ttl(&self.keys.permits_key, left, now.mono_ms);
         }
-        if struck > 0 && free > 0 {
-            state.publish(self.keys.name.semaphore_channel(), free.to_string());
+        if reclaimed > 0 && new_count > 0 {
+            state.publish(self.keys.name.semaphore_channel(), new_count.to_string());
         }
         Ok(Acquired::Held(None))
     }
 }
 
-/// Gives permits back and tells the waiters.
+/// Releases permits and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) keys: Keys,
@@ -264,11 +242,11 @@ pub(crate) struct Release {
 }
 
 impl Operation for Release {
-    const SCRIPT: Script = RELEASE;
+    const SCRIPT: Script = scripts::PERMIT_RELEASE;
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
-        self.keys.both()
+        self.keys.all()
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -277,14 +255,7 @@ impl Operation for Release {
     }
 
     fn parse(raw: Raw) -> Result<Released> {
-        match raw.int()? {
-            2 => Ok(Released::Freed { published: false }),
-            1 => Ok(Released::Freed { published: true }),
-            GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!(
-                "the release script returned {other}"
-            ))),
-        }
+        Released::parse(&raw, "release")
     }
 
     fn reports_loss(&self, released: &Released) -> bool {
@@ -292,30 +263,32 @@ impl Operation for Release {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
-        let want = count(entries(&self.hold));
-        let out = state.sorted(&self.keys.out)?;
-        let mine = count(entries(&self.hold).filter(|id| out.contains_key(id)));
-        let back = match planted(Fault::StruckPermitComesBack) {
-            true => want,
-            false => mine,
+        let want = count(members(&self.hold));
+        let acquired = state.sorted(&self.keys.permits_key)?;
+        let present = count(members(&self.hold).filter(|id| acquired.contains_key(id)));
+        let returned = if planted(Fault::StruckPermitComesBack) {
+            want
+        } else {
+            present
         };
-        if back == 0 {
+        if returned == 0 {
             return Ok(Released::Gone);
         }
         let mut pool = Pool::read(state, &self.keys)?;
-        let (_, live) = pool.of(&self.hold, moment(now.mono_ms));
-        for id in entries(&self.hold) {
-            pool.out.remove(&id);
+        let (_, live) = pool.count_of(&self.hold, to_score(now.mono_ms));
+        for id in members(&self.hold) {
+            pool.acquired.remove(&id);
         }
-        // Nothing comes back to a semaphore that is gone.
-        pool.available = pool.available.map(|available| available + back);
-        if let Some(free) = pool.available {
-            state.publish(self.keys.name.semaphore_channel(), free.to_string());
+        // Do not recreate a semaphore that was deleted.
+        pool.available = pool.available.map(|available| available + returned);
+        if let Some(new_count) = pool.available {
+            state.publish(self.keys.name.semaphore_channel(), new_count.to_string());
         }
         pool.write(state, &self.keys);
-        match live == want {
-            true => Ok(Released::Freed { published: true }),
-            false => Ok(Released::Gone),
+        if live == want {
+            Ok(Released::Freed { published: true })
+        } else {
+            Ok(Released::Gone)
         }
     }
 }
@@ -332,17 +305,20 @@ impl Batch {
 }
 
 impl Operation for Batch {
-    const SCRIPT: Script = RENEW;
+    const SCRIPT: Script = scripts::PERMIT_RENEW;
     type Reply = Vec<bool>;
 
     fn keys(&self) -> Vec<&str> {
-        self.0.iter().map(|(keys, _)| keys.out.as_str()).collect()
+        self.0
+            .iter()
+            .map(|(keys, _)| keys.permits_key.as_str())
+            .collect()
     }
 
     fn args(&self, out: &mut Args<'_>) {
         for (_, Renewal { hold, ttl, .. }) in &self.0 {
             out.number(ttl.map_or(0, Ttl::as_millis));
-            out.text(entries(hold).count().to_string());
+            out.text(members(hold).count().to_string());
             ids(hold, out);
         }
     }
@@ -352,7 +328,7 @@ impl Operation for Batch {
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
-        prolongs(self.0.iter().map(|(_, renewal)| renewal), held)
+        extends_any(self.0.iter().map(|(_, renewal)| renewal), held)
     }
 
     fn reports_loss(&self, held: &Vec<bool>) -> bool {
@@ -361,11 +337,14 @@ impl Operation for Batch {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |(keys, renewal): &(Keys, Renewal)| {
-            let out = state.sorted(&keys.out).unwrap_or_default();
+            let acquired = state.sorted(&keys.permits_key).unwrap_or_default();
             let available = None;
-            let mut pool = Pool { available, out };
-            let (_, live) = pool.of(&renewal.hold, moment(now.mono_ms));
-            let held = live == count(entries(&renewal.hold));
+            let mut pool = Pool {
+                available,
+                acquired,
+            };
+            let (_, live) = pool.count_of(&renewal.hold, to_score(now.mono_ms));
+            let held = live == count(members(&renewal.hold));
             if let Some(ttl) = renewal.ttl.filter(|_| held) {
                 pool.extend_ttl(&renewal.hold, end(ttl, now));
                 pool.write(state, keys);
@@ -373,5 +352,197 @@ impl Operation for Batch {
             held
         };
         Ok(self.0.iter().map(renewed).collect())
+    }
+}
+
+/// Counts the permits, and checks those of a hold.
+#[derive(Clone, Debug)]
+pub(crate) struct Inspect {
+    pub(crate) keys: Keys,
+    pub(crate) hold: Option<HoldId>,
+}
+
+/// The state of a permit semaphore.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Inspected {
+    /// Negative if the total was reduced below the number of acquired permits.
+    pub(crate) available: i64,
+    pub(crate) acquired: i64,
+    pub(crate) all: i64,
+    /// The hold's remaining TTL in ms: -1 if it never expires, and -2 if it is not held.
+    left: i64,
+}
+
+impl Inspected {
+    /// Returns `true` if the inspected hold has all its permits.
+    pub(crate) fn is_held(&self) -> bool {
+        self.left >= -1
+    }
+
+    /// Returns the remaining TTL of the inspected hold, if it has one.
+    pub(crate) fn remaining(&self) -> Option<Duration> {
+        remaining(self.left)
+    }
+}
+
+impl Operation for Inspect {
+    const SCRIPT: Script = scripts::PERMIT_INSPECT;
+    type Reply = Inspected;
+
+    fn keys(&self) -> Vec<&str> {
+        self.keys.all()
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        self.hold.iter().for_each(|hold| ids(hold, out));
+    }
+
+    fn parse(raw: Raw) -> Result<Inspected> {
+        match raw.list()?.as_slice() {
+            &[
+                Raw::Int(available),
+                Raw::Int(acquired),
+                Raw::Int(all),
+                Raw::Int(left),
+            ] => Ok(Inspected {
+                available,
+                acquired,
+                all,
+                left,
+            }),
+            other => Err(Error::protocol(format!(
+                "the inspect script returned {other:?}"
+            ))),
+        }
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
+        let pool = Pool::read(state, &self.keys)?;
+        let now = to_score(now.mono_ms);
+        let (expired, acquired) = (pool.expired(now), count(&pool.acquired));
+        let ids = self.hold.iter().flat_map(members);
+        let first = ids
+            .map(|id| pool.acquired.get(&id).copied().unwrap_or(0))
+            .min();
+        let left = match first {
+            Some(NEVER..) => -1,
+            Some(end) if end > now => end - now,
+            _ => -2,
+        };
+        Ok(Inspected {
+            available: pool.available.map_or(0, |available| available + expired),
+            acquired: acquired - expired,
+            all: pool.available.map_or(0, |available| available + acquired),
+            left,
+        })
+    }
+}
+
+/// Sets the total number of permits.
+#[derive(Clone, Debug)]
+pub(crate) struct SetAll(pub(crate) Keys, pub(crate) i64);
+
+/// Sets the total number of permits if the semaphore is missing. Replies whether it was.
+#[derive(Clone, Debug)]
+pub(crate) struct SetNew(pub(crate) Keys, pub(crate) i64);
+
+/// Adds to the total number of permits. The number may be negative.
+#[derive(Clone, Debug)]
+pub(crate) struct Add(pub(crate) Keys, pub(crate) i64);
+
+macro_rules! sets {
+    ($name:ident, $mode:literal, $idempotent:literal) => {
+        impl Operation for $name {
+            const SCRIPT: Script = scripts::PERMIT_SET;
+            type Reply = bool;
+            const IDEMPOTENT: bool = $idempotent;
+
+            fn keys(&self) -> Vec<&str> {
+                self.0.all()
+            }
+
+            fn args(&self, out: &mut Args<'_>) {
+                out.text($mode).text(self.1.to_string());
+                out.text(self.0.name.semaphore_channel()).publish();
+            }
+
+            fn parse(raw: Raw) -> Result<bool> {
+                done(&raw)
+            }
+
+            fn needs_replication(&self, _reply: &Self::Reply) -> bool {
+                true
+            }
+
+            fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
+                set(state, &self.0, $mode, self.1)
+            }
+        }
+    };
+}
+
+sets!(SetAll, "all", true);
+// A retry could not tell its first attempt from another client's request.
+sets!(SetNew, "new", false);
+sets!(Add, "more", false);
+
+fn done(raw: &Raw) -> Result<bool> {
+    match raw.int()? {
+        1 => Ok(true),
+        0 => Ok(false),
+        other => Err(Error::protocol(format!(
+            "the semaphore script returned {other}"
+        ))),
+    }
+}
+
+fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<bool> {
+    let mut pool = Pool::read(state, keys)?;
+    let before = pool.available;
+    if mode == "new" && before.is_some() {
+        return Ok(false);
+    }
+    let after = match mode {
+        "more" => before.unwrap_or(0).saturating_add(number),
+        _ => number - count(&pool.acquired),
+    };
+    if after.unsigned_abs() >= COUNT_LIMIT.unsigned_abs() {
+        return Err(overflow(keys.name.as_str()));
+    }
+    pool.available = Some(after);
+    pool.write(state, keys);
+    if before != Some(after) && (mode != "more" || number > 0) {
+        state.publish(keys.name.semaphore_channel(), number.to_string());
+    }
+    Ok(true)
+}
+
+/// Deletes the semaphore with all its permits. Replies whether it existed.
+#[derive(Clone, Debug)]
+pub(crate) struct Delete(pub(crate) Keys);
+
+impl Operation for Delete {
+    const SCRIPT: Script = scripts::PERMIT_DELETE;
+    type Reply = bool;
+    /// A retry could delete a semaphore that another client has just created.
+    const IDEMPOTENT: bool = false;
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.all()
+    }
+
+    fn args(&self, _out: &mut Args<'_>) {}
+
+    fn parse(raw: Raw) -> Result<bool> {
+        done(&raw)
+    }
+
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
+        Pool::read(state, &self.0)?;
+        let (count, acquired) = (
+            state.remove(self.0.name.as_str()),
+            state.remove(&self.0.permits_key),
+        );
+        Ok(count || acquired)
     }
 }

@@ -1,58 +1,32 @@
-//! The plain lock, as many libraries keep it: string `name` → the holder's token.
+//! The plain lock format that many libraries use: a string that identifies the holder.
 
 use std::time::Duration;
 
-use super::check::{self, Expected};
+use super::check::Expected;
 use super::fence::{parse, token};
-use super::join::joined;
-use super::mutex::{Acquired, GONE, Released, UNLOCKED, remaining};
-use super::renew::{Renewal, held, prolongs};
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::mutex::UNLOCKED;
+use super::renew::{Renewal, extends_any};
+use super::reply::{Acquired, Released, held, remaining};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
-pub(crate) const ACQUIRE: Script = Script {
-    name: "plain_acquire",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::INTEGER,
-        include_str!("lua/plain_acquire.lua")
-    ),
-};
-pub(crate) const RELEASE: Script = Script {
-    name: "plain_release",
-    text: include_str!("lua/plain_release.lua"),
-};
-pub(crate) const RENEW: Script = Script {
-    name: "plain_renew",
-    text: include_str!("lua/plain_renew.lua"),
-};
-pub(crate) const FORCE_UNLOCK: Script = Script {
-    name: "plain_force_unlock",
-    text: joined!(check::DAMAGED, include_str!("lua/plain_force_unlock.lua")),
-};
-pub(crate) const INSPECT: Script = Script {
-    name: "plain_inspect",
-    text: joined!(check::DAMAGED, include_str!("lua/plain_inspect.lua")),
-};
+/// A longer string is application data, not a lock.
+const MAX_VALUE_LEN: usize = 1024;
 
-/// What is longer is no token, but somebody's document.
-const LONGEST: usize = 1024;
-
-/// Takes the lock.
+/// Acquires the lock.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) name: Name,
     pub(crate) hold: HoldId,
     pub(crate) ttl: Ttl,
-    /// Where tokens are counted, if one is asked for.
+    /// The key of the fencing token counter, if the lock is fenced.
     pub(crate) token_key: Option<String>,
 }
 
 impl Operation for Acquire {
-    const SCRIPT: Script = ACQUIRE;
+    const SCRIPT: Script = scripts::PLAIN_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -77,13 +51,13 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
-        let have = state.text(key)?;
-        let mine = have == Some(self.hold.as_str());
-        if have.is_some() && !mine {
+        let holder = state.text(key)?;
+        let is_held = holder == Some(self.hold.as_str());
+        if holder.is_some() && !is_held {
             return Ok(Acquired::Busy(remaining(state.pttl(key, now.mono_ms))));
         }
-        let token = token(state, self.token_key.as_deref(), mine, now)?;
-        if !mine {
+        let token = token(state, self.token_key.as_deref(), is_held, now)?;
+        if !is_held {
             state.put_text(key, self.hold.as_str());
         }
         state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
@@ -91,7 +65,7 @@ impl Operation for Acquire {
     }
 }
 
-/// Frees the lock and tells the waiters.
+/// Releases the lock and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) name: Name,
@@ -99,7 +73,7 @@ pub(crate) struct Release {
 }
 
 impl Operation for Release {
-    const SCRIPT: Script = RELEASE;
+    const SCRIPT: Script = scripts::PLAIN_RELEASE;
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
@@ -112,14 +86,7 @@ impl Operation for Release {
     }
 
     fn parse(raw: Raw) -> Result<Released> {
-        match raw.int()? {
-            2 => Ok(Released::Freed { published: false }),
-            1 => Ok(Released::Freed { published: true }),
-            GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!(
-                "the release script returned {other}"
-            ))),
-        }
+        Released::parse(&raw, "release")
     }
 
     fn reports_loss(&self, released: &Released) -> bool {
@@ -128,8 +95,8 @@ impl Operation for Release {
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
         let key = self.name.as_str();
-        let mine = state.text(key)? == Some(self.hold.as_str());
-        if !mine && !planted(Fault::PlainWithoutOwner) {
+        let is_held = state.text(key)? == Some(self.hold.as_str());
+        if !is_held && !planted(Fault::PlainWithoutOwner) {
             return Ok(Released::Gone);
         }
         state.remove(key);
@@ -143,7 +110,7 @@ impl Operation for Release {
 pub(crate) struct Batch(pub(crate) Vec<Renewal>);
 
 impl Operation for Batch {
-    const SCRIPT: Script = RENEW;
+    const SCRIPT: Script = scripts::PLAIN_RENEW;
     type Reply = Vec<bool>;
 
     fn keys(&self) -> Vec<&str> {
@@ -159,7 +126,7 @@ impl Operation for Batch {
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
-        prolongs(&self.0, held)
+        extends_any(&self.0, held)
     }
 
     fn reports_loss(&self, held: &Vec<bool>) -> bool {
@@ -168,8 +135,8 @@ impl Operation for Batch {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |renewal: &Renewal| {
-            let have = state.text(renewal.name.as_str());
-            let held = have.is_ok_and(|have| have == Some(renewal.hold.as_str()));
+            let holder = state.text(renewal.name.as_str());
+            let held = holder.is_ok_and(|holder| holder == Some(renewal.hold.as_str()));
             if held {
                 renewal.extend_ttl(state, now);
             }
@@ -179,17 +146,17 @@ impl Operation for Batch {
     }
 }
 
-/// Breaks the lock, whoever holds it, and tells the waiters.
+/// Force-unlocks the lock and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct ForceUnlock {
     pub(crate) name: Name,
 }
 
 impl Operation for ForceUnlock {
-    const SCRIPT: Script = FORCE_UNLOCK;
-    /// Whether somebody held it.
+    const SCRIPT: Script = scripts::PLAIN_FORCE_UNLOCK;
+    /// Whether the lock was held.
     type Reply = bool;
-    /// It names no hold, so a second one might break the lock of whoever came next.
+    /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
     fn keys(&self) -> Vec<&str> {
@@ -208,7 +175,7 @@ impl Operation for ForceUnlock {
         let key = self.name.as_str();
         match state.text(key)? {
             None => return Ok(false),
-            Some(value) if value.len() > LONGEST => return Err(Expected::Mutex.at(key)),
+            Some(value) if value.len() > MAX_VALUE_LEN => return Err(Expected::Mutex.at(key)),
             Some(_) => {}
         }
         state.remove(key);
@@ -217,37 +184,39 @@ impl Operation for ForceUnlock {
     }
 }
 
-/// Looks at the lock.
+/// Inspects a plain lock.
 #[derive(Clone, Debug)]
 pub(crate) struct Inspect {
     pub(crate) name: Name,
 }
 
-/// What stands under a plain lock's name.
+/// The state of a plain lock.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Inspected {
     pttl: i64,
-    /// The holder's token as it can be shown.
+    /// The holder's value in printable form.
     pub(crate) holder: Option<HoldId>,
-    /// It is shown in another form than it has: what is shown is nobody's token.
+    /// Whether `holder` had to be escaped, in which case it differs from the stored value.
     escaped: bool,
 }
 
 impl Inspected {
-    /// What is left of the lease, if it ends by itself.
+    /// Returns the remaining TTL, if there is one.
     pub(crate) fn remaining(&self) -> Option<Duration> {
         remaining(self.pttl)
     }
 
-    /// Whether that hold has it.
+    /// Returns `true` if the stored value is exactly `hold`.
     pub(crate) fn is_held_by(&self, hold: &HoldId) -> bool {
         !self.escaped && self.holder.as_ref() == Some(hold)
     }
 
     fn of(pttl: i64, value: Option<&[u8]>) -> Self {
-        let holder = value.map(shown);
-        let bare = holder.as_ref().map(|shown| shown.as_str().as_bytes());
-        let escaped = bare != value;
+        let holder = value.map(printable);
+        let bytes = holder
+            .as_ref()
+            .map(|printable| printable.as_str().as_bytes());
+        let escaped = bytes != value;
         Self {
             pttl,
             holder,
@@ -257,7 +226,7 @@ impl Inspected {
 }
 
 impl Operation for Inspect {
-    const SCRIPT: Script = INSPECT;
+    const SCRIPT: Script = scripts::PLAIN_INSPECT;
     type Reply = Inspected;
 
     fn keys(&self) -> Vec<&str> {
@@ -279,7 +248,7 @@ impl Operation for Inspect {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();
         let value = state.text(key)?;
-        if value.is_some_and(|value| value.len() > LONGEST) {
+        if value.is_some_and(|value| value.len() > MAX_VALUE_LEN) {
             return Err(Expected::Mutex.at(key));
         }
         let pttl = state.pttl(key, now.mono_ms);
@@ -287,8 +256,8 @@ impl Operation for Inspect {
     }
 }
 
-/// Others put anything there, also random bytes: those are escaped, so that any can be shown.
-fn shown(value: &[u8]) -> HoldId {
+/// Escapes a holder's value if necessary. Other libraries may store random bytes.
+fn printable(value: &[u8]) -> HoldId {
     match std::str::from_utf8(value) {
         Ok(text) if !text.chars().any(char::is_control) => HoldId::found(text),
         Ok(_) | Err(_) => HoldId::found(&value.escape_ascii().to_string()),
@@ -300,19 +269,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_others_use_as_a_token_can_be_shown() {
+    fn any_foreign_value_is_printable() {
         let base64 = "f0VMRgIBAQAAAAAAAAAAAA==";
-        assert_eq!(shown(base64.as_bytes()).as_str(), base64);
-        assert_eq!(shown(b"\x1b[2J\xff").as_str(), r"\x1b[2J\xff");
-        assert_eq!(shown(b"").as_str(), "");
+        assert_eq!(printable(base64.as_bytes()).as_str(), base64);
+        assert_eq!(printable(b"\x1b[2J\xff").as_str(), r"\x1b[2J\xff");
+        assert_eq!(printable(b"").as_str(), "");
     }
 
     #[test]
-    fn a_token_that_is_shown_in_another_form_is_not_held_by_that_form() {
+    fn an_escaped_value_does_not_match_its_printable_form() {
         let raw = |value: &[u8]| Raw::List(vec![Raw::Int(1000), Raw::Bytes(value.to_vec())]);
         let held = |value: &[u8]| {
-            let seen = Inspect::parse(raw(value)).unwrap();
-            seen.is_held_by(seen.holder.as_ref().unwrap())
+            let inspected = Inspect::parse(raw(value)).unwrap();
+            inspected.is_held_by(inspected.holder.as_ref().unwrap())
         };
         assert!(held(b"token"));
         assert!(held(br"\xff"));

@@ -1,7 +1,9 @@
-//! The queue of a fair lock, as Redisson keeps it, and beside it what is known of our own waiters.
+//! The queue of a fair lock in Redisson's format, with heartbeats for Leasehold's waiters.
 //!
-//! Java's clients take a waiter for gone when its score has passed. Theirs write it once, minutes
-//! ahead. Ours say every few seconds that they live, and write it anew; our scripts go by the sign.
+//! Redisson evicts a waiter once its timeout score has passed, and its own waiters set that score
+//! once, minutes ahead. Leasehold's waiters refresh a heartbeat and their score every few seconds,
+//! and Leasehold evicts them by the heartbeat. A waiter's *margin* is its score minus the expiry of
+//! its heartbeat.
 //!
 //! Scores may have any value, so arithmetic on them saturates. The scripts also limit how many
 //! entries one call scans, because a script blocks the server. This model scans them all.
@@ -9,14 +11,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
 
-use super::keyspace::Value;
-use super::{Keyspace, wrong_type};
+use super::check::wrong_type;
+use super::keyspace::{Keyspace, Value};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::planted::{Fault, planted};
 
-/// What a Java client adds to a score, unless it was told how long to wait.
-const ALLOWANCE: i64 = 300_000;
+/// The wait time that a Redisson waiter adds to its predecessor's score by default, in ms.
+const REDISSON_WAIT: i64 = 300_000;
 
 /// The keys of a fair lock.
 #[derive(Clone, Debug)]
@@ -24,51 +26,56 @@ pub(crate) struct Keys {
     pub(crate) lock: Name,
     waiters: String,
     scores: String,
-    signs: String,
+    heartbeats: String,
 }
 
 impl Keys {
     pub(crate) fn new(lock: &Name) -> Self {
         Self {
             lock: lock.clone(),
-            waiters: lock.prefixed("redisson_lock_queue"),
+            waiters: lock.line_key(),
             scores: lock.prefixed("redisson_lock_timeout"),
-            signs: lock.prefixed("leasehold_waiting"),
+            heartbeats: lock.prefixed("leasehold_waiting"),
         }
     }
 
     pub(crate) fn all(&self) -> Vec<&str> {
-        vec![self.lock.as_str(), &self.waiters, &self.scores, &self.signs]
+        vec![
+            self.lock.as_str(),
+            &self.waiters,
+            &self.scores,
+            &self.heartbeats,
+        ]
     }
 }
 
-/// A queue that is [taken](Self::take), changed, and [kept](Self::keep).
+/// A queue that has been [taken](Self::take) out of a keyspace for changing.
 #[derive(Debug)]
 pub(crate) struct Queue<'a> {
     keys: &'a Keys,
-    /// First come, first served.
+    /// In order of arrival.
     waiters: VecDeque<String>,
-    /// Until when Java's clients count each of them as waiting.
+    /// The time at which Redisson evicts each waiter.
     scores: BTreeMap<String, i64>,
-    /// Until when each of them that is ours is known to live.
-    signs: BTreeMap<String, i64>,
+    /// The expiry time of each heartbeat. Only Leasehold's waiters have one.
+    heartbeats: BTreeMap<String, i64>,
     now: i64,
-    /// What is left of the lock's lease.
-    left: i64,
+    /// The lock's remaining TTL.
+    lock_ttl: i64,
 }
 
 impl<'a> Queue<'a> {
-    /// Takes it out of the state, for [`keep`](Self::keep) to put it back.
+    /// Moves the queue out of `state`. The caller must put it back with [`keep`](Self::keep).
     pub(crate) fn take(state: &mut Keyspace, keys: &'a Keys, now: Now) -> Result<Self> {
         let (list, sorted) = (Value::List(VecDeque::new()), Value::Sorted(BTreeMap::new()));
         let types = [
             (&keys.waiters, &list),
             (&keys.scores, &sorted),
-            (&keys.signs, &sorted),
+            (&keys.heartbeats, &sorted),
         ];
-        // All of them first: what was taken has to be put back.
-        for (key, like) in types {
-            let is_other = |value| discriminant(value) != discriminant(like);
+        // Check all types first, so that an error leaves no key taken.
+        for (key, expected) in types {
+            let is_other = |value| discriminant(value) != discriminant(expected);
             if state.value(key).is_some_and(is_other) {
                 return Err(wrong_type(key));
             }
@@ -77,228 +84,256 @@ impl<'a> Queue<'a> {
             Some(Value::List(waiters)) => waiters,
             _ => VecDeque::new(),
         };
-        let [scores, signs] = [&keys.scores, &keys.signs].map(|key| match state.take(key) {
-            Some(Value::Sorted(members)) => members,
-            _ => BTreeMap::new(),
-        });
+        let [scores, heartbeats] =
+            [&keys.scores, &keys.heartbeats].map(|key| match state.take(key) {
+                Some(Value::Sorted(members)) => members,
+                _ => BTreeMap::new(),
+            });
         Ok(Self {
             keys,
             waiters,
             scores,
-            signs,
+            heartbeats,
             now: millis(now.epoch_ms),
-            left: state.pttl(keys.lock.as_str(), now.mono_ms).max(0),
+            lock_ttl: state.pttl(keys.lock.as_str(), now.mono_ms).max(0),
         })
     }
 
     pub(crate) fn keep(self, state: &mut Keyspace) {
         state.change(&self.keys.waiters, Value::List(self.waiters));
         state.change(&self.keys.scores, Value::Sorted(self.scores));
-        state.change(&self.keys.signs, Value::Sorted(self.signs));
+        state.change(&self.keys.heartbeats, Value::Sorted(self.heartbeats));
     }
 
     pub(crate) fn waiters(&self) -> impl Iterator<Item = &str> {
         self.waiters.iter().map(String::as_str)
     }
 
-    fn is_ours(&self, waiter: &str) -> bool {
-        self.signs.contains_key(waiter)
+    fn has_heartbeat(&self, waiter: &str) -> bool {
+        self.heartbeats.contains_key(waiter)
     }
 
-    /// How many of ours live. Java's clients take away the dead, but not their signs of life.
-    fn living(&self) -> usize {
-        let lives = |ends: &&i64| **ends > self.now;
-        self.signs.values().filter(lives).count()
+    /// Counts unexpired heartbeats. Redisson evicts dead waiters but leaves their heartbeats
+    /// behind.
+    fn live_heartbeats(&self) -> usize {
+        let is_live = |expiry: &&i64| **expiry > self.now;
+        self.heartbeats.values().filter(is_live).count()
     }
 
-    fn forget(&mut self, waiter: &str) {
+    fn remove_scores(&mut self, waiter: &str) {
         self.scores.remove(waiter);
-        self.signs.remove(waiter);
+        self.heartbeats.remove(waiter);
     }
 
-    /// The first who lives. Whoever was in front of it is taken away.
+    /// Evicts expired waiters from the head of the queue and returns the first live one.
     pub(crate) fn first(&mut self) -> Option<String> {
         while let Some(waiter) = self.waiters.front().cloned() {
-            let ends = self.signs.get(&waiter).or_else(|| self.scores.get(&waiter));
-            if ends.is_some_and(|&ends| ends > self.now) || planted(Fault::DeadWaiterStays) {
+            let expiry = self
+                .heartbeats
+                .get(&waiter)
+                .or_else(|| self.scores.get(&waiter));
+            if expiry.is_some_and(|&expiry| expiry > self.now) || planted(Fault::DeadWaiterStays) {
                 return Some(waiter);
             }
             self.waiters.pop_front();
-            self.forget(&waiter);
+            self.remove_scores(&waiter);
         }
-        // Scores of nobody.
+        // Any remaining scores are orphans.
         self.scores.clear();
-        self.signs.clear();
+        self.heartbeats.clear();
         None
     }
 
-    /// The first has got the lock, for so long.
-    pub(crate) fn advance(&mut self, ttl_ms: u64) {
-        self.left = millis(ttl_ms);
+    /// Dequeues the first waiter, which has acquired the lock for `ttl_ms`.
+    pub(crate) fn dequeue_head(&mut self, ttl_ms: u64) {
+        self.lock_ttl = millis(ttl_ms);
         self.remove(0);
     }
 
-    /// Gives one's place a sign of life; takes one at the end where there is none.
-    pub(crate) fn stand(&mut self, hold: &HoldId, place_ms: u64) {
-        let (hold, place) = (hold.as_str(), millis(place_ms));
-        let ends = self.now + place;
-        let sign = self.signs.get(hold);
-        let score = match (self.scores.get(hold), sign) {
-            // Both go on by as much.
-            (Some(score), Some(sign)) => score.saturating_sub(*sign).saturating_add(ends),
+    /// Refreshes a waiter's heartbeat, and appends the waiter if it is not queued.
+    pub(crate) fn stand(&mut self, hold: &HoldId, waiter_ttl_ms: u64) {
+        let (hold, waiter_ttl) = (hold.as_str(), millis(waiter_ttl_ms));
+        let expiry = self.now + waiter_ttl;
+        let heartbeat = self.heartbeats.get(hold);
+        let score = match (self.scores.get(hold), heartbeat) {
+            // Advance the score with the heartbeat, which keeps the margin.
+            (Some(score), Some(heartbeat)) => {
+                score.saturating_sub(*heartbeat).saturating_add(expiry)
+            }
             (Some(score), None) => *score,
-            (None, _) => ends + self.beyond_all(place),
+            (None, _) => expiry + self.initial_margin(waiter_ttl),
         };
-        let stands = || sign.is_some() && self.waiters().any(|waiter| waiter == hold);
-        if !self.scores.contains_key(hold) && !stands() {
+        let is_queued = || heartbeat.is_some() && self.waiters().any(|waiter| waiter == hold);
+        if !self.scores.contains_key(hold) && !is_queued() {
             self.waiters.push_back(hold.to_owned());
         }
         self.scores.insert(hold.to_owned(), score);
-        self.signs.insert(hold.to_owned(), ends);
+        self.heartbeats.insert(hold.to_owned(), expiry);
     }
 
-    /// Gives one's place up.
+    /// Removes a waiter from the queue.
     pub(crate) fn leave(&mut self, hold: &HoldId) {
         let hold = hold.as_str();
-        if !self.is_ours(hold) && !self.scores.contains_key(hold) {
+        if !self.has_heartbeat(hold) && !self.scores.contains_key(hold) {
             return;
         }
         if let Some(at) = self.waiters.iter().position(|waiter| waiter == hold) {
             self.remove(at);
         }
-        self.forget(hold);
+        self.remove_scores(hold);
     }
 
-    /// Gives the places of `holds` a sign of life and the score that is due, but no new sign to
-    /// `turn`: whose turn it is has to come by itself. Whether each of them stands in the queue.
-    pub(crate) fn attend(
+    /// Refreshes the heartbeats and scores of `holds`, and returns whether each is queued. The
+    /// heartbeat of `turn`, the head of a free lock, is kept, so that it expires unless it
+    /// acquires.
+    pub(crate) fn refresh(
         &mut self,
         holds: &[HoldId],
-        place_ms: u64,
+        waiter_ttl_ms: u64,
         turn: Option<&str>,
     ) -> Vec<bool> {
-        let number = |(number, hold): (usize, &'_ HoldId)| (hold.as_str().to_owned(), number);
-        let numbers: BTreeMap<_, _> = holds.iter().enumerate().map(number).collect();
-        let mut stand = vec![false; holds.len()];
-        let place = millis(place_ms);
+        let position = |(position, hold): (usize, &'_ HoldId)| (hold.as_str().to_owned(), position);
+        let positions: BTreeMap<_, _> = holds.iter().enumerate().map(position).collect();
+        let mut queued = vec![false; holds.len()];
+        let waiter_ttl = millis(waiter_ttl_ms);
         let all = self.waiters.len();
-        let only_ours = (self.scores.len(), self.living()) == (all, all);
-        // By how much a score is to be later than the sign of life, so that it outlasts what those
-        // of other libraries before it take off when they go.
-        let mut due = room(place);
-        // The score of the waiter in front, and whether that is of another library.
-        let first = self.left.max(place + due);
-        let (mut front, mut follows) = (Some(self.now.saturating_add(first)), false);
-        // What those of other libraries right behind one of ours get or lose.
-        let mut more = 0;
-        let (mut alive, mut changed) = (vec![], vec![]);
+        let only_leasehold = (self.scores.len(), self.live_heartbeats()) == (all, all);
+        // The margin must cover what the Redisson waiters ahead subtract from all scores when they
+        // leave.
+        let mut margin = skew_margin(waiter_ttl);
+        let first = self.lock_ttl.max(waiter_ttl + margin);
+        let (mut previous_score, mut follows_foreign) =
+            (Some(self.now.saturating_add(first)), false);
+        // Applies to the Redisson waiters directly behind a waiter whose margin has changed.
+        let mut shift = 0;
+        let (mut new_heartbeats, mut new_scores) = (vec![], vec![]);
         for waiter in &self.waiters {
             let score = self.scores.get(waiter).copied();
-            let sign = self.signs.get(waiter).copied();
-            if let Some(&number) = numbers.get(waiter) {
-                stand[number] = true;
-                let old = sign.filter(|_| turn == Some(waiter));
-                let ends = old.unwrap_or(self.now + place);
-                let had = score
-                    .zip(sign)
-                    .map(|(score, sign)| score.saturating_sub(sign));
-                more = had.map_or(0, |had| due.saturating_sub(had).min(ALLOWANCE));
-                alive.push((waiter.clone(), ends));
-                changed.push((waiter.clone(), ends.saturating_add(due)));
-                follows = false;
-            } else if only_ours || sign.is_some() {
-                (more, follows) = (0, false);
+            let heartbeat = self.heartbeats.get(waiter).copied();
+            if let Some(&position) = positions.get(waiter) {
+                queued[position] = true;
+                let old = heartbeat.filter(|_| turn == Some(waiter));
+                let expiry = old.unwrap_or(self.now + waiter_ttl);
+                let old_margin = score
+                    .zip(heartbeat)
+                    .map(|(score, heartbeat)| score.saturating_sub(heartbeat));
+                shift = old_margin.map_or(0, |old_margin| {
+                    margin.saturating_sub(old_margin).min(REDISSON_WAIT)
+                });
+                new_heartbeats.push((waiter.clone(), expiry));
+                new_scores.push((waiter.clone(), expiry.saturating_add(margin)));
+                follows_foreign = false;
+            } else if only_leasehold || heartbeat.is_some() {
+                (shift, follows_foreign) = (0, false);
             } else {
-                let seen = score
-                    .zip(front)
-                    .map(|(score, front)| score.saturating_sub(front));
-                due = due.saturating_add(adds(seen.unwrap_or(ALLOWANCE), follows));
-                let moved = score.filter(|_| more != 0);
-                changed.extend(moved.map(|score| (waiter.clone(), score.saturating_add(more))));
-                follows = score.is_some();
+                let gap = score
+                    .zip(previous_score)
+                    .map(|(score, previous_score)| score.saturating_sub(previous_score));
+                margin = margin
+                    .saturating_add(estimate_wait(gap.unwrap_or(REDISSON_WAIT), follows_foreign));
+                let moved = score.filter(|_| shift != 0);
+                new_scores.extend(moved.map(|score| (waiter.clone(), score.saturating_add(shift))));
+                follows_foreign = score.is_some();
             }
-            front = score;
+            previous_score = score;
         }
-        self.signs.extend(alive);
-        self.scores.extend(changed);
-        let absent = holds.iter().zip(&stand).filter(|(_, stands)| !**stands);
-        absent.for_each(|(hold, _)| self.forget(hold.as_str()));
-        stand
+        self.heartbeats.extend(new_heartbeats);
+        self.scores.extend(new_scores);
+        let absent = holds
+            .iter()
+            .zip(&queued)
+            .filter(|(_, is_queued)| !**is_queued);
+        absent.for_each(|(hold, _)| self.remove_scores(hold.as_str()));
+        queued
     }
 
-    /// By how much the score of one of ours is later than its sign of life. Whoever of another
-    /// library stands right behind has added to that.
-    fn beyond(&self, waiter: &str) -> i64 {
-        let both = self.scores.get(waiter).zip(self.signs.get(waiter));
-        both.map_or(0, |(score, sign)| score.saturating_sub(*sign))
+    /// Returns a waiter's margin. The score of a Redisson waiter directly behind it includes that.
+    fn margin_of(&self, waiter: &str) -> i64 {
+        let both = self.scores.get(waiter).zip(self.heartbeats.get(waiter));
+        both.map_or(0, |(score, heartbeat)| score.saturating_sub(*heartbeat))
     }
 
-    /// What that is for who comes last, until its next sign of life.
-    fn beyond_all(&self, place: i64) -> i64 {
-        let others = self.scores.len().saturating_sub(self.living());
-        let most = room(place) + i64::try_from(others).unwrap_or(i64::MAX) * ALLOWANCE;
+    /// Estimates the margin of a waiter that joins the queue. Its next heartbeat corrects it.
+    fn initial_margin(&self, waiter_ttl: i64) -> i64 {
+        let foreign = self.scores.len().saturating_sub(self.live_heartbeats());
+        let max =
+            skew_margin(waiter_ttl) + i64::try_from(foreign).unwrap_or(i64::MAX) * REDISSON_WAIT;
         let last = self.waiters.back();
         let Some((last, score)) = last.and_then(|last| Some((last, self.scores.get(last)?))) else {
-            return most;
+            return max;
         };
-        let all = match self.is_ours(last) {
-            true => self.beyond(last).max(room(place)),
-            false => score.saturating_sub(self.now + place).max(room(place)) + ALLOWANCE,
+        let all = if self.has_heartbeat(last) {
+            self.margin_of(last).max(skew_margin(waiter_ttl))
+        } else {
+            score
+                .saturating_sub(self.now + waiter_ttl)
+                .max(skew_margin(waiter_ttl))
+                + REDISSON_WAIT
         };
-        all.min(most)
+        all.min(max)
     }
 
-    /// Takes one of ours away. Those of other libraries right behind it have then as much in their
-    /// scores as if they had come behind the one in front of it.
+    /// Removes the waiter at index `at`. The Redisson waiters directly behind it get the scores
+    /// that they would have had if they had joined behind its predecessor.
     fn remove(&mut self, at: usize) {
         let Some(hold) = self.waiters.remove(at) else {
             return;
         };
-        let (score, had) = (self.scores.get(&hold).copied(), self.beyond(&hold));
-        self.forget(&hold);
-        let next = self.waiters.get(at).filter(|next| !self.is_ours(next));
+        let (score, old_margin) = (self.scores.get(&hold).copied(), self.margin_of(&hold));
+        self.remove_scores(&hold);
+        let next = self
+            .waiters
+            .get(at)
+            .filter(|next| !self.has_heartbeat(next));
         let next = next.and_then(|next| self.scores.get(next));
         let (Some(score), Some(next)) = (score, next) else {
             return;
         };
-        let less = match at.checked_sub(1).and_then(|at| self.waiters.get(at)) {
-            None => had.saturating_sub(self.left).max(0),
-            Some(before) if self.is_ours(before) => had.saturating_sub(self.beyond(before)),
+        let excess = match at.checked_sub(1).and_then(|at| self.waiters.get(at)) {
+            None => old_margin.saturating_sub(self.lock_ttl).max(0),
+            Some(before) if self.has_heartbeat(before) => {
+                old_margin.saturating_sub(self.margin_of(before))
+            }
             Some(before) => {
                 match score.saturating_sub(*self.scores.get(before).unwrap_or(&score)) {
-                    // Only the next knows how much it has added; most add this.
-                    less @ 1.. => {
+                    // The next waiter's wait time is unknown, so assume the default.
+                    excess @ 1.. => {
                         let added = next.saturating_sub(score);
-                        added.saturating_add(less - ALLOWANCE).clamp(0, less)
+                        added
+                            .saturating_add(excess - REDISSON_WAIT)
+                            .clamp(0, excess)
                     }
-                    less => less,
+                    excess => excess,
                 }
             }
         };
         for waiter in self.waiters.range(at..) {
-            if self.signs.contains_key(waiter) {
+            if self.heartbeats.contains_key(waiter) {
                 return;
             }
             if let Some(score) = self.scores.get_mut(waiter) {
-                *score = score.saturating_sub(less);
+                *score = score.saturating_sub(excess);
             }
         }
     }
 }
 
-/// Java's clocks may be fast by so much before its clients throw out who is known to live.
-fn room(place: i64) -> i64 {
-    place.saturating_mul(5).min(ALLOWANCE)
+/// Returns how far ahead a Redisson client's clock may be before it evicts a live waiter.
+fn skew_margin(waiter_ttl: i64) -> i64 {
+    waiter_ttl.saturating_mul(5).min(REDISSON_WAIT)
 }
 
-/// How much one of another library takes off when it goes, as far as can be seen: by so much its
-/// score is later than that of the waiter in front.
-fn adds(seen: i64, follows: bool) -> i64 {
-    match follows {
-        true => seen.max(0),
-        // It may have stood there for long, and have added more than is seen.
-        false if seen > ALLOWANCE * 11 / 10 => seen.saturating_add(ALLOWANCE),
-        false => ALLOWANCE,
+/// Estimates how much a Redisson waiter subtracts when it leaves, from the `gap` between its score
+/// and its predecessor's.
+fn estimate_wait(gap: i64, follows_foreign: bool) -> i64 {
+    if follows_foreign {
+        gap.max(0)
+    } else if gap > REDISSON_WAIT * 11 / 10 {
+        // The predecessor's score has advanced since this waiter joined, which hides part of the
+        // wait.
+        gap.saturating_add(REDISSON_WAIT)
+    } else {
+        REDISSON_WAIT
     }
 }
 

@@ -1,54 +1,41 @@
-//! The record of a client: who it is, for operators. No lock depends on it.
+//! Client records, which identify a client to operators. No lock depends on them.
 
 use std::sync::Arc;
 
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{ClientId, Now, Ttl};
 
-pub(crate) const WRITE: Script = Script {
-    name: "record_write",
-    text: include_str!("lua/record_write.lua"),
-};
-pub(crate) const DELETE: Script = Script {
-    name: "record_delete",
-    text: include_str!("lua/record_delete.lua"),
-};
-pub(crate) const READ: Script = Script {
-    name: "record_read",
-    text: include_str!("lua/record_read.lua"),
-};
-
 /// The fields of a record, in the order in which they are sent and read.
 const FIELDS: [&str; 5] = ["host", "pid", "program", "label", "since"];
-/// What is read of a field that somebody else may have written.
-const LONGEST: usize = 256;
+/// The most characters that are read from a field, since another program may have written it.
+const MAX_FIELD_LEN: usize = 256;
 
-/// What a client says of itself.
+/// A client's description of itself.
 #[derive(Debug)]
 pub(crate) struct ClientInfo {
     pub(crate) host: String,
     pub(crate) pid: u32,
     pub(crate) program: String,
-    /// Empty for none.
+    /// Empty if the client has no label.
     pub(crate) label: String,
 }
 
-/// Writes the record, or lets it live longer.
+/// Writes the record and extends its TTL.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteRecord {
     key: Arc<str>,
-    card: Arc<ClientInfo>,
-    /// Milliseconds since the epoch, once the store has said so.
+    info: Arc<ClientInfo>,
+    /// The client's start time in Unix ms, once the store has reported it.
     pub(crate) since: Option<u64>,
     pub(crate) ttl: Ttl,
 }
 
 impl WriteRecord {
-    pub(crate) fn new(client: ClientId, card: ClientInfo, ttl: Ttl) -> Self {
+    pub(crate) fn new(client: ClientId, info: ClientInfo, ttl: Ttl) -> Self {
         Self {
             key: client.record().into(),
-            card: Arc::new(card),
+            info: Arc::new(info),
             since: None,
             ttl,
         }
@@ -60,7 +47,7 @@ impl WriteRecord {
             pid,
             program,
             label,
-        } = &*self.card;
+        } = &*self.info;
         let pid = pid.to_string();
         [
             host.clone(),
@@ -73,8 +60,8 @@ impl WriteRecord {
 }
 
 impl Operation for WriteRecord {
-    const SCRIPT: Script = WRITE;
-    /// Since when the client is there, if the store says so.
+    const SCRIPT: Script = scripts::RECORD_WRITE;
+    /// The client's start time, if the store can report it.
     type Reply = Option<u64>;
 
     fn keys(&self) -> Vec<&str> {
@@ -93,9 +80,9 @@ impl Operation for WriteRecord {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<u64>> {
-        let stands = state.hash(&self.key)?;
-        let stands = stands.get("since").and_then(|since| since.parse().ok());
-        let since = self.since.or(stands).unwrap_or(now.epoch_ms);
+        let stored = state.hash(&self.key)?;
+        let stored = stored.get("since").and_then(|since| since.parse().ok());
+        let since = self.since.or(stored).unwrap_or(now.epoch_ms);
         for (field, value) in FIELDS.iter().zip(self.values(&since.to_string())) {
             state.set_field(&self.key, field, value)?;
         }
@@ -115,8 +102,8 @@ impl DeleteRecord {
 }
 
 impl Operation for DeleteRecord {
-    const SCRIPT: Script = DELETE;
-    /// Whether there was one.
+    const SCRIPT: Script = scripts::RECORD_DELETE;
+    /// Whether the record existed.
     type Reply = bool;
 
     fn keys(&self) -> Vec<&str> {
@@ -145,20 +132,20 @@ impl ReadRecord {
     }
 }
 
-/// What is known of a client; nothing of one that left no record.
+/// The fields of a record. All are `None` if the record is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) host: Option<String>,
     pub(crate) pid: Option<u32>,
     pub(crate) program: Option<String>,
     pub(crate) label: Option<String>,
-    /// Milliseconds since the epoch, on the store's clock.
+    /// The client's start time in Unix ms, by the store's clock.
     pub(crate) since: Option<u64>,
 }
 
 impl Record {
     fn of(fields: impl IntoIterator<Item = String>) -> Self {
-        let bounded = |text: String| text.chars().take(LONGEST).collect::<String>();
+        let bounded = |text: String| text.chars().take(MAX_FIELD_LEN).collect::<String>();
         let mut fields = fields.into_iter().map(bounded);
         let mut next = || fields.next().filter(|text| !text.is_empty());
         Self {
@@ -172,7 +159,7 @@ impl Record {
 }
 
 impl Operation for ReadRecord {
-    const SCRIPT: Script = READ;
+    const SCRIPT: Script = scripts::RECORD_READ;
     type Reply = Record;
 
     fn keys(&self) -> Vec<&str> {

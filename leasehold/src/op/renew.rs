@@ -1,18 +1,12 @@
-//! Renewal: one batch for many holds, whatever their kind of lock.
+//! Batch renewal of holds.
 
-use super::check::{self};
-use super::join::joined;
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::reply::held;
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
-pub(crate) const RENEW: Script = Script {
-    name: "renew",
-    text: joined!(check::HOLD_COUNT, include_str!("lua/renew.lua")),
-};
-
-/// One hold of a batch; without a TTL it is only looked at.
+/// One hold of a batch. Without a TTL, it is only checked.
 #[derive(Clone, Debug)]
 pub(crate) struct Renewal {
     pub(crate) name: Name,
@@ -26,7 +20,7 @@ impl Renewal {
             .number(self.ttl.map_or(0, Ttl::as_millis));
     }
 
-    /// Renews what is held, unless it is only looked at.
+    /// Extends the lock's TTL, unless this is only a check.
     pub(crate) fn extend_ttl(&self, state: &mut Keyspace, now: Now) {
         if let Some(ttl) = self.ttl {
             state.extend_ttl(self.name.as_str(), ttl.as_millis(), now.mono_ms);
@@ -34,16 +28,8 @@ impl Renewal {
     }
 }
 
-/// Reads the reply to a batch.
-pub(crate) fn held(raw: Raw) -> Result<Vec<bool>> {
-    raw.list()?
-        .iter()
-        .map(|item| Ok(item.int()? == 1))
-        .collect()
-}
-
-/// Whether a batch, of which each is `held` or not, has prolonged anything.
-pub(crate) fn prolongs<'a>(batch: impl IntoIterator<Item = &'a Renewal>, held: &[bool]) -> bool {
+/// Returns `true` if a batch with the reply `held` has extended any lease.
+pub(crate) fn extends_any<'a>(batch: impl IntoIterator<Item = &'a Renewal>, held: &[bool]) -> bool {
     let mut both = batch.into_iter().zip(held);
     both.any(|(renewal, held)| *held && renewal.ttl.is_some())
 }
@@ -54,7 +40,7 @@ pub(crate) fn prolongs<'a>(batch: impl IntoIterator<Item = &'a Renewal>, held: &
 pub(crate) struct Batch(pub(crate) Vec<Renewal>);
 
 impl Operation for Batch {
-    const SCRIPT: Script = RENEW;
+    const SCRIPT: Script = scripts::RENEW;
     type Reply = Vec<bool>;
 
     fn keys(&self) -> Vec<&str> {
@@ -70,7 +56,7 @@ impl Operation for Batch {
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
-        prolongs(&self.0, held)
+        extends_any(&self.0, held)
     }
 
     fn reports_loss(&self, held: &Vec<bool>) -> bool {

@@ -1,63 +1,52 @@
-//! The read-write lock, as Redisson keeps it: a hash with a `mode`, and the count of each hold.
+//! The read-write lock in Redisson's format: a hash with a `mode` and the count of each hold.
 //!
-//! A read hold has the field `uuid:digits`, and for each count a key of its own that lives as long
-//! as its lease: the hash lives as long as the longest hold. Of a hold's keys the first has its
-//! longest lease. A write hold has the field `uuid:digits:write` and no key.
+//! A read hold has the field `uuid:digits` and one lease key per count, of which the first has the
+//! longest TTL. A write hold has the field `uuid:digits:write` and no lease key. The hash expires
+//! with its longest hold.
 
-pub(super) mod leases;
+mod leases;
 
-use self::leases::{EXPIRED, MAX_LEASES, NO_TTL, TOLERANCE, UNKNOWN, with_leases};
-use super::check::Expected;
+use std::time::Duration;
+
+use self::leases::{EXPIRED, MAX_LEASES, MODE, NO_TTL, READING, TOLERANCE, UNKNOWN, lease_key};
+use super::check::{self, Expected};
 use super::keyspace::{Fields, Value};
-use super::mutex::{self, Acquired, Released, remaining};
-use super::renew::{self, Renewal, held, prolongs};
-use super::{Args, Keyspace, Operation, Raw, Script};
+use super::mutex;
+use super::renew::{self, Renewal, extends_any};
+use super::reply::{Acquired, Released, held, remaining, unexpected};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
-pub(crate) const READ: Script = Script {
-    name: "rw_read",
-    text: with_leases!(include_str!("lua/rw_read.lua")),
-};
-pub(crate) const RELEASE: Script = Script {
-    name: "rw_release",
-    text: with_leases!(include_str!("lua/rw_release.lua")),
-};
-pub(crate) const RENEW: Script = Script {
-    name: "rw_renew",
-    text: with_leases!(include_str!("lua/rw_renew.lua")),
-};
-pub(super) const MODE: &str = "mode";
-const READING: &str = "read";
-pub(super) const WRITING: &str = "write";
-/// How the field of a write hold ends.
-pub(super) const WRITE_FIELD: &str = ":write";
-/// What waiters are told by a reader that goes.
-const READER_LEFT: &str = "0";
-/// What waiters are told when all who want to read may come.
-pub(super) const WRITER_LEFT: &str = "1";
+const WRITING: &str = "write";
+/// The suffix of a write hold's field.
+const WRITE_SUFFIX: &str = ":write";
+/// The payload that a reader publishes when it releases.
+const READ_UNLOCKED: &str = "0";
+/// The payload that wakes all waiting readers.
+const WRITE_UNLOCKED: &str = "1";
 
-/// The field of a hold that writes.
+/// Returns the field of a write hold.
 fn write_field(hold: &HoldId) -> HoldId {
-    HoldId::found(&[hold.as_str(), WRITE_FIELD].concat())
+    HoldId::found(&[hold.as_str(), WRITE_SUFFIX].concat())
 }
 
-/// The hold of a field, if it is one of a read-write lock or of a mutex.
-pub(crate) fn hold_of(field: &str) -> Option<HoldId> {
-    let hold = field.strip_suffix(WRITE_FIELD).unwrap_or(field);
+/// Parses the hold ID in a field of a read-write lock or mutex.
+pub(super) fn hold_of(field: &str) -> Option<HoldId> {
+    let hold = field.strip_suffix(WRITE_SUFFIX).unwrap_or(field);
     hold.parse().ok()
 }
 
-/// Reaches a count on the read side.
+/// Raises the count of a read hold.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) name: Name,
     pub(crate) hold: HoldId,
     pub(crate) count: u64,
     pub(crate) ttl: Ttl,
-    /// A write hold that lets this one in.
-    pub(crate) under: Option<HoldId>,
+    /// The field of the caller's write hold, which does not block this read hold.
+    write_hold: Option<HoldId>,
     keys: [String; 2],
 }
 
@@ -66,23 +55,23 @@ impl Read {
         name: Name,
         hold: HoldId,
         (count, ttl): (u64, Ttl),
-        under: Option<&HoldId>,
+        write_hold: Option<&HoldId>,
     ) -> Self {
-        let keys = [1, count].map(|count| key(&name, hold.as_str(), count));
-        let under = under.map(write_field);
+        let keys = [1, count].map(|count| lease_key(&name, hold.as_str(), count));
+        let write_hold = write_hold.map(write_field);
         Self {
             name,
             hold,
             count,
             ttl,
-            under,
+            write_hold,
             keys,
         }
     }
 }
 
 impl Operation for Read {
-    const SCRIPT: Script = READ;
+    const SCRIPT: Script = scripts::RW_READ;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -94,7 +83,7 @@ impl Operation for Read {
         out.text(self.hold.as_str())
             .number(self.count)
             .number(self.ttl.as_millis())
-            .text(self.under.as_ref().map_or("", HoldId::as_str))
+            .text(self.write_hold.as_ref().map_or("", HoldId::as_str))
             .text(self.name.read_holds());
     }
 
@@ -110,16 +99,16 @@ impl Operation for Read {
         let (lock, [first, this]) = (self.name.as_str(), &self.keys);
         let fields = state.hash(lock)?;
         check_mode(lock, &fields)?;
-        let have = match state.pttl(first, now.mono_ms) {
+        let stored = match state.pttl(first, now.mono_ms) {
             -2 => 0,
             _ => state.count(lock, self.hold.as_str())?,
         };
-        let open = match (fields.get(MODE).map(String::as_str), &self.under) {
+        let is_admitted = match (fields.get(MODE).map(String::as_str), &self.write_hold) {
             (Some(WRITING), Some(writer)) => state.count(lock, writer.as_str())? > 0,
             (mode, _) => mode != Some(WRITING),
         };
-        let fresh = open && have == 0 && self.count == 1;
-        if fresh || (have > 0 && (have == self.count || have + 1 == self.count)) {
+        let is_new = is_admitted && stored == 0 && self.count == 1;
+        if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
             leases::record_clients(state, &self.name, self.ttl.as_millis(), now)?;
             if fields.is_empty() {
                 state.set_field(lock, MODE, READING)?;
@@ -133,19 +122,19 @@ impl Operation for Read {
             }
             return Ok(Acquired::Held(None));
         }
-        if have > 0 || self.count > 1 {
+        if stored > 0 || self.count > 1 {
             return Ok(Acquired::Gone);
         }
         busy(state, lock, &fields, now)
     }
 }
 
-/// Reaches a count on the write side, with the script of the mutex.
+/// Raises the count of a write hold, using the mutex's script.
 #[derive(Clone, Debug)]
 pub(crate) struct Write(mutex::Acquire);
 
 impl Write {
-    /// The same as of a mutex, for a hold that writes.
+    /// Converts a mutex acquire into a write acquire.
     pub(crate) fn new(mut acquire: mutex::Acquire) -> Self {
         acquire.hold = write_field(&acquire.hold);
         Self(acquire)
@@ -153,7 +142,7 @@ impl Write {
 }
 
 impl Operation for Write {
-    const SCRIPT: Script = mutex::ACQUIRE;
+    const SCRIPT: Script = scripts::MUTEX_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -192,20 +181,20 @@ fn busy(state: &Keyspace, lock: &str, fields: &Fields, now: Now) -> Result<Acqui
     Ok(Acquired::Busy(remaining(state.pttl(lock, now.mono_ms))))
 }
 
-/// Leaves a count on either side; 0 gives that side back.
+/// Lowers the count of a read or write hold to `leave`. A count of 0 releases the hold.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) name: Name,
     pub(crate) leave: u64,
-    /// As it stands in the lock.
+    /// The hold's field in the hash.
     field: HoldId,
-    /// The first key of a read hold.
+    /// The first lease key, for a read hold.
     first: Option<String>,
 }
 
 impl Release {
     pub(crate) fn reader(name: Name, hold: HoldId, leave: u64) -> Self {
-        let first = Some(key(&name, hold.as_str(), 1));
+        let first = Some(lease_key(&name, hold.as_str(), 1));
         let field = hold;
         Self {
             name,
@@ -225,10 +214,10 @@ impl Release {
         }
     }
 
-    fn word(&self) -> &'static str {
+    fn payload(&self) -> &'static str {
         match self.first {
-            Some(_) => READER_LEFT,
-            None => WRITER_LEFT,
+            Some(_) => READ_UNLOCKED,
+            None => WRITE_UNLOCKED,
         }
     }
 
@@ -246,8 +235,8 @@ impl Release {
             match leases::stored(state, &self.name, (&field, &count), now) {
                 EXPIRED => _ = fields.remove(&field),
                 UNKNOWN | NO_TTL => return Ok(left),
-                has if left - has <= TOLERANCE => return Ok(left),
-                has => longest = longest.max(has),
+                lease if left - lease <= TOLERANCE => return Ok(left),
+                lease => longest = longest.max(lease),
             }
         }
         state.change(lock, Value::Hash(fields));
@@ -256,7 +245,7 @@ impl Release {
 }
 
 impl Operation for Release {
-    const SCRIPT: Script = RELEASE;
+    const SCRIPT: Script = scripts::RW_RELEASE;
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
@@ -270,7 +259,7 @@ impl Operation for Release {
             .text(self.name.read_holds())
             .text(self.name.rw_channel())
             .publish()
-            .text(self.word());
+            .text(self.payload());
     }
 
     fn parse(raw: Raw) -> Result<Released> {
@@ -284,62 +273,65 @@ impl Operation for Release {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let (lock, field) = (self.name.as_str(), self.field.as_str());
         let mut fields = state.hash(lock)?;
-        let have = state.count(lock, field)?;
-        if have == 0 || (self.leave > 0 && have != self.leave && have != self.leave + 1) {
+        let stored = state.count(lock, field)?;
+        if stored == 0 || (self.leave > 0 && stored != self.leave && stored != self.leave + 1) {
             return Ok(Released::Gone);
         }
-        let reads = self.first.is_some();
-        let own = leases::stored(state, &self.name, (field, &have.to_string()), now);
-        let over = reads && own == EXPIRED;
+        let is_reader = self.first.is_some();
+        let own_lease = leases::stored(state, &self.name, (field, &stored.to_string()), now);
+        let is_expired = is_reader && own_lease == EXPIRED;
         if self.leave > 0 {
-            if over {
+            if is_expired {
                 return Ok(Released::Gone);
             }
             state.set_field(lock, field, self.leave)?;
-            if have > self.leave {
-                state.remove(&key(&self.name, field, have));
+            if stored > self.leave {
+                state.remove(&lease_key(&self.name, field, stored));
             }
             return Ok(Released::StillHeld);
         }
         check_mode(lock, &fields)?;
-        let reply = match over {
-            true => Released::Gone,
-            false => Released::Freed { published: true },
+        let reply = if is_expired {
+            Released::Gone
+        } else {
+            Released::Freed { published: true }
         };
         let left = state.pttl(lock, now.mono_ms);
         fields.remove(field);
         let writing = fields.get(MODE).is_some_and(|mode| mode == WRITING);
-        let alone = fields.len() <= 1 || planted(Fault::ReaderFreesAll);
-        let keeps_ttl = reads && (writing || own != UNKNOWN && left - own > TOLERANCE);
-        if !alone && !keeps_ttl {
+        let is_last = fields.len() <= 1 || planted(Fault::ReaderFreesAll);
+        let keeps_ttl =
+            is_reader && (writing || own_lease != UNKNOWN && left - own_lease > TOLERANCE);
+        if !is_last && !keeps_ttl {
             leases::record_clients(state, &self.name, 0, now)?;
         }
-        for count in 1..=have.min(MAX_LEASES) {
-            state.remove(&key(&self.name, field, count));
+        for count in 1..=stored.min(MAX_LEASES) {
+            state.remove(&lease_key(&self.name, field, count));
         }
-        if !alone && !reads {
+        if !is_last && !is_reader {
             fields.insert(MODE.to_owned(), READING.to_owned());
         }
         state.change(lock, Value::Hash(fields));
-        if !alone && keeps_ttl {
+        if !is_last && keeps_ttl {
             return Ok(reply);
         }
-        let longest = match alone {
-            true => EXPIRED,
-            false => self.required_ttl(state, left, now)?,
+        let longest = if is_last {
+            EXPIRED
+        } else {
+            self.required_ttl(state, left, now)?
         };
         if longest == EXPIRED {
             state.remove(lock);
             state.remove(&leases::clients_key(&self.name));
         } else if longest != left {
             for key in [lock, &leases::clients_key(&self.name)] {
-                state.cut(key, longest.unsigned_abs(), now.mono_ms);
+                state.set_ttl(key, longest.unsigned_abs(), now.mono_ms);
             }
-        } else if reads {
+        } else if is_reader {
             return Ok(reply);
         }
-        if reads || longest == EXPIRED || !planted(Fault::SilentDowngrade) {
-            state.publish(self.name.rw_channel(), self.word());
+        if is_reader || longest == EXPIRED || !planted(Fault::SilentDowngrade) {
+            state.publish(self.name.rw_channel(), self.payload());
         }
         Ok(reply)
     }
@@ -347,9 +339,9 @@ impl Operation for Release {
 
 /// Renews many write holds, all in one slot.
 pub(crate) fn writers(renewals: Vec<Renewal>) -> renew::Batch {
-    let writer = |one: Renewal| Renewal {
-        hold: write_field(&one.hold),
-        ..one
+    let writer = |renewal: Renewal| Renewal {
+        hold: write_field(&renewal.hold),
+        ..renewal
     };
     renew::Batch(renewals.into_iter().map(writer).collect())
 }
@@ -358,25 +350,25 @@ pub(crate) fn writers(renewals: Vec<Renewal>) -> renew::Batch {
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
     renewals: Vec<Renewal>,
-    /// The first key of each.
+    /// The first lease key of each hold.
     keys: Vec<String>,
 }
 
 impl Batch {
     pub(crate) fn new(renewals: Vec<Renewal>) -> Self {
-        let first = |one: &Renewal| key(&one.name, one.hold.as_str(), 1);
+        let first = |renewal: &Renewal| lease_key(&renewal.name, renewal.hold.as_str(), 1);
         let keys = renewals.iter().map(first).collect();
         Self { renewals, keys }
     }
 }
 
 impl Operation for Batch {
-    const SCRIPT: Script = RENEW;
+    const SCRIPT: Script = scripts::RW_RENEW;
     type Reply = Vec<bool>;
 
     fn keys(&self) -> Vec<&str> {
         let both = self.renewals.iter().zip(&self.keys);
-        both.flat_map(|(one, key)| [one.name.as_str(), key])
+        both.flat_map(|(renewal, key)| [renewal.name.as_str(), key])
             .collect()
     }
 
@@ -389,7 +381,7 @@ impl Operation for Batch {
     }
 
     fn needs_replication(&self, held: &Vec<bool>) -> bool {
-        prolongs(&self.renewals, held)
+        extends_any(&self.renewals, held)
     }
 
     fn reports_loss(&self, held: &Vec<bool>) -> bool {
@@ -413,13 +405,14 @@ impl Operation for Batch {
                 }
                 longest = longest.max(state.pttl(key, now.mono_ms));
             }
-            // Others may have let the lock end before this hold. One without an end stays so.
-            let ends = ttl.is_some() || state.pttl(lock, now.mono_ms) != -1;
-            if let (true, Ok(longest)) = (ends, u64::try_from(longest)) {
+            // Another client may have shortened the lock's TTL. A check does not add a TTL to a
+            // lock.
+            let may_extend = ttl.is_some() || state.pttl(lock, now.mono_ms) != -1;
+            if let (true, Ok(longest)) = (may_extend, u64::try_from(longest)) {
                 state.extend_ttl(lock, longest, now.mono_ms);
             }
             if let (true, Some(ttl)) = (planted(Fault::ReaderCutsOthers), ttl) {
-                state.cut(lock, ttl, now.mono_ms);
+                state.set_ttl(lock, ttl, now.mono_ms);
             }
             Ok(!keys.is_empty())
         };
@@ -427,25 +420,20 @@ impl Operation for Batch {
     }
 }
 
-/// The keys that a read hold has at this moment; none if there is no such hold.
+/// Returns the existing lease keys of a read hold.
 pub(crate) fn read_keys(state: &Keyspace, name: &Name, hold: &HoldId) -> Vec<String> {
     let count = state.count(name.as_str(), hold.as_str()).unwrap_or(0);
-    let keys = (1..=count.min(MAX_LEASES)).map(|count| key(name, hold.as_str(), count));
+    let keys = (1..=count.min(MAX_LEASES)).map(|count| lease_key(name, hold.as_str(), count));
     keys.filter(|key| state.value(key).is_some()).collect()
 }
 
-/// Gives back whatever a hold has, of either side.
+/// Releases a hold, whether it is a read or a write hold.
 pub(crate) fn free(state: &mut Keyspace, name: &Name, hold: &HoldId, now: Now) -> Result<Released> {
     let writer = Release::writer(name.clone(), hold, 0).apply(state, now)?;
     match writer {
         Released::Gone => Release::reader(name.clone(), hold.clone(), 0).apply(state, now),
         _ => Ok(writer),
     }
-}
-
-/// The key by which a read hold lives, for one of its counts.
-pub(super) fn key(name: &Name, field: &str, count: u64) -> String {
-    format!("{}{field}:rwlock_timeout:{count}", name.read_holds())
 }
 
 /// Whether a hash is a read-write lock.
@@ -455,9 +443,169 @@ pub(crate) fn has_mode(fields: &Fields) -> bool {
 }
 
 /// Rejects a hash without a valid mode. An empty one is a free lock.
-pub(super) fn check_mode(lock: &str, fields: &Fields) -> Result<()> {
-    match fields.is_empty() || has_mode(fields) {
-        true => Ok(()),
-        false => Err(Expected::RwLock.at(lock)),
+fn check_mode(lock: &str, fields: &Fields) -> Result<()> {
+    if fields.is_empty() || has_mode(fields) {
+        Ok(())
+    } else {
+        Err(Expected::RwLock.at(lock))
+    }
+}
+
+/// Returns the fields of a read-write lock, or an error if any of them is damaged.
+fn validated_fields(state: &Keyspace, lock: &str) -> Result<Fields> {
+    let fields = state.hash(lock)?;
+    if fields.len() > check::MAX_FIELDS {
+        return Err(check::too_many_fields(lock));
+    }
+    check_mode(lock, &fields)?;
+    for (field, count) in fields.iter().filter(|(field, _)| *field != MODE) {
+        let hold = field.strip_suffix(WRITE_SUFFIX).unwrap_or(field);
+        if !HoldId::is_lock_hold(hold) || check::hold_count(count).is_none() {
+            return Err(Expected::RwLock.at(lock));
+        }
+    }
+    Ok(fields)
+}
+
+/// Force-unlocks the lock, removing all holds, and notifies the waiters.
+#[derive(Clone, Debug)]
+pub(crate) struct ForceUnlock {
+    pub(crate) name: Name,
+}
+
+impl Operation for ForceUnlock {
+    const SCRIPT: Script = scripts::RW_FORCE_UNLOCK;
+    /// Whether the lock was held.
+    type Reply = bool;
+    /// A retry could remove the next holder's lock.
+    const IDEMPOTENT: bool = false;
+
+    fn keys(&self) -> Vec<&str> {
+        vec![self.name.as_str()]
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.name.read_holds())
+            .text(self.name.rw_channel())
+            .publish();
+    }
+
+    fn parse(raw: Raw) -> Result<bool> {
+        mutex::ForceUnlock::parse(raw)
+    }
+
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
+        let lock = self.name.as_str();
+        let fields = validated_fields(state, lock)?;
+        if fields.is_empty() {
+            return Ok(false);
+        }
+        for hold in fields.keys().filter_map(|field| field.parse().ok()) {
+            for key in read_keys(state, &self.name, &hold) {
+                state.remove(&key);
+            }
+        }
+        state.remove(lock);
+        state.remove(&leases::clients_key(&self.name));
+        state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
+        Ok(true)
+    }
+}
+
+/// Inspects a read-write lock.
+#[derive(Clone, Debug)]
+pub(crate) struct Inspect {
+    pub(crate) name: Name,
+}
+
+/// The state of a read-write lock.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Inspected {
+    /// The lock's remaining TTL, if it has one.
+    pub(crate) remaining: Option<Duration>,
+    /// In the order of their fields.
+    pub(crate) holds: Vec<Seen>,
+}
+
+/// One hold of a read-write lock.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Seen {
+    pub(crate) hold: HoldId,
+    pub(crate) writes: bool,
+    pub(crate) count: u64,
+    /// The remaining TTL. For a write hold, that of the lock.
+    pub(crate) remaining: Option<Duration>,
+    /// The hold has no lease key, so `remaining` is only an upper bound.
+    unverified: bool,
+}
+
+impl Inspected {
+    /// Returns a read or write hold, if its lease is known.
+    pub(crate) fn find(&self, hold: &HoldId, writes: bool) -> Option<&Seen> {
+        let this = |seen: &&Seen| seen.hold == *hold && seen.writes == writes;
+        self.holds.iter().find(this).filter(|seen| !seen.unverified)
+    }
+
+    fn read(pttl: i64, mut fields: Vec<(String, String, i64)>) -> Self {
+        fields.sort();
+        // Redisson 2.2 stores a write hold without the suffix.
+        let bare_writer = fields
+            .iter()
+            .any(|(field, value, _)| field == MODE && value == WRITING)
+            && !fields
+                .iter()
+                .any(|(field, ..)| field.ends_with(WRITE_SUFFIX));
+        let seen = |(field, count, lease): (String, String, i64)| {
+            let write = field.strip_suffix(WRITE_SUFFIX);
+            let unverified = write.is_none() && lease == UNKNOWN;
+            let left = if write.is_some() || unverified {
+                pttl
+            } else {
+                lease
+            };
+            (field != MODE && left != EXPIRED).then(|| Seen {
+                hold: HoldId::found(write.unwrap_or(&field)),
+                writes: write.is_some() || bare_writer,
+                unverified,
+                count: count.parse().unwrap_or(u64::MAX),
+                remaining: remaining(left),
+            })
+        };
+        Self {
+            remaining: remaining(pttl),
+            holds: fields.into_iter().filter_map(seen).collect(),
+        }
+    }
+}
+
+impl Operation for Inspect {
+    const SCRIPT: Script = scripts::RW_INSPECT;
+    type Reply = Inspected;
+
+    fn keys(&self) -> Vec<&str> {
+        vec![self.name.as_str()]
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.name.read_holds());
+    }
+
+    fn parse(raw: Raw) -> Result<Inspected> {
+        let items = raw.list()?;
+        let pttl = items.first().ok_or_else(|| unexpected(&Raw::Nil))?.int()?;
+        let field = |field: &[Raw]| Ok((field[0].text()?, field[1].text()?, field[2].int()?));
+        let fields = items[1..].chunks_exact(3).map(field);
+        Ok(Inspected::read(pttl, fields.collect::<Result<_>>()?))
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
+        let lock = self.name.as_str();
+        let fields = validated_fields(state, lock)?;
+        let field = |(field, count): (String, String)| {
+            let lease = leases::observed(state, &self.name, (&field, &count), now);
+            (field, count, lease)
+        };
+        let fields = fields.into_iter().map(field).collect();
+        Ok(Inspected::read(state.pttl(lock, now.mono_ms), fields))
     }
 }

@@ -1,45 +1,18 @@
-//! Semaphores as Redisson keeps them: the number of free permits under the name.
+//! Semaphores in Redisson's format: the number of available permits under the name.
 
 use super::check::{self, overflow};
-use super::count::{IdempotencyKey, LOOK, at, millis, whole};
-use super::join::joined;
+use super::count::{IdempotencyKey, POLL_INTERVAL, result_ttl_ms};
 use super::keyspace::Value;
-use super::mutex::{Acquired, GONE, Released};
-use super::{Args, Keyspace, Operation, Raw, Script};
-use crate::error::{Error, Result};
+use super::number::{parse_integer, stored_integer};
+use super::reply::{Acquired, GONE, Released};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use crate::error::Result;
 use crate::model::{Name, Now};
 
-pub(crate) const ACQUIRE: Script = Script {
-    name: "semaphore_acquire",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::INTEGER,
-        include_str!("lua/semaphore_acquire.lua")
-    ),
-};
-pub(crate) const UNDO: Script = Script {
-    name: "semaphore_undo",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        check::INTEGER,
-        include_str!("lua/semaphore_undo.lua")
-    ),
-};
-pub(crate) const ADD: Script = Script {
-    name: "semaphore_add",
-    text: joined!(
-        check::DAMAGED,
-        check::BLAME,
-        include_str!("lua/semaphore_add.lua")
-    ),
-};
-
-/// What is remembered of an acquire that was undone.
+/// The stored result of an acquire that was undone.
 const UNDONE: &str = "0";
 
-/// Takes permits, all or none.
+/// Acquires all the requested permits, or none.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) name: Name,
@@ -48,7 +21,7 @@ pub(crate) struct Acquire {
 }
 
 impl Operation for Acquire {
-    const SCRIPT: Script = ACQUIRE;
+    const SCRIPT: Script = scripts::SEMAPHORE_ACQUIRE;
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
@@ -56,14 +29,14 @@ impl Operation for Acquire {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(self.permits.into()).number(millis());
+        out.number(self.permits.into()).number(result_ttl_ms());
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
             Raw::Nil => Ok(Acquired::Held(None)),
             Raw::Int(GONE) => Ok(Acquired::Gone),
-            other => whole(&other.text()?).map(|_| Acquired::Busy(Some(LOOK))),
+            other => parse_integer(&other.text()?).map(|_| Acquired::Busy(Some(POLL_INTERVAL))),
         }
     }
 
@@ -73,32 +46,32 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
-        let free = at(state, key)?.unwrap_or(0);
-        match self.once.before(state, acquired_permits)? {
+        let available = stored_integer(state, key)?.unwrap_or(0);
+        match self.once.result(state, acquired_permits)? {
             Some(0) => return Ok(Acquired::Gone),
             Some(_) => return Ok(Acquired::Held(None)),
             None => {}
         }
         let permits = i64::from(self.permits);
-        if free < permits {
-            return Ok(Acquired::Busy(Some(LOOK)));
+        if available < permits {
+            return Ok(Acquired::Busy(Some(POLL_INTERVAL)));
         }
-        state.change(key, Value::Text((free - permits).to_string()));
-        self.once.keep(state, &permits.to_string(), now);
+        state.change(key, Value::Text((available - permits).to_string()));
+        self.once.store_result(state, &permits.to_string(), now);
         Ok(Acquired::Held(None))
     }
 }
 
-/// Gives back what an acquire has taken, or sees to it that it takes nothing.
+/// Rolls back an acquire. If the acquire arrives later, it has no effect.
 #[derive(Clone, Debug)]
 pub(crate) struct Undo {
     pub(crate) name: Name,
-    /// That of the acquire.
+    /// The idempotency key of the acquire.
     pub(crate) once: IdempotencyKey,
 }
 
 impl Operation for Undo {
-    const SCRIPT: Script = UNDO;
+    const SCRIPT: Script = scripts::SEMAPHORE_UNDO;
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
@@ -106,29 +79,27 @@ impl Operation for Undo {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(millis());
+        out.number(result_ttl_ms());
         out.text(self.name.semaphore_channel()).publish();
     }
 
     fn parse(raw: Raw) -> Result<Released> {
-        match raw.int()? {
-            2 => Ok(Released::Freed { published: false }),
-            1 => Ok(Released::Freed { published: true }),
-            GONE => Ok(Released::Gone),
-            other => Err(Error::protocol(format!(
-                "the rollback script returned {other}"
-            ))),
-        }
+        Released::parse(&raw, "rollback")
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
-        let taken = self.once.before(state, acquired_permits)?.unwrap_or(0);
+        let permits = self.once.result(state, acquired_permits)?.unwrap_or(0);
         let key = self.name.as_str();
-        // A semaphore that was deleted meanwhile is not made anew.
-        let free = if taken > 0 { at(state, key)? } else { None };
-        let sum = free.map(|free| free.checked_add(taken).ok_or_else(|| overflow(key)));
+        // Do not recreate a semaphore that was deleted.
+        let available = if permits > 0 {
+            stored_integer(state, key)?
+        } else {
+            None
+        };
+        let sum =
+            available.map(|available| available.checked_add(permits).ok_or_else(|| overflow(key)));
         let sum = sum.transpose()?;
-        self.once.keep(state, UNDONE, now);
+        self.once.store_result(state, UNDONE, now);
         let Some(sum) = sum else {
             return Ok(Released::Gone);
         };
@@ -138,20 +109,20 @@ impl Operation for Undo {
     }
 }
 
-/// Changes how many permits are free, and tells the waiters.
+/// Adds to the available permits and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Add {
     pub(crate) name: Name,
     pub(crate) once: IdempotencyKey,
-    /// Fewer than none take some away, free or not.
+    /// A negative number may make the count negative.
     pub(crate) permits: i64,
-    /// Not where there is no such semaphore.
+    /// Whether to leave a missing semaphore uncreated.
     pub(crate) if_exists: bool,
 }
 
 impl Operation for Add {
-    const SCRIPT: Script = ADD;
-    /// Whether there was a semaphore to add to, or one was made.
+    const SCRIPT: Script = scripts::SEMAPHORE_ADD;
+    /// Whether the permits were added.
     type Reply = bool;
 
     fn keys(&self) -> Vec<&str> {
@@ -160,7 +131,7 @@ impl Operation for Add {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.permits.to_string());
-        out.number(self.if_exists.into()).number(millis());
+        out.number(self.if_exists.into()).number(result_ttl_ms());
         out.text(self.name.semaphore_channel()).publish();
     }
 
@@ -174,17 +145,19 @@ impl Operation for Add {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         let added = |text: &str| matches!(text, "0" | "1").then_some(text == "1");
-        if let Some(before) = self.once.before(state, added)? {
-            return Ok(before);
+        if let Some(stored) = self.once.result(state, added)? {
+            return Ok(stored);
         }
         let key = self.name.as_str();
         if self.if_exists && state.value(key).is_none() {
-            self.once.keep(state, "0", now);
+            self.once.store_result(state, "0", now);
             return Ok(false);
         }
-        let sum = at(state, key)?.unwrap_or(0).checked_add(self.permits);
+        let sum = stored_integer(state, key)?
+            .unwrap_or(0)
+            .checked_add(self.permits);
         let sum = sum.ok_or_else(|| overflow(key))?.to_string();
-        self.once.keep(state, "1", now);
+        self.once.store_result(state, "1", now);
         state.change(key, Value::Text(sum.clone()));
         state.publish(self.name.semaphore_channel(), sum);
         Ok(true)

@@ -1,12 +1,12 @@
-//! Runs raw store operations.
+//! Raw store operations and their replies.
 
 use std::time::Duration;
 
-use super::{Count, PermitCall, RwCall, counts, fair, permits, plain, rw};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Token, Ttl};
-use crate::op::{Operation, SCRIPTS, any, multi, mutex, renew};
+use crate::op::reply::{Acquired, Released};
+use crate::op::{Operation, renew};
 use crate::store::{InFlight, Outcome};
 
 /// A raw store operation, including the arguments that the client normally chooses.
@@ -103,6 +103,112 @@ pub enum Call {
     },
 }
 
+/// A raw operation on a semaphore, latch or counter.
+///
+/// Semaphore and latch updates are deduplicated by request ID.
+#[derive(Clone, Debug)]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "tests construct and match every variant"
+)]
+pub enum Count {
+    /// Acquires permits from a semaphore.
+    Acquire(u32),
+    /// Rolls back the `Acquire` that has the same request ID.
+    Undo,
+    /// Adds permits. If the flag is `true`, does so only if the semaphore exists.
+    Release(i64, bool),
+    /// Creates a semaphore or latch with the given count and optional TTL.
+    Make(i64, Option<Duration>),
+    /// Sets the count of an existing semaphore or latch.
+    Change(i64),
+    /// Deletes a semaphore or latch.
+    Delete,
+    /// Decrements the count of a latch.
+    CountDown,
+    /// Checks whether a latch is open.
+    Look,
+    /// Reads the current value.
+    Read,
+    /// Adds to an integer counter.
+    Add(i64),
+    /// Adds to a float counter.
+    AddFloat(f64),
+    /// Replaces a counter's value if it is within the inclusive bounds. `None` deletes the counter.
+    /// The flag is `true` for a float counter.
+    Replace(Option<String>, [String; 2], bool),
+}
+
+/// A raw operation on a [`PermitSemaphore`](crate::PermitSemaphore).
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the fields are the operation's arguments")]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "tests construct and match every variant"
+)]
+pub enum PermitCall {
+    /// Acquires the permits of `hold` atomically.
+    Acquire {
+        name: String,
+        hold: HoldId,
+        ttl: Duration,
+    },
+    /// Releases the permits of `hold`.
+    Release { name: String, hold: HoldId },
+    /// Renews a batch of holds. Entries without a TTL are only checked.
+    Renew(Vec<(String, HoldId, Option<Duration>)>),
+    /// Reads the permit counts and the state of `hold`.
+    Inspect { name: String, hold: HoldId },
+    /// Sets the total number of permits if it has not been set yet.
+    SetNew { name: String, permits: i64 },
+    /// Sets the total number of permits.
+    SetAll { name: String, permits: i64 },
+    /// Adds to the total number of permits.
+    Add { name: String, permits: i64 },
+    /// Deletes the semaphore.
+    Delete { name: String },
+}
+
+/// A raw operation on a read-write lock.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the fields are the operation's arguments")]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "tests construct and match every variant"
+)]
+pub enum RwCall {
+    /// Acquires a read lock, raising its hold count to `count`. `under` is the caller's write hold,
+    /// if it has one.
+    Read {
+        name: String,
+        hold: HoldId,
+        count: u64,
+        ttl: Duration,
+        under: Option<HoldId>,
+    },
+    /// Acquires the write lock, raising its hold count to `count`.
+    Write {
+        name: String,
+        hold: HoldId,
+        count: u64,
+        ttl: Duration,
+    },
+    /// Lowers the count of a read or write hold to `leave`. A count of 0 releases the hold.
+    Release {
+        name: String,
+        hold: HoldId,
+        leave: u64,
+        writes: bool,
+    },
+    /// Renews a batch of read holds. Entries without a TTL are only checked.
+    Renew(Vec<(String, HoldId, Option<Duration>)>),
+    /// Force-unlocks the lock, removing all readers and the writer.
+    ForceUnlock { name: String },
+    /// Reads the state of the lock. [`Reply::time`] is the sum of the TTLs of the lock and all its
+    /// holds.
+    Inspect { name: String },
+}
+
 /// The reply to a [`Call`], with time-dependent values separated so that the rest can be compared
 /// exactly.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,97 +224,6 @@ pub struct Reply {
     pub error: Option<String>,
 }
 
-/// Runs one raw operation on the client's store.
-///
-/// # Errors
-///
-/// Returns the operation's error. A rejection with [`Error::Protocol`], such as for a key of the
-/// wrong type, is returned as a [`Reply`] instead.
-pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
-    match call.clone() {
-        Call::Acquire {
-            name,
-            hold,
-            count,
-            ttl,
-        } => acquire(client, &name, hold, (count, ttl), false).await,
-        Call::AcquireFenced {
-            name,
-            hold,
-            count,
-            ttl,
-        } => acquire(client, &name, hold, (count, ttl), true).await,
-        Call::AcquireAll { wanted, ttl } => {
-            let named = |(name, hold): (String, _)| Ok((Name::new(&name)?, hold));
-            let wanted = wanted.into_iter().map(named).collect::<Result<_>>()?;
-            let ttl = Ttl::fixed(ttl)?;
-            run(client, &multi::Acquire { wanted, ttl }, acquired).await
-        }
-        Call::Release {
-            name,
-            hold,
-            leave,
-            ttl,
-        } => {
-            let (name, ttl) = (Name::new(&name)?, Ttl::fixed(ttl)?);
-            let op = mutex::Release {
-                name,
-                hold,
-                leave,
-                ttl,
-            };
-            run(client, &op, said).await
-        }
-        Call::Renew(holds) => run(client, &renew::Batch(renewals(holds)?), said).await,
-        Call::ForceUnlock { name } => {
-            let name = Name::new(&name)?;
-            run(client, &mutex::ForceUnlock { name }, said).await
-        }
-        Call::Inspect { name } => {
-            let name = Name::new(&name)?;
-            let read = |seen: &mutex::Inspected| Reply {
-                time: seen.remaining(),
-                ..said(&seen.fields)
-            };
-            run(client, &mutex::Inspect { name }, read).await
-        }
-        Call::AnyInspect { name } => {
-            let name = Name::new(&name)?;
-            run(client, &any::Inspect::at(&name), look).await
-        }
-        Call::Permits(call) => permits::call(client, call).await,
-        Call::Rw(call) => rw::call(client, call).await,
-        Call::FairAcquire { .. }
-        | Call::FairRelease { .. }
-        | Call::FairForceUnlock { .. }
-        | Call::FairAttend { .. } => fair::call(client, call.clone()).await,
-        Call::Count {
-            name,
-            request,
-            count,
-        } => counts::call(client, &name, &request, count).await,
-        plain => plain::call(client, plain).await,
-    }
-}
-
-async fn acquire(
-    client: &Client,
-    name: &str,
-    hold: HoldId,
-    (count, ttl): (u64, Duration),
-    fenced: bool,
-) -> Result<Reply> {
-    let (name, ttl) = (Name::new(name)?, Ttl::fixed(ttl)?);
-    let op = mutex::Acquire {
-        token_key: fenced.then(|| name.token_key()),
-        name,
-        hold,
-        count,
-        ttl,
-    };
-    run(client, &op, acquired).await
-}
-
 pub(super) fn renewals(
     holds: Vec<(String, HoldId, Option<Duration>)>,
 ) -> Result<Vec<renew::Renewal>> {
@@ -220,12 +235,12 @@ pub(super) fn renewals(
     holds.into_iter().map(renewal).collect()
 }
 
-pub(super) fn acquired(reply: &mutex::Acquired) -> Reply {
+pub(super) fn acquired(reply: &Acquired) -> Reply {
     let (text, time, token) = match reply {
-        mutex::Acquired::Held(token) => ("Held", None, *token),
-        mutex::Acquired::Busy(left) => ("Busy", *left, None),
-        mutex::Acquired::Elsewhere(_) => ("Elsewhere", None, None),
-        mutex::Acquired::Gone => ("Gone", None, None),
+        Acquired::Held(token) => ("Held", None, *token),
+        Acquired::Busy(left) => ("Busy", *left, None),
+        Acquired::Elsewhere(_) => ("Elsewhere", None, None),
+        Acquired::Gone => ("Gone", None, None),
     };
     let text = text.to_owned();
     Reply {
@@ -236,20 +251,19 @@ pub(super) fn acquired(reply: &mutex::Acquired) -> Reply {
     }
 }
 
-fn look(seen: &Option<any::Inspected>) -> Reply {
-    let Some(seen) = seen else {
-        return said(seen);
-    };
-    let holds = seen.holds.iter();
-    let named = holds.map(|one| (&one.id, one.count, one.exclusive));
-    let leases = seen.holds.iter().filter_map(|one| one.remaining);
-    Reply {
-        time: leases.chain(seen.remaining).reduce(|one, two| one + two),
-        ..said(&(seen.kind, named.collect::<Vec<_>>(), &seen.number))
+/// Renders the result of a release. The strings are public API, so they do not use `Debug`.
+pub(super) fn released(reply: &Released) -> Reply {
+    match reply {
+        Released::Freed { published } => {
+            debug_reply(&format_args!("Freed {{ announced: {published} }}"))
+        }
+        Released::StillHeld => debug_reply(&format_args!("StillHeld")),
+        Released::Gone => debug_reply(&format_args!("Gone")),
     }
 }
 
-pub(super) fn said(reply: &impl std::fmt::Debug) -> Reply {
+/// Renders a value with `Debug`. Use it only for types whose output cannot change.
+pub(super) fn debug_reply(reply: &impl std::fmt::Debug) -> Reply {
     Reply {
         text: format!("{reply:?}"),
         time: None,
@@ -279,9 +293,4 @@ pub(super) async fn run<O: Operation>(
         }),
         Outcome::NotExecuted(error) | Outcome::Unknown(error) => Err(error),
     }
-}
-
-/// Returns the name and source of every Lua script.
-pub fn scripts() -> impl Iterator<Item = (&'static str, &'static str)> {
-    SCRIPTS.iter().map(|script| (script.name, script.text))
 }

@@ -1,8 +1,6 @@
 //! Raw operations on semaphores, latches and counters.
 
-use std::time::Duration;
-
-use super::call::{Reply, acquired, run, said};
+use super::call::{Count, Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
@@ -10,42 +8,6 @@ use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
 use crate::op::counter::{Add, AddFloat, Replace};
 use crate::op::latch::{CHANGED, Check, CountDown};
 use crate::op::semaphore;
-
-/// A raw operation on a semaphore, latch or counter.
-///
-/// Semaphore and latch updates are deduplicated by request ID.
-#[derive(Clone, Debug)]
-#[expect(
-    clippy::exhaustive_enums,
-    reason = "tests construct and match every variant"
-)]
-pub enum Count {
-    /// Acquires permits from a semaphore.
-    Acquire(u32),
-    /// Rolls back the `Acquire` that has the same request ID.
-    Undo,
-    /// Adds permits. If the flag is `true`, does so only if the semaphore exists.
-    Release(i64, bool),
-    /// Creates a semaphore or latch with the given count and optional TTL.
-    Make(i64, Option<Duration>),
-    /// Sets the count of an existing semaphore or latch.
-    Change(i64),
-    /// Deletes a semaphore or latch.
-    Delete,
-    /// Decrements the count of a latch.
-    CountDown,
-    /// Checks whether a latch is open.
-    Look,
-    /// Reads the current value.
-    Read,
-    /// Adds to an integer counter.
-    Add(i64),
-    /// Adds to a float counter.
-    AddFloat(f64),
-    /// Replaces a counter's value if it is within the inclusive bounds. `None` deletes the counter.
-    /// The flag is `true` for a float counter.
-    Replace(Option<String>, [String; 2], bool),
-}
 
 pub(super) async fn call(
     client: &Client,
@@ -67,7 +29,7 @@ pub(super) async fn call(
             };
             return run(client, &op, acquired).await;
         }
-        Count::Undo => return run(client, &semaphore::Undo { name, once }, said).await,
+        Count::Undo => return run(client, &semaphore::Undo { name, once }, released).await,
         Count::Release(permits, if_exists) => {
             let op = semaphore::Add {
                 name,
@@ -75,9 +37,9 @@ pub(super) async fn call(
                 permits,
                 if_exists,
             };
-            return run(client, &op, said).await;
+            return run(client, &op, debug_reply).await;
         }
-        Count::CountDown => return run(client, &CountDown { name, once }, said).await,
+        Count::CountDown => return run(client, &CountDown { name, once }, debug_reply).await,
         other => return number(client, name, other).await,
     };
     let op = Put {
@@ -87,13 +49,13 @@ pub(super) async fn call(
         once,
         wanted,
     };
-    run(client, &op, said).await
+    run(client, &op, debug_reply).await
 }
 
 async fn number(client: &Client, name: Name, count: Count) -> Result<Reply> {
     match count {
-        Count::Add(number) => run(client, &Add { name, number }, said).await,
-        Count::AddFloat(number) => run(client, &AddFloat { name, number }, said).await,
+        Count::Add(number) => run(client, &Add { name, number }, debug_reply).await,
+        Count::AddFloat(number) => run(client, &AddFloat { name, number }, debug_reply).await,
         Count::Replace(number, [least, greatest], float) => {
             let op = Replace {
                 name,
@@ -102,9 +64,9 @@ async fn number(client: &Client, name: Name, count: Count) -> Result<Reply> {
                 greatest,
                 float,
             };
-            run(client, &op, said).await
+            run(client, &op, debug_reply).await
         }
         Count::Look => run(client, &Check(name), acquired).await,
-        _ => run(client, &Read { name, float: true }, said).await,
+        _ => run(client, &Read { name, float: true }, debug_reply).await,
     }
 }

@@ -1,6 +1,6 @@
 //! Raw operations on fair locks.
 
-use super::call::{Call, Reply, acquired, run, said};
+use super::call::{Call, Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{Name, Ttl};
@@ -41,15 +41,15 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
                 leave,
                 ttl,
             };
-            run(client, &fair::Release { keys, mutex }, said).await
+            run(client, &fair::Release { keys, mutex }, released).await
         }
         Call::FairForceUnlock { name } => {
             let keys = Keys::new(&Name::new(&name)?);
-            run(client, &fair::ForceUnlock { keys }, said).await
+            run(client, &fair::ForceUnlock { keys }, debug_reply).await
         }
         Call::FairAttend { name, holds, place } => {
             let keys = Keys::new(&Name::new(&name)?);
-            run(client, &fair::Heartbeat { keys, holds, place }, said).await
+            run(client, &fair::Heartbeat { keys, holds, place }, debug_reply).await
         }
         _ => Err(Error::config(format!(
             "expected a fair lock operation, got {call:?}"

@@ -29,20 +29,20 @@ pub fn plant(client: &Client, key: &str, text: &str) -> Result<()> {
 /// Returns [`Error::Config`] if the client does not use the in-memory store, or if the command is
 /// unsupported or malformed.
 pub fn write(client: &Client, command: &[&str]) -> Result<()> {
-    let odd = || Error::config(format!("unsupported or malformed command {command:?}"));
+    let malformed = || Error::config(format!("unsupported or malformed command {command:?}"));
     let [verb, key, rest @ ..] = command else {
-        return Err(odd());
+        return Err(malformed());
     };
     let texts = || rest.iter().map(|&text| text.to_owned());
     let pairs = || texts().step_by(2).zip(texts().skip(1).step_by(2));
-    let score = |text: String| text.parse::<i64>().map_err(|_| odd());
+    let score = |text: String| text.parse::<i64>().map_err(|_| malformed());
     memory(client)?.with(|state, now| {
         let value = match *verb {
             "HSET" => Value::Hash(state.hash(key)?.into_iter().chain(pairs()).collect()),
             "RPUSH" => Value::List(state.list(key)?.into_iter().chain(texts()).collect()),
             "ZADD" => {
                 let mut members = state.sorted(key)?;
-                // The ids of permits are bytes on a server, and here their digits.
+                // Permit IDs are binary on a server, and hexadecimal here.
                 let permits = key.ends_with(":timeout");
                 for (end, member) in pairs() {
                     let digits = || member.bytes().map(|byte| format!("{byte:02x}")).collect();
@@ -53,10 +53,10 @@ pub fn write(client: &Client, command: &[&str]) -> Result<()> {
             }
             "PEXPIRE" => {
                 let ttl = rest.first().and_then(|ttl| ttl.parse().ok());
-                state.cut(key, ttl.ok_or_else(odd)?, now.mono_ms);
+                state.set_ttl(key, ttl.ok_or_else(malformed)?, now.mono_ms);
                 return Ok(());
             }
-            _ => return Err(odd()),
+            _ => return Err(malformed()),
         };
         state.change(key, value);
         Ok(())

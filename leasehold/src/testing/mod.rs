@@ -4,6 +4,7 @@
 mod call;
 mod client;
 mod counts;
+mod dispatch;
 mod fair;
 mod memory;
 mod permits;
@@ -11,12 +12,10 @@ mod plain;
 pub mod quorum;
 mod rw;
 
-pub use call::{Call, Reply, call, scripts};
+pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, stats};
-pub use counts::Count;
+pub use dispatch::{call, scripts};
 pub use memory::{
     age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
     records, write,
 };
-pub use permits::PermitCall;
-pub use rw::RwCall;

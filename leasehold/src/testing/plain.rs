@@ -1,6 +1,6 @@
 //! Raw operations on locks in the plain key format.
 
-use super::call::{Call, Reply, acquired, renewals, run, said};
+use super::call::{Call, Reply, acquired, debug_reply, released, renewals, run};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{Name, Ttl};
@@ -25,18 +25,18 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
         }
         Call::PlainRelease { name, hold } => {
             let name = Name::new(&name)?;
-            run(client, &plain::Release { name, hold }, said).await
+            run(client, &plain::Release { name, hold }, released).await
         }
-        Call::PlainRenew(holds) => run(client, &plain::Batch(renewals(holds)?), said).await,
+        Call::PlainRenew(holds) => run(client, &plain::Batch(renewals(holds)?), debug_reply).await,
         Call::PlainForceUnlock { name } => {
             let name = Name::new(&name)?;
-            run(client, &plain::ForceUnlock { name }, said).await
+            run(client, &plain::ForceUnlock { name }, debug_reply).await
         }
         Call::PlainInspect { name } => {
             let name = Name::new(&name)?;
-            let read = |seen: &plain::Inspected| Reply {
-                time: seen.remaining(),
-                ..said(&seen.holder)
+            let read = |state: &plain::Inspected| Reply {
+                time: state.remaining(),
+                ..debug_reply(&state.holder)
             };
             run(client, &plain::Inspect { name }, read).await
         }

@@ -30,8 +30,8 @@ pub fn may_join(need: usize, lasting: usize) -> bool {
 #[must_use]
 pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
     let since = Some(Timestamp::from_origin(since));
-    let origin = ServerEpoch { since, store: None };
-    origin.doubtful(Timestamp::from_origin(now), longest)
+    let epoch = ServerEpoch { since, store: None };
+    epoch.doubtful(Timestamp::from_origin(now), longest)
 }
 
 /// Returns the validity deadline of a lease that was requested at time `asked`.

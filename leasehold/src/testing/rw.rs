@@ -1,52 +1,10 @@
 //! Raw operations on read-write locks.
 
-use std::time::Duration;
-
-use super::call::{Reply, acquired, renewals, run, said};
+use super::call::{Reply, RwCall, acquired, debug_reply, released, renewals, run};
 use crate::client::Client;
 use crate::error::Result;
-use crate::model::{HoldId, Name, Ttl};
-use crate::op::{mutex, rw, rw_whole};
-
-/// A raw operation on a read-write lock.
-#[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the fields are the operation's arguments")]
-#[expect(
-    clippy::exhaustive_enums,
-    reason = "tests construct and match every variant"
-)]
-pub enum RwCall {
-    /// Acquires a read lock, raising its hold count to `count`. `under` is the caller's write hold,
-    /// if it has one.
-    Read {
-        name: String,
-        hold: HoldId,
-        count: u64,
-        ttl: Duration,
-        under: Option<HoldId>,
-    },
-    /// Acquires the write lock, raising its hold count to `count`.
-    Write {
-        name: String,
-        hold: HoldId,
-        count: u64,
-        ttl: Duration,
-    },
-    /// Lowers the count of a read or write hold to `leave`. A count of 0 releases the hold.
-    Release {
-        name: String,
-        hold: HoldId,
-        leave: u64,
-        writes: bool,
-    },
-    /// Renews a batch of read holds. Entries without a TTL are only checked.
-    Renew(Vec<(String, HoldId, Option<Duration>)>),
-    /// Force-unlocks the lock, removing all readers and the writer.
-    ForceUnlock { name: String },
-    /// Reads the state of the lock. [`Reply::time`] is the sum of the TTLs of the lock and all its
-    /// holds.
-    Inspect { name: String },
-}
+use crate::model::{Name, Ttl};
+use crate::op::{mutex, rw};
 
 pub(super) async fn call(client: &Client, call: RwCall) -> Result<Reply> {
     match call {
@@ -84,30 +42,31 @@ pub(super) async fn call(client: &Client, call: RwCall) -> Result<Reply> {
             writes,
         } => {
             let name = Name::new(&name)?;
-            let op = match writes {
-                true => rw::Release::writer(name, &hold, leave),
-                false => rw::Release::reader(name, hold, leave),
+            let op = if writes {
+                rw::Release::writer(name, &hold, leave)
+            } else {
+                rw::Release::reader(name, hold, leave)
             };
-            run(client, &op, said).await
+            run(client, &op, released).await
         }
-        RwCall::Renew(holds) => run(client, &rw::Batch::new(renewals(holds)?), said).await,
+        RwCall::Renew(holds) => run(client, &rw::Batch::new(renewals(holds)?), debug_reply).await,
         RwCall::ForceUnlock { name } => {
             let name = Name::new(&name)?;
-            run(client, &rw_whole::ForceUnlock { name }, said).await
+            run(client, &rw::ForceUnlock { name }, debug_reply).await
         }
         RwCall::Inspect { name } => {
             let name = Name::new(&name)?;
-            run(client, &rw_whole::Inspect { name }, read).await
+            run(client, &rw::Inspect { name }, read).await
         }
     }
 }
 
-fn read(seen: &rw_whole::Inspected) -> Reply {
-    let holds = seen.holds.iter();
-    let named = holds.map(|one| (&one.hold, one.writes, one.count));
-    let leases = seen.holds.iter().filter_map(|one| one.remaining);
+fn read(state: &rw::Inspected) -> Reply {
+    let holds = state.holds.iter();
+    let named = holds.map(|hold| (&hold.hold, hold.writes, hold.count));
+    let leases = state.holds.iter().filter_map(|hold| hold.remaining);
     Reply {
-        time: seen.remaining.map(|left| left + leases.sum()),
-        ..said(&named.collect::<Vec<_>>())
+        time: state.remaining.map(|left| left + leases.sum()),
+        ..debug_reply(&named.collect::<Vec<_>>())
     }
 }

@@ -1,3 +1,6 @@
+-- The expiry time that Redisson gives a permit without a lease. Later times mean the same.
+local NEVER = 922337203685477
+
 -- Parses a permit count: 0 for a missing key, false for an invalid one.
 local function permit_count(text)
     if not text or text == '0' then

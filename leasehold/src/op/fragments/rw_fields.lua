@@ -1,3 +1,7 @@
+local function is_reader_field(field)
+    return field ~= 'mode' and string.sub(field, -6) ~= ':write'
+end
+
 -- Returns the fields and values of a read-write lock, or nil and an error.
 local function rw_fields(lock)
     local size = redis.pcall('hlen', lock)

@@ -25,7 +25,7 @@ end
 -- multi-key command unless it has all of its keys.
 local function locality_error(lock, key)
     local exists = redis.pcall('exists', lock, key)
-    return type(exists) == 'table' and exists
+    return is_error(exists) and exists
 end
 
 -- Returns the next cursor and a list of fields and values, or nil without the permission.
@@ -34,7 +34,7 @@ local function read_page(lock, cursor)
     local small = type(size) == 'number' and size <= PAGE
     local page = small and {'0', redis.pcall('hgetall', lock)}
         or redis.pcall('hscan', lock, cursor, 'count', PAGE)
-    if not page['err'] and not page[2]['err'] then
+    if not is_error(page) and not is_error(page[2]) then
         return page[1], page[2]
     end
 end
@@ -56,7 +56,7 @@ local function stored_lease(lock, prefix, field, value)
     for index = 1, count do
         local key = lease_key(prefix, field, index)
         local ttl = redis.pcall('pttl', key)
-        local failure = type(ttl) == 'table' and ttl or ttl == EXPIRED and locality_error(lock, key)
+        local failure = is_error(ttl) and ttl or ttl == EXPIRED and locality_error(lock, key)
         if failure then
             return UNKNOWN, failure
         end
@@ -88,7 +88,7 @@ local function record_clients(lock, prefix, ttl)
         return
     end
     -- Creating the key while another node has it would make the slot migration fail.
-    if locality_error(lock, key) or type(redis.pcall('hlen', key)) == 'table' then
+    if locality_error(lock, key) or is_error(redis.pcall('hlen', key)) then
         return
     end
     local lock_ttl = redis.call('pttl', lock)
@@ -110,5 +110,5 @@ local function record_clients(lock, prefix, ttl)
             redis.pcall('hset', key, client, explained and '1' or '0')
         end
     end
-    redis.pcall('pexpire', key, string.format('%.0f', math.max(lock_ttl, ttl)))
+    redis.pcall('pexpire', key, format_integer(math.max(lock_ttl, ttl)))
 end

@@ -1,56 +1,55 @@
--- Look at a lock of any kind.
--- Only a node that takes writes may answer, so the first call is a write.
+-- Inspects a lock of any kind.
 -- KEYS[1]  the lock
--- KEYS[2]  the line of those who wait for a fair lock
--- KEYS[3]  the permits of a semaphore that are out, each with the moment of its end
--- ARGV[1]  how many fields, waiters and permits to tell of each
--- reply    a list: TTL in ms (-2 no such key, -1 no TTL);
---          the text there, or nil; how many permits are over, but not taken back yet; how many
---          are out; a list of those that end first, each with what is left of it in ms;
---          what the field `mode` says, or nil; how many fields; a list of fields and values;
---          how many wait; a list of the first; the lock's key, for error messages
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-local text, over, out, permits = false, 0, 0, {}
+-- KEYS[2]  its queue, if it is a fair lock
+-- KEYS[3]  its acquired permits, scored by expiry time, if it is a permit semaphore
+-- ARGV[1]  the maximum number of fields, waiters and permits to list
+-- reply    an array: TTL in ms (-2 no key, -1 no TTL); the string value, or nil; the number of
+--          expired permits still in the set; the number of held permits; those that expire first,
+--          each with its remaining ms; the field `mode`, or nil; the number of fields; fields and
+--          values; the queue length; the first waiters; the lock's key, for error messages
+local lock, queue, permit_set = KEYS[1], KEYS[2], KEYS[3]
+local limit = ARGV[1]
+
+local failure = probe_hash(lock)
+if is_rejection(failure) then
+    return failure
+end
+local value, expired, held, permits = false, 0, 0, {}
 local mode, size, fields = false, 0, {}
-if type(probe) == 'table' then
-    if not string.match(probe['err'], 'WRONGTYPE') then
-        return probe
+if not failure then
+    mode = redis.call('hget', lock, 'mode')
+    size = redis.call('hlen', lock)
+    if size <= tonumber(limit) then
+        fields = redis.call('hgetall', lock)
+    else
+        fields = redis.call('hscan', lock, 0, 'count', limit)[2]
     end
-    -- No longer than a hold or a number can be, whatever there is.
-    text = redis.pcall('getrange', KEYS[1], 0, 1024)
-    if type(text) == 'table' then
-        return text
+else
+    -- A longer string is neither a hold ID nor a number.
+    value = redis.pcall('getrange', lock, 0, 1024)
+    if is_error(value) then
+        return value
     end
-    if redis.call('exists', KEYS[3]) == 1 then
-        local time = redis.call('time')
-        local now = time[1] * 1000 + math.floor(time[2] / 1000)
-        over = redis.pcall('zcount', KEYS[3], '-inf', string.format('%.0f', now))
-        if type(over) == 'table' then
-            return blame(KEYS[3], over)
+    if redis.call('exists', permit_set) == 1 then
+        local now = to_millis(redis.call('time'))
+        expired = redis.pcall('zcount', permit_set, '-inf', format_integer(now))
+        if is_error(expired) then
+            return blame(permit_set, expired)
         end
-        out = redis.call('zcard', KEYS[3]) - over
-        local after = string.format('(%.0f', now)
-        local span = {'withscores', 'limit', 0, ARGV[1]}
-        permits = redis.call('zrangebyscore', KEYS[3], after, '+inf', unpack(span))
+        held = redis.call('zcard', permit_set) - expired
+        permits = redis.call('zrangebyscore', permit_set, string.format('(%.0f', now), '+inf',
+            'withscores', 'limit', 0, limit)
         for i = 2, #permits, 2 do
             permits[i] = math.min(permits[i] - now, 922337203685477)
         end
     end
-else
-    mode = redis.call('hget', KEYS[1], 'mode')
-    size = redis.call('hlen', KEYS[1])
-    if size <= tonumber(ARGV[1]) then
-        fields = redis.call('hgetall', KEYS[1])
-    else
-        fields = redis.call('hscan', KEYS[1], 0, 'count', ARGV[1])[2]
-    end
 end
-local waiting, line = redis.pcall('llen', KEYS[2]), {}
-if type(waiting) == 'table' then
-    return blame(KEYS[2], waiting)
+local waiting, waiters = redis.pcall('llen', queue), {}
+if is_error(waiting) then
+    return blame(queue, waiting)
 end
 if waiting > 0 then
-    line = redis.call('lrange', KEYS[2], 0, ARGV[1] - 1)
+    waiters = redis.call('lrange', queue, 0, limit - 1)
 end
-local left = redis.call('pttl', KEYS[1])
-return {left, text, over, out, permits, mode, size, fields, waiting, line, KEYS[1]}
+local lock_ttl = redis.call('pttl', lock)
+return {lock_ttl, value, expired, held, permits, mode, size, fields, waiting, waiters, lock}

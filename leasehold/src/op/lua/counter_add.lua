@@ -1,13 +1,16 @@
--- Add to a whole number; none counts as 0. One that would be too large is left as it is.
--- KEYS[1]  the number
--- ARGV[1]  what is added
--- reply    a text: the number before | nil: there was none
-local have = redis.pcall('getex', KEYS[1])
-if type(have) == 'table' then
-    return have
+-- Adds to an integer counter. A missing key counts as 0, and an overflow changes nothing.
+-- KEYS[1]  the counter
+-- ARGV[1]  the increment
+-- reply    a string: the previous value | nil: the key was missing
+local counter = KEYS[1]
+local increment = ARGV[1]
+
+local previous = redis.pcall('getex', counter)
+if is_error(previous) then
+    return previous
 end
-local sum = redis.pcall('incrby', KEYS[1], ARGV[1])
-if type(sum) == 'table' then
-    return blame(KEYS[1], sum)
+local sum = redis.pcall('incrby', counter, increment)
+if is_error(sum) then
+    return blame(counter, sum)
 end
-return have
+return previous

@@ -1,38 +1,35 @@
--- Put another number in the place of one that lies between two others, or delete it.
--- KEYS[1]  the number; none counts as 0
--- ARGV[1]  the new number; empty to delete the old one
--- ARGV[2]  the least that is replaced
--- ARGV[3]  the greatest that is replaced
--- ARGV[4]  1: whole numbers | 0: numbers with a fraction
--- reply    a text: the number before | nil: there was none
-local have = redis.pcall('getex', KEYS[1])
-if type(have) == 'table' then
-    return have
-end
-if have and not (ARGV[4] == '1' and is_integer or is_float)(have) then
-    return damaged(KEYS[1], ARGV[4] == '1' and 'integer' or 'float')
-end
-local function at_most(one, two)
-    local a, b = tonumber(one), tonumber(two)
-    if ARGV[4] == '0' or a ~= b then
+-- Replaces or deletes a counter if its value is within an inclusive range.
+-- KEYS[1]  the counter; a missing key counts as 0
+-- ARGV[1]  the new value, or empty to delete the key
+-- ARGV[2]  minimum
+-- ARGV[3]  maximum
+-- ARGV[4]  1: integers | 0: floats
+-- reply    a string: the previous value | nil: the key was missing
+local counter = KEYS[1]
+local value, min, max, integer = ARGV[1], ARGV[2], ARGV[3], ARGV[4] == '1'
+
+local function at_most(left, right)
+    local a, b = tonumber(left), tonumber(right)
+    if not integer or a ~= b then
         return a <= b
     end
-    -- Large whole numbers are equal as numbers before they are equal as texts.
+    -- Different large integers can round to the same double, so compare their digits.
     if a < 0 then
-        return #one > #two or #one == #two and one >= two
+        return #left > #right or #left == #right and left >= right
     end
-    return #one < #two or #one == #two and one <= two
+    return #left < #right or #left == #right and left <= right
 end
-local now = have or '0'
-if at_most(ARGV[2], now) and at_most(now, ARGV[3]) then
-    local done
-    if ARGV[1] == '' then
-        done = redis.pcall('del', KEYS[1])
-    else
-        done = redis.pcall('set', KEYS[1], ARGV[1])
-    end
-    if type(done) == 'table' and done['err'] then
-        return done
+
+local previous = read_number(counter, integer)
+if is_error(previous) then
+    return previous
+end
+local current = previous or '0'
+if at_most(min, current) and at_most(current, max) then
+    local written = value == '' and redis.pcall('del', counter)
+        or redis.pcall('set', counter, value)
+    if is_error(written) then
+        return written
     end
 end
-return have
+return previous

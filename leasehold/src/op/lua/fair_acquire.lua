@@ -1,72 +1,74 @@
--- Reach a hold count on a fair lock, or stand in its queue. May be sent twice.
--- KEYS[1]  to KEYS[4] are those of its queue
--- KEYS[5]  the key of its fencing tokens, if one is asked for
--- ARGV[1]  hold field
--- ARGV[2]  count to reach, as for a mutex
+-- Raises the hold count of a fair lock, or joins its queue. Idempotent.
+-- `acquire_mutex` runs the mutex script with the given KEYS and ARGV.
+-- KEYS[1]  to KEYS[4]: the lock and its queue
+-- KEYS[5]  the fencing token counter, if fenced
+-- ARGV[1]  hold ID
+-- ARGV[2]  target hold count, as for a mutex
 -- ARGV[3]  TTL in ms, as for a mutex
--- ARGV[4]  for how long in ms a place in the queue outlives this sign of life; 0 to take none
--- reply    as for a mutex, or -6: others come first
-local hold = ARGV[1]
-local head, unfinished = first()
-if type(head) == 'table' then
+-- ARGV[4]  waiter TTL in ms, or 0 to not join the queue
+-- reply    as for a mutex, or -6: another waiter is first
+local token_key = KEYS[5]
+local hold, target, ttl, waiter_ttl = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
+local NOT_FIRST = -6
+
+local head, still_pruning = prune_head()
+if is_error(head) then
     return head
 end
-local reply = -6
-local free = redis.pcall('exists', KEYS[1]) == 0
-if not free or not head or head == hold or ARGV[2] ~= '1' then
-    reply = take({KEYS[1], KEYS[5]}, {hold, ARGV[2], ARGV[3]})
-    local held = not reply or type(reply) == 'string'
-    if held and head == hold then
-        -- A right that is missing here must not leave a lock that nobody knows of.
-        local done, failed = pcall(leave_place, hold, 0, nil)
-        if not done then
-            redis.call('hdel', KEYS[1], hold)
-            return type(failed) == 'table' and failed or redis.error_reply(failed)
+local reply = NOT_FIRST
+local is_free = redis.pcall('exists', lock) == 0
+if not is_free or not head or head == hold or target ~= '1' then
+    reply = acquire_mutex({lock, token_key}, {hold, target, ttl})
+    local acquired = not reply or type(reply) == 'string'
+    if acquired and head == hold then
+        -- If the ACL denies dequeuing, the caller gets an error and must not be left holding.
+        local dequeued, failure = pcall(dequeue, hold, 0, nil)
+        if not dequeued then
+            redis.call('hdel', lock, hold)
+            return type(failure) == 'table' and failure or redis.error_reply(failure)
         end
     end
     if type(reply) ~= 'number' or reply < -1 then
         return reply
     end
-end
-if reply == -6 then
-    -- Said only where a write is taken; and after one, a full server takes the others, too.
-    local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-    if type(probe) == 'table' then
-        return probe
+else
+    -- After this write, a server at maxmemory also accepts the writes to the queue.
+    local failure = probe_hash(lock)
+    if failure then
+        return failure
     end
     -- The lock is not busy if every remaining waiter is dead.
-    if unfinished then
+    if still_pruning then
         return redis.error_reply('TRYAGAIN the queue of the fair lock is still being pruned')
     end
 end
-if ARGV[4] == '0' then
+if waiter_ttl == 0 then
     return reply
 end
-local place = tonumber(ARGV[4])
-local ends = now + place
-local sign, score = is_ours(hold), score_in(KEYS[3], hold)
+local expiry = now + waiter_ttl
+local heartbeat, score = heartbeat_of(hold), score_of(hold)
 if score then
-    -- Both go on by as much.
-    score = sign and score - sign + ends or score
-    redis.call('zadd', KEYS[3], string.format('%.0f', score), hold)
+    -- Advance the score with the heartbeat, which keeps the margin.
+    score = heartbeat and score - heartbeat + expiry or score
+    redis.call('zadd', scores_key, format_integer(score), hold)
 else
-    score = ends + beyond_all(place)
-    local stands = false
-    if sign then
-        -- Only the score is gone, or Java's clients took the place away.
-        for _, waiter in ipairs(redis.call('lrange', KEYS[2], 0, scan_limit - 1)) do
-            stands = stands or waiter == hold
+    score = expiry + initial_margin(waiter_ttl)
+    local is_queued = false
+    if heartbeat then
+        -- Either only the score is missing, or a Redisson client has evicted the waiter.
+        for _, waiter in ipairs(redis.call('lrange', queue, 0, MAX_SCAN - 1)) do
+            is_queued = is_queued or waiter == hold
         end
     end
-    local placed = stands or redis.pcall('rpush', KEYS[2], hold)
-    if type(placed) == 'table' then
-        return placed
+    local pushed = is_queued or redis.pcall('rpush', queue, hold)
+    if is_error(pushed) then
+        return pushed
     end
-    local scored = redis.pcall('zadd', KEYS[3], string.format('%.0f', score), hold)
-    if type(scored) == 'table' then
-        redis.call('lrem', KEYS[2], -1, hold)
+    local scored = redis.pcall('zadd', scores_key, format_integer(score), hold)
+    if is_error(scored) then
+        redis.call('lrem', queue, -1, hold)
         return scored
     end
 end
-redis.call('zadd', KEYS[4], string.format('%.0f', ends), hold)
-return redis.call('lindex', KEYS[2], 0) == hold and reply or -6
+redis.call('zadd', heartbeats_key, format_integer(expiry), hold)
+return redis.call('lindex', queue, 0) == hold and reply or NOT_FIRST

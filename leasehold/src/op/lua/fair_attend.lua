@@ -1,117 +1,115 @@
--- Say that waiters for a fair lock live, and put right what is wrong with its queue.
--- May be sent twice.
--- KEYS[1]  to KEYS[4] are those of its queue
--- ARGV[1]  for how long in ms their places outlive this sign of life
--- ARGV[2]  channel of the lock; that of a waiter has its hold field behind
--- ARGV[3]  by which command to announce
--- ARGV     from the fourth on: the hold fields of the waiters, up to 1000
--- reply    a list with, for each waiter, 1: it stands in the queue | 0: it does not
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
-end
-local head = first()
-local free = redis.call('exists', KEYS[1]) == 0
-local numbers, reply = {}, {}
-for i = 4, #ARGV do
-    numbers[ARGV[i]] = i - 3
-    reply[i - 3] = 0
-end
-local waiters = redis.call('lrange', KEYS[2], 0, scan_limit - 1)
-local truncated = #waiters == scan_limit
+-- Refreshes the heartbeats of waiters for a fair lock, and repairs its queue. Idempotent.
+-- KEYS[1]  to KEYS[4]: the lock and its queue
+-- ARGV[1]  waiter TTL in ms
+-- ARGV[2]  the lock's channel
+-- ARGV[3]  PUBLISH or SPUBLISH
+-- ARGV     from the fourth: the hold IDs of up to 1000 waiters
+-- reply    an array with, for each waiter, 1: queued | 0: not queued
+local waiter_ttl, lock_channel, publish_command = tonumber(ARGV[1]), ARGV[2], ARGV[3]
+local holds = {unpack(ARGV, 4)}
 
-local function members(key)
+local failure = probe_hash(lock)
+if failure then
+    return failure
+end
+local head = prune_head()
+local is_free = redis.call('exists', lock) == 0
+local positions, reply = {}, {}
+for i, hold in ipairs(holds) do
+    positions[hold], reply[i] = i, 0
+end
+local waiters = redis.call('lrange', queue, 0, MAX_SCAN - 1)
+local truncated = #waiters == MAX_SCAN
+
+local function read_scores(key)
     local all = {}
-    if redis.call('zcard', key) > scan_limit then
+    if redis.call('zcard', key) > MAX_SCAN then
         for _, waiter in ipairs(waiters) do
             all[waiter] = score_in(key, waiter)
         end
         return all
     end
-    local found = redis.call('zrangebyscore', key, '-inf', '+inf', 'withscores')
-    for i = 1, #found, 2 do
-        all[found[i]] = deadline(found[i + 1])
+    local members = redis.call('zrangebyscore', key, '-inf', '+inf', 'withscores')
+    for i = 1, #members, 2 do
+        all[members[i]] = deadline(members[i + 1])
     end
     return all
 end
 
--- Most are alike.
-local texts = {}
-local function text(number)
-    texts[number] = texts[number] or string.format('%.0f', number)
-    return texts[number]
+-- Most waiters get the same scores, so each is formatted once.
+local formatted = {}
+local function format_score(score)
+    formatted[score] = formatted[score] or format_integer(score)
+    return formatted[score]
 end
 
--- Where only ours wait, nobody has to be looked at but the first.
-local scored = redis.call('zcard', KEYS[3])
-local mixed = not truncated and scored ~= #waiters or living() ~= scored
-local scores, signs = {}, {}
+-- If all waiters are live Leasehold waiters, only the head's heartbeat is needed.
+local scored = redis.call('zcard', scores_key)
+local mixed = not truncated and scored ~= #waiters or live_heartbeats() ~= scored
+local scores, heartbeats = {}, {}
 if mixed then
-    scores, signs = members(KEYS[3]), members(KEYS[4])
-elseif free and head then
-    signs[head] = score_in(KEYS[4], head)
+    scores, heartbeats = read_scores(scores_key), read_scores(heartbeats_key)
+elseif is_free and head then
+    heartbeats[head] = heartbeat_of(head)
 end
 
-local place = tonumber(ARGV[1])
-local alive, changed, slots = {}, {}, {}
+local new_heartbeats, new_scores, slots = {}, {}, {}
 -- Keeps one update per waiter, however often the queue lists it.
-local function refresh(waiter, ends, score)
-    local slot = slots[waiter] or #alive
-    slots[waiter], reply[numbers[waiter]] = slot, 1
-    alive[slot + 1], alive[slot + 2] = text(ends), waiter
-    changed[slot + 1], changed[slot + 2] = text(score), waiter
+local function refresh(waiter, expiry, score)
+    local slot = slots[waiter] or #new_heartbeats
+    slots[waiter], reply[positions[waiter]] = slot, 1
+    new_heartbeats[slot + 1], new_heartbeats[slot + 2] = format_score(expiry), waiter
+    new_scores[slot + 1], new_scores[slot + 2] = format_score(score), waiter
 end
 
--- By how much a score is to be later than the sign of life, so that it outlasts what those of other
--- libraries before it take off when they go.
-local due = room(place)
--- The score of the waiter in front, and whether that is of another library.
-local front, follows = math.max(lease_ends(), now + place + due), false
--- What those of other libraries right behind one of ours get or lose.
-local more = 0
+-- The margin must cover what the Redisson waiters ahead subtract from all scores when they leave.
+local margin = skew_margin(waiter_ttl)
+local previous_score, follows_foreign = math.max(lease_end(), now + waiter_ttl + margin), false
+-- Applies to the Redisson waiters directly behind a waiter whose margin has changed.
+local shift = 0
 for _, waiter in ipairs(waiters) do
-    local number, score, sign = numbers[waiter], scores[waiter], signs[waiter]
-    if number then
-        -- Whose turn it is has to come by itself.
-        local ends = free and waiter == head and sign or now + place
-        more = score and sign and math.min(due - score + sign, allowance) or 0
-        refresh(waiter, ends, ends + due)
-        front, follows = score, false
-    elseif not mixed or sign then
-        more, front, follows = 0, score, false
+    local score, heartbeat = scores[waiter], heartbeats[waiter]
+    if positions[waiter] then
+        -- The head of a free lock is not refreshed, so it expires unless it acquires.
+        local expiry = is_free and waiter == head and heartbeat or now + waiter_ttl
+        shift = score and heartbeat and math.min(margin - score + heartbeat, REDISSON_WAIT) or 0
+        refresh(waiter, expiry, expiry + margin)
+        previous_score, follows_foreign = score, false
+    elseif not mixed or heartbeat then
+        shift, previous_score, follows_foreign = 0, score, false
     else
-        local adds = score and front and score - front or allowance
-        if not follows then
-            -- It may have stood there for long, and have added more than is seen.
-            adds = adds > 1.1 * allowance and adds + allowance or allowance
+        local wait = score and previous_score and score - previous_score or REDISSON_WAIT
+        if not follows_foreign then
+            -- The previous score has advanced since this waiter joined, which hides part of it.
+            wait = wait > 1.1 * REDISSON_WAIT and wait + REDISSON_WAIT or REDISSON_WAIT
         end
-        due = due + math.max(adds, 0)
-        if score and more ~= 0 then
-            redis.call('zadd', KEYS[3], string.format('%.0f', score + more), waiter)
+        margin = margin + math.max(wait, 0)
+        if score and shift ~= 0 then
+            redis.call('zadd', scores_key, format_integer(score + shift), waiter)
         end
-        front, follows = score, score
+        previous_score, follows_foreign = score, score
     end
 end
 if truncated then
     -- A waiter beyond the scan limit counts as queued while it has both of its scores.
-    for i = 4, #ARGV do
-        local sign = reply[i - 3] == 0 and is_ours(ARGV[i])
-        local score = sign and score_in(KEYS[3], ARGV[i])
+    for i, hold in ipairs(holds) do
+        local heartbeat = reply[i] == 0 and heartbeat_of(hold)
+        local score = heartbeat and score_of(hold)
         if score then
-            refresh(ARGV[i], now + place, now + place + math.max(score - sign, due))
+            refresh(hold, now + waiter_ttl, now + waiter_ttl + math.max(score - heartbeat, margin))
         end
     end
 end
-if #alive > 0 then
-    redis.call('zadd', KEYS[3], unpack(changed))
-    redis.call('zadd', KEYS[4], unpack(alive))
+if #new_heartbeats > 0 then
+    redis.call('zadd', scores_key, unpack(new_scores))
+    redis.call('zadd', heartbeats_key, unpack(new_heartbeats))
 end
-for i = 4, #ARGV do
-    if reply[i - 3] == 0 then
-        forget(ARGV[i])
+for i, hold in ipairs(holds) do
+    if reply[i] == 0 then
+        remove_scores(hold)
     end
 end
-if free and head then
-    redis.pcall(ARGV[3], string.format('%s:%s', ARGV[2], head), '0')
+if is_free and head then
+    redis.pcall(publish_command, channel_of(lock_channel, head), '0')
 end
 return reply

@@ -1,12 +1,14 @@
--- Break a fair lock, whoever holds it, and tell the first in its queue. Refuses what is no mutex.
--- KEYS[1]  to KEYS[4] are those of its queue
--- ARGV[1]  channel of the lock; that of a waiter has its hold field behind
+-- Force-unlocks a fair lock and notifies the first waiter. Rejects a key that is not a mutex.
+-- `force_unlock_mutex` runs the mutex script with the given KEYS and ARGV.
+-- KEYS[1]  to KEYS[4]: the lock and its queue
+-- ARGV[1]  the lock's channel
 -- ARGV[2]  PUBLISH or SPUBLISH
 -- reply    as for a mutex
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+local lock_channel, publish_command = ARGV[1], ARGV[2]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
 end
-local head = first()
-local channel = head and string.format('%s:%s', ARGV[1], head) or ARGV[1]
-return unlock(KEYS, {channel, ARGV[2]})
+local head = prune_head()
+return force_unlock_mutex({lock}, {channel_of(lock_channel, head), publish_command})

@@ -1,26 +1,28 @@
--- The queue of a fair lock: what each of its scripts begins with.
+-- The queue of a fair lock, shared by all of its scripts.
+-- A waiter's margin is its timeout score minus the expiry of its heartbeat.
 -- KEYS[1]  the lock
--- KEYS[2]  the hold fields of all who wait, first come first
--- KEYS[3]  until when Java's clients count each of them as waiting, in ms since 1970
--- KEYS[4]  until when each of them that is ours is known to live; no others are in it
--- reply    an error, if one of them is of another type or a right is missing
-local found = {
+-- KEYS[2]  the hold IDs of the waiters, in order of arrival
+-- KEYS[3]  their timeout scores: the Unix time in ms at which Redisson evicts them
+-- KEYS[4]  the expiry times of their heartbeats; only Leasehold's waiters have one
+-- reply    an error, if one of these keys has the wrong type or the ACL denies a command
+local lock, queue, scores_key, heartbeats_key = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+-- The wait time that a Redisson waiter adds to its predecessor's score by default, in ms.
+local REDISSON_WAIT = 300000
+-- The most queue entries that one loop visits.
+local MAX_SCAN = 5000
+
+local initial = {
     redis.pcall('time'),
-    redis.pcall('lindex', KEYS[2], 0),
-    redis.pcall('zcard', KEYS[3]),
-    redis.pcall('zcard', KEYS[4]),
+    redis.pcall('lindex', queue, 0),
+    redis.pcall('zcard', scores_key),
+    redis.pcall('zcard', heartbeats_key),
 }
-for index, answer in ipairs(found) do
-    if type(answer) == 'table' and answer['err'] then
-        return blame(KEYS[index], answer)
+for index, reply in ipairs(initial) do
+    if is_error(reply) then
+        return blame(KEYS[index], reply)
     end
 end
-local now = tonumber(found[1][1]) * 1000 + math.floor(tonumber(found[1][2]) / 1000)
--- What a Java client adds, unless it was told how long to wait.
-local allowance = 300000
-
--- The most queue entries that one loop visits.
-local scan_limit = 5000
+local now, had_scores = to_millis(initial[1]), initial[3] + initial[4] > 0
 
 -- A score that no client can have written counts as expired. This also keeps all sums finite.
 local function deadline(score)
@@ -32,121 +34,131 @@ local function score_in(key, waiter)
     return deadline(redis.call('zscore', key, waiter))
 end
 
-local function is_ours(waiter)
-    return score_in(KEYS[4], waiter)
+local function score_of(waiter)
+    return score_in(scores_key, waiter)
 end
 
-local function forget(waiter)
-    redis.call('zrem', KEYS[3], waiter)
-    redis.call('zrem', KEYS[4], waiter)
+-- Returns the expiry time of a heartbeat, or nil for another library's waiter.
+local function heartbeat_of(waiter)
+    return score_in(heartbeats_key, waiter)
 end
 
-local function lives(waiter)
-    local ends = is_ours(waiter) or score_in(KEYS[3], waiter)
-    return ends and ends > now
+local function remove_scores(waiter)
+    redis.call('zrem', scores_key, waiter)
+    redis.call('zrem', heartbeats_key, waiter)
 end
 
--- The first who lives. Whoever was in front of it is taken away.
+local function is_alive(waiter)
+    local expiry = heartbeat_of(waiter) or score_of(waiter)
+    return expiry and expiry > now
+end
+
+-- Returns the channel of a waiter, or the lock's channel if there is no waiter.
+local function channel_of(lock_channel, waiter)
+    return waiter and string.format('%s:%s', lock_channel, waiter) or lock_channel
+end
+
+-- Evicts expired waiters from the head of the queue and returns the first live one, or an error.
 -- If pruning stops at the scan limit, it returns the next entry, dead or alive, and true.
-local function first()
-    local head = redis.call('lindex', KEYS[2], 0)
-    if head and lives(head) or not head and found[3] + found[4] == 0 then
+local function prune_head()
+    local head = redis.call('lindex', queue, 0)
+    if head and is_alive(head) or not head and not had_scores then
         return head
     end
-    local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-    if type(probe) == 'table' and not string.match(probe['err'], 'WRONGTYPE') then
-        return probe
+    local failure = probe_hash(lock)
+    if is_rejection(failure) then
+        return failure
     end
     local waiters, dead
     local pruned = 0
     repeat
-        -- A hundred at once: thousands may have died with their client.
-        waiters, dead = redis.call('lrange', KEYS[2], 0, 99), 0
-        while waiters[dead + 1] and not lives(waiters[dead + 1]) do
+        -- Evict in batches, because a crashed client may leave thousands of waiters.
+        waiters, dead = redis.call('lrange', queue, 0, 99), 0
+        while waiters[dead + 1] and not is_alive(waiters[dead + 1]) do
             dead = dead + 1
         end
         if dead > 0 then
-            redis.call('ltrim', KEYS[2], dead, -1)
-            redis.call('zrem', KEYS[3], unpack(waiters, 1, dead))
-            redis.call('zrem', KEYS[4], unpack(waiters, 1, dead))
+            redis.call('ltrim', queue, dead, -1)
+            redis.call('zrem', scores_key, unpack(waiters, 1, dead))
+            redis.call('zrem', heartbeats_key, unpack(waiters, 1, dead))
         end
         head, pruned = waiters[dead + 1], pruned + dead
-    until head or #waiters < 100 or pruned >= scan_limit
-    head = head or redis.call('lindex', KEYS[2], 0)
+    until head or #waiters < 100 or pruned >= MAX_SCAN
+    head = head or redis.call('lindex', queue, 0)
     if not head then
-        -- Scores of nobody.
-        redis.call('del', KEYS[3], KEYS[4])
+        -- Any remaining scores are orphans.
+        redis.call('del', scores_key, heartbeats_key)
     end
-    return head, pruned >= scan_limit
+    return head, pruned >= MAX_SCAN
 end
 
--- How many of ours live. Java's clients take away the dead, but not their signs of life.
-local function living()
-    return redis.call('zcount', KEYS[4], string.format('(%.0f', now), '(1e30')
+-- Counts unexpired heartbeats. Redisson evicts dead waiters but leaves their heartbeats behind.
+local function live_heartbeats()
+    return redis.call('zcount', heartbeats_key, string.format('(%.0f', now), '(1e30')
 end
 
--- When the lock's lease ends, or now.
-local function lease_ends()
-    return now + math.max(redis.call('pttl', KEYS[1]), 0)
+-- Returns the time at which the lock expires, or the current time if it has no TTL.
+local function lease_end()
+    return now + math.max(redis.call('pttl', lock), 0)
 end
 
--- Java's clocks may be fast by so much before its clients throw out who is known to live.
-local function room(place)
-    return math.min(5 * place, allowance)
+-- Returns how far ahead a Redisson client's clock may be before it evicts a live waiter.
+local function skew_margin(waiter_ttl)
+    return math.min(5 * waiter_ttl, REDISSON_WAIT)
 end
 
--- By how much the score of one of ours is later than its sign of life. Whoever of another library
--- stands right behind has added to that.
-local function beyond(waiter)
-    local sign, score = is_ours(waiter), score_in(KEYS[3], waiter)
-    return sign and score and score - sign or 0
+-- Returns a waiter's margin. The score of a Redisson waiter directly behind it includes that.
+local function margin_of(waiter)
+    local heartbeat, score = heartbeat_of(waiter), score_of(waiter)
+    return heartbeat and score and score - heartbeat or 0
 end
 
--- What that is for who comes last, until its next sign of life.
-local function beyond_all(place)
-    local others = redis.call('zcard', KEYS[3]) - living()
-    local most = room(place) + math.max(others, 0) * allowance
-    local last = redis.call('lindex', KEYS[2], -1)
-    local score = last and score_in(KEYS[3], last)
+-- Estimates the margin of a waiter that joins the queue. Its next heartbeat corrects it.
+local function initial_margin(waiter_ttl)
+    local foreign = redis.call('zcard', scores_key) - live_heartbeats()
+    local min = skew_margin(waiter_ttl)
+    local max = min + math.max(foreign, 0) * REDISSON_WAIT
+    local last = redis.call('lindex', queue, -1)
+    local score = last and score_of(last)
     if not score then
-        return most
+        return max
     end
-    if is_ours(last) then
-        return math.min(math.max(beyond(last), room(place)), most)
+    if heartbeat_of(last) then
+        return math.min(math.max(margin_of(last), min), max)
     end
-    return math.min(math.max(score - now - place, room(place)) + allowance, most)
+    return math.min(math.max(score - now - waiter_ttl, min) + REDISSON_WAIT, max)
 end
 
--- Takes one of ours away, from between `before` and the place `at`. Those of other libraries right
--- behind it have then as much in their scores as if they had come behind `before`.
-local function leave_place(hold, at, before)
-    local waiter = redis.call('lindex', KEYS[2], at + 1)
-    local others = waiter and waiter ~= hold and not is_ours(waiter)
-    local next_score = others and score_in(KEYS[3], waiter)
-    local score = next_score and score_in(KEYS[3], hold)
-    local less = score and beyond(hold) or 0
-    redis.call('lrem', KEYS[2], 1, hold)
-    forget(hold)
+-- Removes the waiter `hold` at `index`. The Redisson waiters directly behind it get the scores
+-- that they would have had if they had joined behind `predecessor`.
+local function dequeue(hold, index, predecessor)
+    local waiter = redis.call('lindex', queue, index + 1)
+    local is_foreign = waiter and waiter ~= hold and not heartbeat_of(waiter)
+    local next_score = is_foreign and score_of(waiter)
+    local score = next_score and score_of(hold)
+    local excess = score and margin_of(hold) or 0
+    redis.call('lrem', queue, 1, hold)
+    remove_scores(hold)
     if not score then
         return
-    elseif not before then
-        less = math.max(less - lease_ends() + now, 0)
-    elseif is_ours(before) then
-        less = less - beyond(before)
+    elseif not predecessor then
+        excess = math.max(excess - lease_end() + now, 0)
+    elseif heartbeat_of(predecessor) then
+        excess = excess - margin_of(predecessor)
     else
-        less = score - (score_in(KEYS[3], before) or score)
-        if less > 0 then
-            -- Only the next knows how much it has added; most add this.
-            less = math.max(math.min(less, next_score - allowance - score + less), 0)
+        excess = score - (score_of(predecessor) or score)
+        if excess > 0 then
+            -- The next waiter's wait time is unknown, so assume the default.
+            excess = math.max(math.min(excess, next_score - REDISSON_WAIT - score + excess), 0)
         end
     end
-    local place = at
-    while less ~= 0 and place < scan_limit and waiter and not is_ours(waiter) do
-        next_score = score_in(KEYS[3], waiter)
+    local position = index
+    while excess ~= 0 and position < MAX_SCAN and waiter and not heartbeat_of(waiter) do
+        next_score = score_of(waiter)
         if next_score then
-            redis.call('zadd', KEYS[3], string.format('%.0f', next_score - less), waiter)
+            redis.call('zadd', scores_key, format_integer(next_score - excess), waiter)
         end
-        place = place + 1
-        waiter = redis.call('lindex', KEYS[2], place)
+        position = position + 1
+        waiter = redis.call('lindex', queue, position)
     end
 end

@@ -1,47 +1,49 @@
--- Leave a hold count on a fair lock, or a place in its queue, and tell who is first there now.
--- May be sent twice.
--- KEYS[1]  to KEYS[4] are those of its queue
--- ARGV[1]  hold field
--- ARGV[2]  count to leave, as for a mutex; 0 gives up a place as well
+-- Lowers the hold count of a fair lock or leaves its queue, and notifies the first waiter.
+-- Idempotent.
+-- `release_mutex` runs the mutex script with the given KEYS and ARGV.
+-- KEYS[1]  to KEYS[4]: the lock and its queue
+-- ARGV[1]  hold ID
+-- ARGV[2]  target hold count, as for a mutex; 0 also leaves the queue
 -- ARGV[3]  TTL in ms, as for a mutex
--- ARGV[4]  channel of the lock; that of a waiter has its hold field behind
+-- ARGV[4]  the lock's channel
 -- ARGV[5]  PUBLISH or SPUBLISH
 -- reply    as for a mutex
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+local hold, target, ttl, lock_channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
 end
-local hold = ARGV[1]
-if ARGV[2] ~= '0' then
-    return leave(KEYS, ARGV)
+if target ~= '0' then
+    return release_mutex({lock}, {hold, target, ttl})
 end
-if is_ours(hold) or score_in(KEYS[3], hold) then
-    -- In pieces: who gives up has often waited for long, and stands in front.
-    local at, before, stands = 0, nil, false
+if heartbeat_of(hold) or score_of(hold) then
+    -- Search in pages from the head, because a waiter that times out has usually waited longest.
+    local index, predecessor, is_queued = 0, nil, false
     repeat
-        local piece = redis.call('lrange', KEYS[2], at, at + 99)
-        for _, waiter in ipairs(piece) do
-            stands = waiter == hold
-            if stands then
+        local page = redis.call('lrange', queue, index, index + 99)
+        for _, waiter in ipairs(page) do
+            is_queued = waiter == hold
+            if is_queued then
                 break
             end
-            at, before = at + 1, waiter
+            index, predecessor = index + 1, waiter
         end
-    until stands or #piece < 100 or at >= scan_limit
-    if stands then
-        leave_place(hold, at, before)
+    until is_queued or #page < 100 or index >= MAX_SCAN
+    if is_queued then
+        dequeue(hold, index, predecessor)
     else
-        if at >= scan_limit then
-            redis.call('lrem', KEYS[2], -1, hold)
+        if index >= MAX_SCAN then
+            redis.call('lrem', queue, -1, hold)
         end
-        forget(hold)
+        remove_scores(hold)
     end
 end
-local head = first()
-local channel = head and string.format('%s:%s', ARGV[4], head) or ARGV[4]
-local reply = leave(KEYS, {hold, ARGV[2], ARGV[3], channel, ARGV[5]})
-if reply == -3 and head and redis.call('exists', KEYS[1]) == 0 then
-    -- Whose turn it is may not know: the one who left may have been told.
-    redis.pcall(ARGV[5], channel, '0')
+local head = prune_head()
+local channel = channel_of(lock_channel, head)
+local reply = release_mutex({lock}, {hold, target, ttl, channel, publish_command})
+if reply == -3 and head and redis.call('exists', lock) == 0 then
+    -- The last notification may have gone to the waiter that just left, so pass it on.
+    redis.pcall(publish_command, channel, '0')
 end
 return reply

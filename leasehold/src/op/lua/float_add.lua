@@ -1,27 +1,30 @@
--- Add to a number with a fraction; none counts as 0.
--- It is written without an exponent, in as many digits as it needs, since others read it, too.
--- KEYS[1]  the number
--- ARGV[1]  what is added
--- reply    a text: the number before | nil: there was none
-local have = redis.pcall('getex', KEYS[1])
-if type(have) == 'table' then
-    return have
+-- Adds to a float counter. A missing key counts as 0.
+-- Other libraries read the value, so it is written without an exponent, in the fewest digits.
+-- KEYS[1]  the counter
+-- ARGV[1]  the increment
+-- reply    a string: the previous value | nil: the key was missing
+local counter = KEYS[1]
+local increment = tonumber(ARGV[1])
+
+local previous = redis.pcall('getex', counter)
+if is_error(previous) then
+    return previous
 end
-local number = have or '0'
-if not is_float(number) then
-    return damaged(KEYS[1], 'float')
+local current = previous or '0'
+if not is_float(current) then
+    return damaged(counter, 'float')
 end
-local sum = tonumber(number) + tonumber(ARGV[1])
+local sum = tonumber(current) + increment
 if sum ~= sum or sum == math.huge or sum == -math.huge then
-    return damaged(KEYS[1], 'range')
+    return damaged(counter, 'range')
 end
-local digits, text = 0, nil
+local digits, value = 0, nil
 repeat
     digits = digits + 1
-    text = string.format(string.format('%%.%df', digits), sum)
-until tonumber(text) == sum or digits == 99
-local set = redis.pcall('set', KEYS[1], text, 'KEEPTTL')
-if set['err'] then
-    return set
+    value = string.format(string.format('%%.%df', digits), sum)
+until tonumber(value) == sum or digits == 99
+local written = redis.pcall('set', counter, value, 'KEEPTTL')
+if is_error(written) then
+    return written
 end
-return have
+return previous

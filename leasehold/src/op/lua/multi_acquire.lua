@@ -1,56 +1,56 @@
--- Take several mutexes, or none of them. May be sent twice.
--- KEYS     the locks; KEYS[1] is the one that is waited for
--- ARGV     for each lock the hold field that it gets; behind those the TTL in ms: a longer one that
---          a lock has already is kept
--- reply    nil: all are held | -3: of these holds some are there, others not
---          | else a list: the number of the first that is busy, from 0, and its TTL in ms,
---          -1 without one
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' and not string.match(probe['err'], 'WRONGTYPE') then
-    return probe
+-- Acquires several mutexes, or none of them. Idempotent.
+-- KEYS     the locks; the caller waits for KEYS[1]
+-- ARGV     one hold ID per lock, then the TTL in ms; a longer TTL is kept
+-- reply    nil: acquired | -3: the caller holds only some of the locks
+--          | an array: the zero-based index of the first busy lock, and its TTL in ms or -1
+local locks, first_lock = KEYS, KEYS[1]
+local holds, ttl = ARGV, ARGV[#KEYS + 1]
+
+local failure = probe_hash(first_lock)
+if is_rejection(failure) then
+    return failure
 end
--- Asked before anything is written: without this right, locks without an end would be left.
-local left = redis.pcall('pttl', KEYS[1])
-if type(left) == 'table' then
-    return left
+-- Fail before the first write if the ACL denies PTTL. Otherwise a lock would be left without a TTL.
+local first_ttl = redis.pcall('pttl', first_lock)
+if is_error(first_ttl) then
+    return first_ttl
 end
-local mine, busy = 0, nil
-for i, key in ipairs(KEYS) do
-    local have = redis.pcall('hget', key, ARGV[i])
-    if type(have) == 'table' then
-        return blame(key, have)
-    elseif not hold_count(have) then
-        return damaged(key, 'count')
-    elseif have then
-        mine = mine + 1
-    elseif not busy and redis.call('exists', key) == 1 then
+local held, busy = 0, nil
+for i, lock in ipairs(locks) do
+    local stored = redis.pcall('hget', lock, holds[i])
+    if is_error(stored) then
+        return blame(lock, stored)
+    elseif not hold_count(stored) then
+        return damaged(lock, 'count')
+    elseif stored then
+        held = held + 1
+    elseif not busy and redis.call('exists', lock) == 1 then
         busy = i
     end
 end
-if mine > 0 and mine < #KEYS then
+if held > 0 and held < #locks then
     return -3
 end
 if busy then
-    local key = KEYS[busy]
-    -- No release would ever end the wait for a hash of data.
-    local found = redis.call('hlen', key) == 1 and redis.call('hgetall', key) or {}
-    if not is_hold(found[1], found[2]) then
-        return damaged(key, 'mutex')
+    local lock = locks[busy]
+    -- No client will ever release a hash of application data, so the caller must not wait for it.
+    local fields = redis.call('hlen', lock) == 1 and redis.call('hgetall', lock) or {}
+    if not is_hold(fields[1], fields[2]) then
+        return damaged(lock, 'mutex')
     end
-    return {busy - 1, redis.call('pttl', key)}
+    return {busy - 1, redis.call('pttl', lock)}
 end
-local ttl = ARGV[#KEYS + 1]
-for i, key in ipairs(KEYS) do
-    -- Who may do this to the first may do it to all, and so it is with a server that is full.
-    local set = redis.pcall('hset', key, ARGV[i], '1')
-    if type(set) == 'table' then
-        return set
+for i, lock in ipairs(locks) do
+    -- If the ACL and maxmemory allow these writes for the first lock, they allow them for all.
+    local written = redis.pcall('hset', lock, holds[i], '1')
+    if is_error(written) then
+        return written
     end
-    if redis.call('pttl', key) < tonumber(ttl) then
-        local timed = redis.pcall('pexpire', key, ttl)
-        if type(timed) == 'table' then
-            redis.call('hdel', key, ARGV[i])
-            return timed
+    if redis.call('pttl', lock) < tonumber(ttl) then
+        local extended = redis.pcall('pexpire', lock, ttl)
+        if is_error(extended) then
+            redis.call('hdel', lock, holds[i])
+            return extended
         end
     end
 end

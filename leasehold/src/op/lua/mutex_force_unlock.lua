@@ -1,22 +1,22 @@
--- Break a mutex, whoever holds it, and announce that. Refuses a key that is no mutex.
+-- Force-unlocks a mutex and notifies the waiters. Rejects a key that is not a mutex.
 -- KEYS[1]  the lock
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH
--- reply    2: broken, but the announcement was refused | 1: broken | 0: it was free
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+-- reply    1: unlocked | 2: unlocked, but the ACL denied the publish | 0: the lock was free
+local lock = KEYS[1]
+local channel, publish_command = ARGV[1], ARGV[2]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
 end
-local fields = redis.call('hlen', KEYS[1])
-if fields == 0 then
+local size = redis.call('hlen', lock)
+if size == 0 then
     return 0
 end
-local found = fields == 1 and redis.call('hgetall', KEYS[1]) or {}
-if not is_hold(found[1], found[2]) then
-    return damaged(KEYS[1], 'mutex')
+local fields = size == 1 and redis.call('hgetall', lock) or {}
+if not is_hold(fields[1], fields[2]) then
+    return damaged(lock, 'mutex')
 end
-redis.call('del', KEYS[1])
-if type(redis.pcall(ARGV[2], ARGV[1], '0')) == 'table' then
-    return 2
-end
-return 1
+redis.call('del', lock)
+return publish(publish_command, channel, '0')

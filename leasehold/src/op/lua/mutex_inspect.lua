@@ -1,14 +1,15 @@
--- Look at a mutex. Only a node that takes writes may answer, so the first call is a write.
+-- Inspects a mutex.
 -- KEYS[1]  the lock
--- reply    a list: TTL in ms (-2 no such key, -1 no TTL), then the hold field and its count
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+-- reply    an array: TTL in ms (-2 no key, -1 no TTL), then the hold ID and its count, if held
+local lock = KEYS[1]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
 end
-local fields = redis.call('hlen', KEYS[1])
-local reply = fields == 1 and redis.call('hgetall', KEYS[1]) or {}
-if fields > 0 and not is_hold(reply[1], reply[2]) then
-    return damaged(KEYS[1], 'mutex')
+local size = redis.call('hlen', lock)
+local fields = size == 1 and redis.call('hgetall', lock) or {}
+if size > 0 and not is_hold(fields[1], fields[2]) then
+    return damaged(lock, 'mutex')
 end
-table.insert(reply, 1, redis.call('pttl', KEYS[1]))
-return reply
+return {redis.call('pttl', lock), unpack(fields)}

@@ -1,45 +1,45 @@
--- Leave a hold count on a mutex; 0 frees it and announces that. May be sent twice.
+-- Lowers the hold count of a mutex. At 0, releases it and notifies the waiters. Idempotent.
+-- The probe and the publish are inlined, because every call would pay for defining a helper.
 -- KEYS[1]  the lock
--- ARGV[1]  hold field
--- ARGV[2]  count to leave, from the count after it or from itself; 0 from any
--- ARGV[3]  TTL in ms for what is left; a longer one that the lock has already is kept
+-- ARGV[1]  hold ID
+-- ARGV[2]  target hold count; unless it is 0, the stored count must equal it or be one more
+-- ARGV[3]  TTL in ms if the lock stays held; a longer TTL is kept
 -- ARGV[4]  channel
 -- ARGV[5]  PUBLISH or SPUBLISH
--- reply    2: freed, but the announcement was refused | 1: freed | 0: still held | -3: no such hold
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
+-- reply    1: released | 2: released, but the ACL denied the publish | 0: still held
+--          | -3: no such hold
+local lock = KEYS[1]
+local hold, target, ttl, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+
+local probe = redis.pcall('hdel', lock, 'leasehold:probe')
 if type(probe) == 'table' then
     return probe
 end
-local leave = tonumber(ARGV[2])
-local count = redis.call('hget', KEYS[1], ARGV[1])
-local have = hold_count(count)
-if not have then
-    return damaged(KEYS[1], 'count')
+local wanted = target == '0' and 0 or tonumber(target)
+local stored = redis.call('hget', lock, hold)
+local count = hold_count(stored)
+if not count then
+    return damaged(lock, 'count')
 end
-if have < 1 or (leave > 0 and have ~= leave and have ~= leave + 1) then
+if count < 1 or (wanted > 0 and count ~= wanted and count ~= wanted + 1) then
     return -3
 end
-if leave > 0 then
-    -- Asked before anything is written.
-    local left = redis.pcall('pttl', KEYS[1])
-    if type(left) == 'table' then
-        return left
+if wanted > 0 then
+    -- Fail before the write if the ACL denies PTTL.
+    local lock_ttl = redis.pcall('pttl', lock)
+    if type(lock_ttl) == 'table' then
+        return lock_ttl
     end
-    local set = redis.pcall('hset', KEYS[1], ARGV[1], ARGV[2])
-    if type(set) == 'table' then
-        return set
+    local written = redis.pcall('hset', lock, hold, target)
+    if type(written) == 'table' then
+        return written
     end
-    if left < tonumber(ARGV[3]) then
-        local timed = redis.pcall('pexpire', KEYS[1], ARGV[3])
-        if type(timed) == 'table' then
-            redis.call('hset', KEYS[1], ARGV[1], count)
-            return timed
-        end
+    local extended = lock_ttl < tonumber(ttl) and redis.pcall('pexpire', lock, ttl)
+    if type(extended) == 'table' then
+        redis.call('hset', lock, hold, stored)
+        return extended
     end
     return 0
 end
-redis.call('del', KEYS[1])
-if type(redis.pcall(ARGV[5], ARGV[4], '0')) == 'table' then
-    return 2
-end
-return 1
+redis.call('del', lock)
+return type(redis.pcall(publish_command, channel, '0')) == 'table' and 2 or 1

@@ -1,76 +1,76 @@
--- Take permits of a semaphore, all or none. May be sent twice.
--- A permit whose lease is over counts as free. It is also struck off here, but never more than a
--- hundred beyond those asked for, so that no call is slow, however many holders have died.
--- KEYS[1]  how many permits are available
--- KEYS[2]  the permits that are out, each with the end of its lease in ms since the epoch
--- ARGV[1]  TTL in ms; a longer one that a permit has already is kept
+-- Acquires all the requested permits of a semaphore, or none. Idempotent.
+-- Expired permits count as available. One call removes at most 100 more of them than it acquires,
+-- so it stays fast however many holders have crashed.
+-- KEYS[1]  the available count
+-- KEYS[2]  the acquired permits, scored by expiry in Unix ms
+-- ARGV[1]  TTL in ms; a longer TTL is kept
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- ARGV     from the fourth: the ids of the permits, of 16 bytes each
--- reply    nil: held
---          | else the ms until the next lease of others ends, -1 if none does by itself
+-- ARGV     from the fourth: the permit IDs, 16 bytes each
+-- reply    nil: acquired | else the ms until the next permit expires, or -1 if none will
+local count_key, permit_set = KEYS[1], KEYS[2]
+local ttl, channel, publish_command = tonumber(ARGV[1]), ARGV[2], ARGV[3]
+local ids = {unpack(ARGV, 4)}
+
 local time = redis.pcall('time')
-local have = redis.pcall('get', KEYS[1])
-local left = redis.pcall('pttl', KEYS[1])
-local out = redis.pcall('zcard', KEYS[2])
-for _, asked in ipairs({time, have, left, out}) do
-    if type(asked) == 'table' and asked['err'] then
-        local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-        return type(probe) == 'table' and blame(KEYS[2], probe) or asked
+local stored = redis.pcall('get', count_key)
+local count_ttl = redis.pcall('pttl', count_key)
+for _, reply in ipairs({time, stored, count_ttl, redis.pcall('zcard', permit_set)}) do
+    if is_error(reply) then
+        return probe_zset(permit_set) or reply
     end
 end
-local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
-local available = permit_count(have)
--- Of the permits asked for: those that are out already, and those whose lease goes on.
-local want, mine, live = #ARGV - 3, 0, 0
-for i = 4, #ARGV do
-    local ends = redis.call('zscore', KEYS[2], ARGV[i])
-    mine = mine + (ends and 1 or 0)
-    live = live + (ends and tonumber(ends) > now and 1 or 0)
+local now = to_millis(time)
+local available = permit_count(stored)
+-- On a retry, the requested permits may be in the set already, expired or not.
+local present, live = 0, 0
+for _, id in ipairs(ids) do
+    local expiry = redis.call('zscore', permit_set, id)
+    present = present + (expiry and 1 or 0)
+    live = live + (expiry and tonumber(expiry) > now and 1 or 0)
 end
-local over = redis.call('zcount', KEYS[2], '-inf', now)
-if have and available and (live == want or available + over + live >= want) then
-    -- First what a full server refuses.
-    local taken = redis.pcall('decrby', KEYS[1], want - mine)
-    if type(taken) == 'table' then
-        return taken
+local expired = redis.call('zcount', permit_set, '-inf', now)
+if stored and available and (live == #ids or available + expired + live >= #ids) then
+    -- The first write must be one that a server at maxmemory rejects.
+    local subtracted = redis.pcall('decrby', count_key, #ids - present)
+    if is_error(subtracted) then
+        return subtracted
     end
-    local ends = string.format('%.0f', now + tonumber(ARGV[1]))
-    for i = 4, #ARGV do
-        local added = redis.pcall('zadd', KEYS[2], 'GT', ends, ARGV[i])
-        if type(added) == 'table' then
-            redis.call('incrby', KEYS[1], want - mine)
+    local expiry = format_integer(now + ttl)
+    for _, id in ipairs(ids) do
+        local added = redis.pcall('zadd', permit_set, 'GT', expiry, id)
+        if is_error(added) then
+            redis.call('incrby', count_key, #ids - present)
             return added
         end
     end
-    -- What has an end ends as a whole.
-    if left > 0 and redis.call('pttl', KEYS[2]) < left then
-        redis.pcall('pexpire', KEYS[2], string.format('%.0f', left))
+    -- If the count has a TTL, the set expires with it.
+    if count_ttl > 0 and redis.call('pttl', permit_set) < count_ttl then
+        redis.pcall('pexpire', permit_set, format_integer(count_ttl))
     end
-    -- Those that ended first are the first in order.
-    over = math.min(over - mine + live, 100 + want)
-    local free = over > 0 and redis.pcall('incrby', KEYS[1], over)
-    if type(free) == 'number' then
-        local struck = redis.pcall('zremrangebyrank', KEYS[2], 0, over - 1)
-        if type(struck) == 'table' then
-            redis.call('decrby', KEYS[1], over)
-        elseif free > 0 then
-            redis.pcall(ARGV[3], ARGV[2], free)
+    local reclaimed = math.min(expired - present + live, 100 + #ids)
+    local new_count = reclaimed > 0 and redis.pcall('incrby', count_key, reclaimed)
+    if type(new_count) == 'number' then
+        -- Expired permits have the lowest ranks.
+        if is_error(redis.pcall('zremrangebyrank', permit_set, 0, reclaimed - 1)) then
+            redis.call('decrby', count_key, reclaimed)
+        elseif new_count > 0 then
+            redis.pcall(publish_command, channel, new_count)
         end
     end
     return nil
 end
-local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+
+local failure = probe_zset(permit_set)
+if failure then
+    return failure
 end
 if not available then
-    return damaged(KEYS[1], 'permits')
+    return damaged(count_key, 'permits')
 end
-local next = redis.call('zrangebyscore', KEYS[2], string.format('(%.0f', now), '+inf',
-    'withscores', 'limit', 0, 1)
--- The end that stands for none.
-if not next[2] or tonumber(next[2]) >= 922337203685477 then
+local next_expiry = tonumber(redis.call('zrangebyscore', permit_set, string.format('(%.0f', now),
+    '+inf', 'withscores', 'limit', 0, 1)[2])
+if not next_expiry or next_expiry >= NEVER then
     return -1
 end
-return math.ceil(tonumber(next[2]) - now)
+return math.ceil(next_expiry - now)

@@ -1,16 +1,18 @@
--- Delete a semaphore with all its permits, also those that are out.
--- KEYS[1]  how many permits are available
--- KEYS[2]  the permits that are out
--- reply    1: deleted | 0: there was none
-local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-if type(probe) == 'table' then
-    return blame(KEYS[2], probe)
+-- Deletes a semaphore, including its acquired permits.
+-- KEYS[1]  the available count
+-- KEYS[2]  the acquired permits
+-- reply    1: deleted | 0: it did not exist
+local count_key, permit_set = KEYS[1], KEYS[2]
+
+local failure = probe_zset(permit_set)
+if failure then
+    return failure
 end
-local have = redis.pcall('get', KEYS[1])
-if type(have) == 'table' then
-    return have
+local stored = redis.pcall('get', count_key)
+if is_error(stored) then
+    return stored
 end
-if not permit_count(have) then
-    return damaged(KEYS[1], 'permits')
+if not permit_count(stored) then
+    return damaged(count_key, 'permits')
 end
-return redis.call('del', KEYS[1], KEYS[2]) > 0 and 1 or 0
+return redis.call('del', count_key, permit_set) > 0 and 1 or 0

@@ -1,35 +1,36 @@
--- Count the permits of a semaphore, and look at some of them.
--- KEYS[1]  how many permits are available
--- KEYS[2]  the permits that are out, each with the end of its lease in ms since the epoch
--- ARGV     the ids of permits, of 16 bytes each
--- reply    a list: how many are available, how many are held, how many there are in all; ms until
---          the first of those looked at ends, -1 if none does, -2 if not all are held
-local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-if type(probe) == 'table' then
-    return blame(KEYS[2], probe)
+-- Counts the permits of a semaphore and checks the given ones.
+-- KEYS[1]  the available count
+-- KEYS[2]  the acquired permits, scored by expiry in Unix ms
+-- ARGV     permit IDs, 16 bytes each
+-- reply    an array: the available, held and total numbers of permits; the ms until the first of
+--          the given permits expires, -1 if none will, or -2 if not all are held
+local count_key, permit_set = KEYS[1], KEYS[2]
+local ids = ARGV
+
+local failure = probe_zset(permit_set)
+if failure then
+    return failure
 end
-local have = redis.pcall('get', KEYS[1])
+local stored = redis.pcall('get', count_key)
 local time = redis.pcall('time')
-if type(have) == 'table' or time['err'] then
-    return time['err'] and time or have
+if is_error(time) then
+    return time
+elseif is_error(stored) then
+    return stored
 end
-local available = permit_count(have)
+local available = permit_count(stored)
 if not available then
-    return damaged(KEYS[1], 'permits')
+    return damaged(count_key, 'permits')
 end
-local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
-local out = redis.call('zcard', KEYS[2])
-local over = redis.call('zcount', KEYS[2], '-inf', now)
-local first = #ARGV > 0 and 922337203685477 or 0
-for _, id in ipairs(ARGV) do
-    first = math.min(first, tonumber(redis.call('zscore', KEYS[2], id) or '0'))
+local now = to_millis(time)
+local acquired = redis.call('zcard', permit_set)
+local expired = redis.call('zcount', permit_set, '-inf', now)
+local earliest = #ids > 0 and NEVER or 0
+for _, id in ipairs(ids) do
+    earliest = math.min(earliest, tonumber(redis.call('zscore', permit_set, id) or '0'))
 end
-local left = first > now and math.ceil(first - now) or -2
--- The end that stands for none.
-if first >= 922337203685477 then
-    left = -1
+local remaining = earliest >= NEVER and -1 or earliest > now and math.ceil(earliest - now) or -2
+if not stored then
+    return {0, acquired - expired, 0, remaining}
 end
-if not have then
-    return {0, out - over, 0, left}
-end
-return {available + over, out - over, available + out, left}
+return {available + expired, acquired - expired, available + acquired, remaining}

@@ -1,52 +1,53 @@
--- Give permits of a semaphore back, and announce that. May be sent twice.
--- KEYS[1]  how many permits are available
--- KEYS[2]  the permits that are out, each with the end of its lease in ms since the epoch
+-- Releases permits of a semaphore and notifies the waiters. Idempotent.
+-- KEYS[1]  the available count
+-- KEYS[2]  the acquired permits, scored by expiry in Unix ms
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH
--- ARGV     from the third: the ids of the permits, of 16 bytes each
--- reply    2: free, but the announcement was refused | 1: free
---          | -3: not all of them were held any more; those that were still out are free
-local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-if type(probe) == 'table' then
-    return blame(KEYS[2], probe)
+-- ARGV     from the third: the permit IDs, 16 bytes each
+-- reply    1: released | 2: released, but the ACL denied the publish
+--          | -3: some were no longer held; all that were still in the set are released
+local count_key, permit_set = KEYS[1], KEYS[2]
+local channel, publish_command = ARGV[1], ARGV[2]
+local ids = {unpack(ARGV, 3)}
+
+local failure = probe_zset(permit_set)
+if failure then
+    return failure
 end
 local time = redis.pcall('time')
-if time['err'] then
+if is_error(time) then
     return time
 end
-local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
-local mine, live = {}, 0
-for i = 3, #ARGV do
-    local ends = redis.call('zscore', KEYS[2], ARGV[i])
-    if ends then
-        table.insert(mine, ARGV[i])
-        live = live + (tonumber(ends) > now and 1 or 0)
+local now = to_millis(time)
+local present, live = {}, 0
+for _, id in ipairs(ids) do
+    local expiry = redis.call('zscore', permit_set, id)
+    if expiry then
+        table.insert(present, id)
+        live = live + (tonumber(expiry) > now and 1 or 0)
     end
 end
-if #mine == 0 then
+if #present == 0 then
     return -3
 end
-local have = redis.pcall('get', KEYS[1])
-if type(have) == 'table' then
-    return have
+local stored = redis.pcall('get', count_key)
+if is_error(stored) then
+    return stored
 end
-if not permit_count(have) then
-    return damaged(KEYS[1], 'permits')
+if not permit_count(stored) then
+    return damaged(count_key, 'permits')
 end
--- Nothing comes back to a semaphore that is gone.
-local free = have and redis.pcall('incrby', KEYS[1], #mine)
-if type(free) == 'table' then
-    return free
+-- Do not recreate a semaphore that was deleted.
+local new_count = stored and redis.pcall('incrby', count_key, #present)
+if is_error(new_count) then
+    return new_count
 end
-local struck = redis.pcall('zrem', KEYS[2], unpack(mine))
-if type(struck) == 'table' then
-    if free then
-        redis.call('decrby', KEYS[1], #mine)
+local removed = redis.pcall('zrem', permit_set, unpack(present))
+if is_error(removed) then
+    if new_count then
+        redis.call('decrby', count_key, #present)
     end
-    return struck
+    return removed
 end
-local told = free and redis.pcall(ARGV[2], ARGV[1], free)
-if live < #ARGV - 2 then
-    return -3
-end
-return type(told) == 'table' and 2 or 1
+local reply = new_count and publish(publish_command, channel, new_count) or 1
+return live < #ids and -3 or reply

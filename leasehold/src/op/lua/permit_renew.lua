@@ -1,34 +1,32 @@
--- Renew, or only look at, permits of many holds. May be sent twice.
--- A bad key does not stop the others.
--- KEYS     for each hold: the permits that are out, each with the end of its lease
--- ARGV     for each hold: TTL in ms, or 0 to only look; how many permits; their ids, of 16 bytes
---          each
--- reply    a list with, for each hold, 1: all are held | 0: not so, or a key of another type
+-- Renews or checks the permits of many holds. A damaged key does not affect the others. Idempotent.
+-- KEYS     for each hold: the acquired permits, scored by expiry in Unix ms
+-- ARGV     for each hold: the TTL in ms, or 0 to only check; the number of permits; their IDs
+-- reply    an array with, for each hold, 1: all its permits are held | 0: not held, or wrong type
+local permit_sets, args = KEYS, ARGV
+
 local time = redis.pcall('time')
-if time['err'] then
+if is_error(time) then
     return time
 end
-local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
-local reply, at = {}, 1
-for i, key in ipairs(KEYS) do
-    local probe = redis.pcall('zrem', key, 'leasehold:probe')
-    if type(probe) == 'table' and not string.match(probe['err'], 'WRONGTYPE') then
+local now = to_millis(time)
+local reply, offset = {}, 1
+for i, permit_set in ipairs(permit_sets) do
+    local probe = redis.pcall('zrem', permit_set, 'leasehold:probe')
+    if is_rejection(probe) then
         return probe
     end
-    local ttl, last = tonumber(ARGV[at]), at + 1 + tonumber(ARGV[at + 1])
-    reply[i] = type(probe) == 'table' and 0 or 1
-    for id = at + 2, last do
-        local ends = reply[i] == 1 and redis.call('zscore', key, ARGV[id])
-        -- Who comes too late may find that others have been counting on it.
-        if not ends or tonumber(ends) <= now then
-            reply[i] = 0
+    local ttl, first, last = tonumber(args[offset]), offset + 2, offset + 1 + args[offset + 1]
+    local is_held = not is_error(probe)
+    for id = first, last do
+        -- An expired permit cannot be renewed, because an acquire may have counted it as available.
+        local expiry = is_held and redis.call('zscore', permit_set, args[id])
+        is_held = expiry and tonumber(expiry) > now
+    end
+    if is_held and ttl > 0 then
+        for id = first, last do
+            redis.call('zadd', permit_set, 'XX', 'GT', format_integer(now + ttl), args[id])
         end
     end
-    if reply[i] == 1 and ttl > 0 then
-        for id = at + 2, last do
-            redis.call('zadd', key, 'XX', 'GT', string.format('%.0f', now + ttl), ARGV[id])
-        end
-    end
-    at = last + 1
+    reply[i], offset = is_held and 1 or 0, last + 1
 end
 return reply

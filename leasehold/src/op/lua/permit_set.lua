@@ -1,33 +1,35 @@
--- Set how many permits a semaphore has in all, and announce that.
--- KEYS[1]  how many permits are available
--- KEYS[2]  the permits that are out
--- ARGV[1]  new: only where there is no semaphore | all: whatever it had | more: add to what it had
--- ARGV[2]  how many
+-- Sets or changes the total number of permits of a semaphore, and notifies the waiters.
+-- KEYS[1]  the available count
+-- KEYS[2]  the acquired permits
+-- ARGV[1]  new: set it if the semaphore is missing | all: set it | more: add to it
+-- ARGV[2]  the number of permits
 -- ARGV[3]  channel
 -- ARGV[4]  PUBLISH or SPUBLISH
--- reply    1: done | 0: there is a semaphore
-local have = redis.pcall('get', KEYS[1])
-local out = redis.pcall('zcard', KEYS[2])
-local failed = type(have) == 'table' and have or type(out) == 'table' and out
-local before, number = not failed and permit_count(have), tonumber(ARGV[2])
--- What is out belongs to the permits in all.
-local after = before and (ARGV[1] == 'more' and before + number or number - out)
-if not before or math.abs(after) >= 9007199254740992 or ARGV[1] == 'new' and have then
-    local probe = redis.pcall('zrem', KEYS[2], 'leasehold:probe')
-    if type(probe) == 'table' then
-        return blame(KEYS[2], probe)
+-- reply    1: done | 0: the mode is `new` and the semaphore exists
+local count_key, permit_set = KEYS[1], KEYS[2]
+local mode, permits, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+
+local stored = redis.pcall('get', count_key)
+local acquired = redis.pcall('zcard', permit_set)
+local read_error = is_error(stored) and stored or is_error(acquired) and acquired
+local old_count, number = not read_error and permit_count(stored), tonumber(permits)
+-- The total includes the acquired permits.
+local new_count = old_count and (mode == 'more' and old_count + number or number - acquired)
+if not old_count or math.abs(new_count) >= 9007199254740992 or mode == 'new' and stored then
+    local failure = probe_zset(permit_set)
+    if failure then
+        return failure
+    elseif not old_count then
+        return read_error or damaged(count_key, 'permits')
     end
-    if not before then
-        return failed or damaged(KEYS[1], 'permits')
-    end
-    return have and ARGV[1] == 'new' and 0 or damaged(KEYS[1], 'range')
+    return stored and mode == 'new' and 0 or damaged(count_key, 'range')
 end
--- The first write is one that a full server refuses. It keeps a TTL.
-local set = redis.pcall('set', KEYS[1], string.format('%.0f', after), 'keepttl')
-if set['err'] then
-    return set
+-- The first write must be one that a server at maxmemory rejects.
+local written = redis.pcall('set', count_key, format_integer(new_count), 'keepttl')
+if is_error(written) then
+    return written
 end
-if (not have or after ~= before) and (ARGV[1] ~= 'more' or number > 0) then
-    redis.pcall(ARGV[4], ARGV[3], ARGV[2])
+if (not stored or new_count ~= old_count) and (mode ~= 'more' or number > 0) then
+    redis.pcall(publish_command, channel, permits)
 end
 return 1

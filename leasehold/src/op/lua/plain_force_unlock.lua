@@ -1,21 +1,19 @@
--- Break a plain lock, whoever holds it, and announce that. Refuses what is too long for a token.
--- The look is a GETEX: without an option it changes nothing, and a read-only node refuses it.
+-- Force-unlocks a plain lock and notifies the waiters. Rejects a value that is too long for a lock.
 -- KEYS[1]  the lock
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH
--- reply    2: broken, but the announcement was refused | 1: broken | 0: it was free
-local have = redis.pcall('getex', KEYS[1])
-if type(have) == 'table' then
-    return have
-end
-if not have then
+-- reply    1: unlocked | 2: unlocked, but the ACL denied the publish | 0: the lock was free
+local lock = KEYS[1]
+local channel, publish_command = ARGV[1], ARGV[2]
+
+-- GETEX without options changes nothing, but a replica rejects it.
+local holder = redis.pcall('getex', lock)
+if is_error(holder) then
+    return holder
+elseif not holder then
     return 0
+elseif #holder > 1024 then
+    return damaged(lock, 'mutex')
 end
-if #have > 1024 then
-    return damaged(KEYS[1], 'mutex')
-end
-redis.call('del', KEYS[1])
-if type(redis.pcall(ARGV[2], ARGV[1], '0')) == 'table' then
-    return 2
-end
-return 1
+redis.call('del', lock)
+return publish(publish_command, channel, '0')

@@ -1,15 +1,15 @@
--- Look at a plain lock.
--- The look is a GETEX: without an option it changes nothing, and a read-only node refuses it.
+-- Inspects a plain lock.
 -- KEYS[1]  the lock
--- reply    a list: TTL in ms (-2 no such key, -1 no TTL), then the holder's token, if it is held
-local have = redis.pcall('getex', KEYS[1])
-if type(have) == 'table' then
-    return have
-end
-if not have then
+-- reply    an array: TTL in ms (-2 no key, -1 no TTL), then the holder's value, if held
+local lock = KEYS[1]
+
+-- GETEX without options changes nothing, but a replica rejects it.
+local holder = redis.pcall('getex', lock)
+if is_error(holder) then
+    return holder
+elseif not holder then
     return {-2}
+elseif #holder > 1024 then
+    return damaged(lock, 'mutex')
 end
-if #have > 1024 then
-    return damaged(KEYS[1], 'mutex')
-end
-return {redis.call('pttl', KEYS[1]), have}
+return {redis.call('pttl', lock), holder}

@@ -1,19 +1,17 @@
--- Free a plain lock that this hold has, and announce that. May be sent twice.
--- The look is a GETEX: without an option it changes nothing, and a read-only node refuses it.
+-- Releases a plain lock if it contains the hold ID, and notifies the waiters. Idempotent.
+-- The publish is inlined, because every call would pay for defining a helper.
 -- KEYS[1]  the lock
--- ARGV[1]  hold
+-- ARGV[1]  hold ID
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- reply    2: freed, but the announcement was refused | 1: freed | -3: no such hold
-local have = redis.pcall('getex', KEYS[1])
-if type(have) == 'table' then
-    return have
+-- reply    1: released | 2: released, but the ACL denied the publish | -3: no such hold
+local lock = KEYS[1]
+local hold, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
+
+-- GETEX without options changes nothing, but a replica rejects it.
+local holder = redis.pcall('getex', lock)
+if holder == hold then
+    redis.call('del', lock)
+    return type(redis.pcall(publish_command, channel, '0')) == 'table' and 2 or 1
 end
-if have ~= ARGV[1] then
-    return -3
-end
-redis.call('del', KEYS[1])
-if type(redis.pcall(ARGV[3], ARGV[2], '0')) == 'table' then
-    return 2
-end
-return 1
+return type(holder) == 'table' and holder or -3

@@ -1,21 +1,18 @@
--- Renew, or only look at, many plain locks. A bad key does not stop the others. May be sent twice.
+-- Renews or checks many plain locks. A damaged key does not affect the others. Idempotent.
 -- KEYS     the locks
--- ARGV     for each lock: hold, then TTL in ms, or 0 to only look
--- reply    a list with, for each lock, 1: held | 0: not held, or of another type
+-- ARGV     for each lock: the hold ID, then the TTL in ms, or 0 to only check
+-- reply    an array with, for each lock, 1: held | 0: not held, or wrong type
 local reply = {}
-for i, key in ipairs(KEYS) do
-    -- Without an option it changes nothing, and is a write all the same.
-    local have = redis.pcall('getex', key)
-    if type(have) == 'table' and not string.match(have['err'], 'WRONGTYPE') then
-        return have
+for i, lock in ipairs(KEYS) do
+    local hold, ttl = ARGV[2 * i - 1], ARGV[2 * i]
+    -- GETEX without options changes nothing, but a replica rejects it.
+    local holder = redis.pcall('getex', lock)
+    if is_rejection(holder) then
+        return holder
     end
-    reply[i] = 0
-    if have == ARGV[2 * i - 1] then
-        local ttl = tonumber(ARGV[2 * i])
-        if ttl > 0 and redis.call('pttl', key) < ttl then
-            redis.call('pexpire', key, ARGV[2 * i])
-        end
-        reply[i] = 1
+    reply[i] = holder == hold and 1 or 0
+    if holder == hold and tonumber(ttl) > 0 and redis.call('pttl', lock) < tonumber(ttl) then
+        redis.call('pexpire', lock, ttl)
     end
 end
 return reply

@@ -1,8 +1,6 @@
--- Delete the record of a client. May be sent twice.
+-- Deletes a client record. Idempotent.
 -- KEYS[1]  the record
--- reply    1: deleted | 0: there was none
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
-end
-return redis.call('del', KEYS[1])
+-- reply    1: deleted | 0: it did not exist
+local record = KEYS[1]
+
+return probe_hash(record) or redis.call('del', record)

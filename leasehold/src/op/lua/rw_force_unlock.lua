@@ -1,35 +1,35 @@
--- Break a read-write lock, whoever holds either side, and announce that. Refuses all else.
+-- Force-unlocks a read-write lock and notifies the waiters. Rejects any other key.
 -- KEYS[1]  the lock
--- ARGV[1]  what the keys of all read holds begin with
+-- ARGV[1]  the prefix of the lease keys
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- reply    2: broken, but the announcement was refused | 1: broken | 0: it was free
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+-- reply    1: unlocked | 2: unlocked, but the ACL denied the publish | 0: the lock was free
+local lock = KEYS[1]
+local prefix, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
 end
-local fields, damage = rw_fields(KEYS[1])
+local fields, damage = rw_fields(lock)
 if damage then
     return damage
 end
 if #fields == 0 then
     return 0
 end
-local keys = {clients_key(ARGV[1])}
+local keys = {clients_key(prefix)}
 for i = 1, #fields, 2 do
     local field, value = fields[i], fields[i + 1]
-    if field ~= 'mode' and string.sub(field, -6) ~= ':write' then
+    if is_reader_field(field) then
         -- Lease keys beyond the limit expire by themselves.
         for j = 1, math.min(tonumber(value), MAX_LEASES, 4 * MAX_LEASES - #keys) do
-            table.insert(keys, lease_key(ARGV[1], field, j))
+            table.insert(keys, lease_key(prefix, field, j))
         end
     end
 end
-redis.call('del', KEYS[1])
+redis.call('del', lock)
 for _, key in ipairs(keys) do
     redis.pcall('del', key)
 end
-if type(redis.pcall(ARGV[3], ARGV[2], '1')) == 'table' then
-    return 2
-end
-return 1
+return publish(publish_command, channel, '1')

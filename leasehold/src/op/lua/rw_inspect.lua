@@ -1,31 +1,33 @@
--- Look at a read-write lock.
--- Only a node that takes writes may answer, so the first call is a write.
+-- Inspects a read-write lock.
 -- KEYS[1]  the lock
--- ARGV[1]  what the keys of all read holds begin with
--- reply    a list: TTL in ms (-2 no such key, -1 no TTL), then for each field: the field, its
+-- ARGV[1]  the prefix of the lease keys
+-- reply    an array: TTL in ms (-2 no key, -1 no TTL), then for each field: the field, its
 --          value, and the longest lease of that read hold in ms (-2 expired, -3 unknown)
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
+local lock = KEYS[1]
+local prefix = ARGV[1]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
 end
-local fields, damage = rw_fields(KEYS[1])
+local fields, damage = rw_fields(lock)
 if damage then
     return damage
 end
-local reply = {redis.call('pttl', KEYS[1])}
+local reply = {redis.call('pttl', lock)}
 for i = 1, #fields, 2 do
-    local longest, failure = EXPIRED, nil
-    if fields[i] ~= 'mode' and string.sub(fields[i], -6) ~= ':write' then
-        longest, failure = stored_lease(KEYS[1], ARGV[1], fields[i], fields[i + 1])
+    local field, value, lease = fields[i], fields[i + 1], EXPIRED
+    if is_reader_field(field) then
+        lease, failure = stored_lease(lock, prefix, field, value)
     end
     if failure then
         return failure
     end
-    if longest == EXPIRED and not maintains_lease_keys(ARGV[1], fields[i]) then
-        longest = UNKNOWN
+    if lease == EXPIRED and not maintains_lease_keys(prefix, field) then
+        lease = UNKNOWN
     end
-    table.insert(reply, fields[i])
-    table.insert(reply, fields[i + 1])
-    table.insert(reply, longest)
+    table.insert(reply, field)
+    table.insert(reply, value)
+    table.insert(reply, lease)
 end
 return reply

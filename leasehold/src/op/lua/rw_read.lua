@@ -1,75 +1,68 @@
--- Reach a hold count on the read side of a read-write lock. May be sent twice.
--- The first write is one that a full server refuses.
+-- Raises the hold count of a read lock. Idempotent.
+-- The first write of a new hold is one that a server at maxmemory rejects.
 -- KEYS[1]  the lock
--- KEYS[2]  the first key of the hold, which lives as long as the hold does
--- KEYS[3]  the key of this count; for the first the same
--- ARGV[1]  hold field
--- ARGV[2]  count to reach, from the count before it or from itself; 1 also from none
--- ARGV[3]  TTL in ms; a longer one that is there already is kept
--- ARGV[4]  the field of a write hold that lets this one in, or an empty text
+-- KEYS[2]  the hold's first lease key, which expires with the hold
+-- KEYS[3]  the lease key of the target count; the same key if that is 1
+-- ARGV[1]  hold ID
+-- ARGV[2]  target hold count; the stored count must equal it or be one less
+-- ARGV[3]  TTL in ms; a longer TTL is kept
+-- ARGV[4]  the field of the caller's write hold, or empty
 -- ARGV[5]  the prefix of the lease keys
--- reply    nil: held | -3: the step's base is gone
---          | else the lock's TTL in ms, -1 without one
-local mode = redis.pcall('hget', KEYS[1], 'mode')
-local wrong = type(mode) == 'table'
-local left = redis.pcall('pttl', KEYS[1])
-if type(left) == 'table' then
-    return left
+-- reply    nil: acquired | -3: the hold is lost | else the lock's TTL in ms, or -1
+local lock, first_key, target_key = KEYS[1], KEYS[2], KEYS[3]
+local hold, target, ttl, write_field, prefix = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+local wanted, ttl_ms = tonumber(target), tonumber(ttl)
+
+local mode = redis.pcall('hget', lock, 'mode')
+local lock_ttl = redis.pcall('pttl', lock)
+if is_error(lock_ttl) then
+    return lock_ttl
 end
-local valid = left == -2 or mode == 'read' or mode == 'write'
-local lease = redis.call('pttl', KEYS[2])
-local want = tonumber(ARGV[2])
-local ttl = tonumber(ARGV[3])
--- A hold whose key has run out is over, whatever stands in the lock.
-local have = valid and hold_count(lease ~= -2 and redis.call('hget', KEYS[1], ARGV[1]))
-local writer = hold_count(mode == 'write' and redis.call('hget', KEYS[1], ARGV[4]))
-local counted = not wrong and have and writer
-local open = counted and want == 1 and have == 0 and (mode ~= 'write' or writer > 0)
-if open or (counted and have > 0 and (have == want or have == want - 1)) then
-    if left ~= -2 then
-        record_clients(KEYS[1], ARGV[5], ttl)
+local is_free = lock_ttl == EXPIRED
+local has_valid_mode = is_free or mode == 'read' or mode == 'write'
+local lease = redis.call('pttl', first_key)
+-- A hold whose lease key has expired has ended, even if its field is still in the lock.
+local count = has_valid_mode and hold_count(lease ~= EXPIRED and redis.call('hget', lock, hold))
+local write_count = hold_count(mode == 'write' and redis.call('hget', lock, write_field))
+local is_valid = not is_error(mode) and count and write_count
+local is_new = is_valid and wanted == 1 and count == 0 and (mode ~= 'write' or write_count > 0)
+if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1)) then
+    if not is_free then
+        record_clients(lock, prefix, ttl_ms)
     end
-    local before = redis.call('pttl', KEYS[3])
-    local failed = nil
-    if before < ttl then
-        local set = redis.pcall('set', KEYS[3], '1', 'px', ARGV[3])
-        failed = set['err'] and set
+    local old_ttl = redis.call('pttl', target_key)
+    local written = old_ttl < ttl_ms and redis.pcall('set', target_key, '1', 'px', ttl)
+    if not is_error(written) and lock_ttl < ttl_ms then
+        -- Fail before writing the hold if the ACL denies PEXPIRE, or the lock would never expire.
+        written = redis.pcall('pexpire', lock, ttl)
     end
-    if not failed and left < ttl then
-        -- Before the hold is written: without this right a lock without an end would be left.
-        local timed = redis.pcall('pexpire', KEYS[1], ARGV[3])
-        failed = type(timed) == 'table' and timed
+    if not is_error(written) then
+        written = is_free and redis.pcall('hset', lock, 'mode', 'read', hold, target)
+            or redis.pcall('hset', lock, hold, target)
     end
-    if not failed then
-        local set = left ~= -2 and redis.pcall('hset', KEYS[1], ARGV[1], ARGV[2])
-            or redis.pcall('hset', KEYS[1], 'mode', 'read', ARGV[1], ARGV[2])
-        failed = type(set) == 'table' and set
-    end
-    if failed then
-        if before == -2 then
-            redis.pcall('del', KEYS[3])
+    if is_error(written) then
+        if old_ttl == EXPIRED then
+            redis.pcall('del', target_key)
         end
-        return failed
+        return written
     end
-    if left == -2 then
-        redis.call('pexpire', KEYS[1], ARGV[3])
+    if is_free then
+        redis.call('pexpire', lock, ttl)
     end
-    if want > 1 and lease < ttl then
-        redis.call('pexpire', KEYS[2], ARGV[3])
+    if wanted > 1 and lease < ttl_ms then
+        redis.call('pexpire', first_key, ttl)
     end
     return nil
 end
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
-end
-if wrong then
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
+elseif is_error(mode) then
     return mode
-end
-if not counted then
-    return damaged(KEYS[1], valid and 'count' or 'rwlock')
-end
-if have > 0 or want > 1 then
+elseif not is_valid then
+    return damaged(lock, has_valid_mode and 'count' or 'rwlock')
+elseif count > 0 or wanted > 1 then
     return -3
 end
-return left
+return lock_ttl

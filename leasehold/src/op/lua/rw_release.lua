@@ -1,22 +1,26 @@
--- Leave a hold count on one side of a read-write lock; 0 gives that side back. May be sent twice.
--- The lock lives as long as the longest hold that stays. That is looked for only when this one may
--- have been the longest, so that most readers go without a look at the others.
+-- Lowers the count of a read or write hold. At 0, releases the hold. Idempotent.
+-- The lock expires with its longest remaining hold. The script only searches for that if the
+-- released hold may have been the longest, so most readers never scan the others.
 -- KEYS[1]  the lock
--- KEYS[2]  the first key of the hold; none for a write hold
--- ARGV[1]  hold field
--- ARGV[2]  count to leave, from the count after it or from itself; 0 from any
--- ARGV[3]  what the keys of all read holds begin with
+-- KEYS[2]  the first lease key, for a read hold
+-- ARGV[1]  the hold's field
+-- ARGV[2]  target hold count; unless it is 0, the stored count must equal it or be one more
+-- ARGV[3]  the prefix of the lease keys
 -- ARGV[4]  channel
 -- ARGV[5]  PUBLISH or SPUBLISH
--- ARGV[6]  what the waiters are told: 0 by a reader, 1 by a writer
--- reply    2: given back, but the announcement was refused | 1: given back | 0: still held
+-- ARGV[6]  payload: 0 for a reader, 1 for a writer
+-- reply    1: released | 2: released, but the ACL denied the publish | 0: still held
 --          | -3: no such hold
-local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')
-if type(probe) == 'table' then
-    return probe
-end
-local lock, field, prefix, is_reader = KEYS[1], ARGV[1], ARGV[3], KEYS[2] ~= nil
+local lock, first_key = KEYS[1], KEYS[2]
+local field, target, prefix = ARGV[1], ARGV[2], ARGV[3]
+local channel, publish_command, payload = ARGV[4], ARGV[5], ARGV[6]
+local is_reader, wanted = first_key ~= nil, tonumber(target)
 local MAX_PAGES = 8
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
+end
 
 -- Returns the TTL that the remaining readers need, or EXPIRED. Removes those that have expired.
 local function required_ttl(lock_ttl)
@@ -45,70 +49,67 @@ local function required_ttl(lock_ttl)
     return cursor == '0' and longest or lock_ttl
 end
 
-local leave = tonumber(ARGV[2])
-local value = redis.call('hget', lock, field)
-local have = hold_count(value)
-if not have then
+local stored = redis.call('hget', lock, field)
+local count = hold_count(stored)
+if not count then
     return damaged(lock, 'count')
 end
-if have < 1 or (leave > 0 and have ~= leave and have ~= leave + 1) then
+if count < 1 or (wanted > 0 and count ~= wanted and count ~= wanted + 1) then
     return -3
 end
-local own = is_reader and stored_lease(lock, prefix, field, value)
-if leave > 0 then
-    if own == EXPIRED then
+local own_lease = is_reader and stored_lease(lock, prefix, field, stored)
+if wanted > 0 then
+    if own_lease == EXPIRED then
         return -3
     end
-    local set = redis.pcall('hset', lock, field, ARGV[2])
-    if type(set) == 'table' then
-        return set
+    local written = redis.pcall('hset', lock, field, target)
+    if is_error(written) then
+        return written
     end
-    if is_reader and have > leave then
-        redis.pcall('del', lease_key(prefix, field, have))
+    if is_reader and count > wanted then
+        redis.pcall('del', lease_key(prefix, field, count))
     end
     return 0
 end
-local reply = own == EXPIRED and -3 or 1
 local mode = redis.call('hget', lock, 'mode')
 if mode ~= 'read' and mode ~= 'write' then
     return damaged(lock, 'rwlock')
 end
-local left = redis.call('pttl', lock)
-local shared = redis.call('hlen', lock) > 2
-local keeps_ttl = is_reader and (mode == 'write' or own ~= UNKNOWN and left - own > TOLERANCE)
-if shared and not keeps_ttl then
+local lock_ttl = redis.call('pttl', lock)
+local is_shared = redis.call('hlen', lock) > 2
+local keeps_ttl = is_reader
+    and (mode == 'write' or own_lease ~= UNKNOWN and lock_ttl - own_lease > TOLERANCE)
+if is_shared and not keeps_ttl then
     record_clients(lock, prefix, 0)
 end
 if is_reader then
-    redis.call('del', KEYS[2])
-    for index = 2, math.min(have, MAX_LEASES) do
+    redis.call('del', first_key)
+    for index = 2, math.min(count, MAX_LEASES) do
         redis.pcall('del', lease_key(prefix, field, index))
     end
 end
 local longest = EXPIRED
-if shared then
+if is_shared then
     if not is_reader then
-        -- The readers under this write hold keep the lock.
-        local set = redis.pcall('hset', lock, 'mode', 'read')
-        if type(set) == 'table' then
-            return set
+        -- Downgrade: the read holds acquired under this write hold keep the lock.
+        local written = redis.pcall('hset', lock, 'mode', 'read')
+        if is_error(written) then
+            return written
         end
     end
     redis.call('hdel', lock, field)
-    longest = keeps_ttl and left or required_ttl(left)
-    if is_reader and longest == left then
-        return reply
+    longest = keeps_ttl and lock_ttl or required_ttl(lock_ttl)
+    if is_reader and longest == lock_ttl then
+        return own_lease == EXPIRED and -3 or 1
     end
 end
 if longest == EXPIRED then
     redis.call('del', lock)
     redis.pcall('del', clients_key(prefix))
-elseif longest ~= left then
+elseif longest ~= lock_ttl then
     -- Without this permission the lock only expires later.
     redis.pcall('pexpire', lock, longest)
     redis.pcall('pexpire', clients_key(prefix), longest)
 end
-if type(redis.pcall(ARGV[5], ARGV[4], ARGV[6])) == 'table' and reply == 1 then
-    return 2
-end
-return reply
+local reply = publish(publish_command, channel, payload)
+return own_lease == EXPIRED and -3 or reply

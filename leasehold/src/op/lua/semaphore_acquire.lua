@@ -1,43 +1,40 @@
--- Take permits of a semaphore, all or none. May be sent twice under one request.
--- Nothing definite is said without a write that a read-only node refuses; the first write of who
--- takes permits is one that a full server refuses.
--- KEYS[1]  the semaphore: how many permits are free
--- KEYS[2]  what came of this request
--- ARGV[1]  permits
--- ARGV[2]  for how long the request is remembered, in ms
--- reply    nil: taken | -3: the request was undone | a text: how many are free, which is too few
-local free = redis.pcall('get', KEYS[1])
-local before = redis.pcall('get', KEYS[2])
-local count = type(free) == 'string' and is_integer(free) and tonumber(free)
-if not before and count and count >= tonumber(ARGV[1]) then
-    local taken = redis.pcall('incrby', KEYS[1], string.format('-%s', ARGV[1]))
-    if type(taken) == 'table' then
-        return taken
+-- Acquires all the requested permits of a semaphore, or none. Deduplicated.
+-- The first write of a successful acquire is one that a server at maxmemory rejects.
+-- KEYS[1]  the semaphore's available count
+-- KEYS[2]  the idempotency key
+-- ARGV[1]  the number of permits
+-- ARGV[2]  TTL of the idempotency key in ms
+-- reply    nil: acquired | -3: the request was undone | a string: the available count, if too low
+local semaphore, request_key = KEYS[1], KEYS[2]
+local permits, request_ttl = ARGV[1], ARGV[2]
+
+local value = redis.pcall('get', semaphore)
+local stored = redis.pcall('get', request_key)
+local available = type(value) == 'string' and is_integer(value) and tonumber(value)
+if not stored and available and available >= tonumber(permits) then
+    local subtracted = redis.pcall('incrby', semaphore, string.format('-%s', permits))
+    if is_error(subtracted) then
+        return subtracted
     end
-    local kept = redis.pcall('set', KEYS[2], ARGV[1], 'PX', ARGV[2])
-    if kept['err'] then
-        redis.call('incrby', KEYS[1], ARGV[1])
-        return kept
+    local saved = redis.pcall('set', request_key, permits, 'PX', request_ttl)
+    if is_error(saved) then
+        redis.call('incrby', semaphore, permits)
+        return saved
     end
     return nil
 end
-local probe = redis.pcall('getex', KEYS[1])
-if type(probe) == 'table' then
+
+-- GETEX without options changes nothing, but a replica rejects it.
+local probe = redis.pcall('getex', semaphore)
+if is_error(probe) then
     return probe
+elseif value and not available then
+    return is_error(value) and value or damaged(semaphore, 'integer')
+elseif not stored then
+    return value or '0'
+elseif is_error(stored) then
+    return blame(request_key, stored)
+elseif not is_acquire_result(stored) then
+    return damaged(request_key, 'result')
 end
-if free and not count then
-    return type(free) == 'table' and free or damaged(KEYS[1], 'integer')
-end
-if type(before) == 'table' then
-    return blame(KEYS[2], before)
-end
-if before and (not is_integer(before) or tonumber(before) < 0 or tonumber(before) >= 2 ^ 32) then
-    return damaged(KEYS[2], 'result')
-end
-if before == '0' then
-    return -3
-end
-if before then
-    return nil
-end
-return free or '0'
+return stored == '0' and -3 or nil

@@ -1,34 +1,36 @@
--- Add free permits to a semaphore, and announce how many it has.
--- May be sent twice under one request.
--- KEYS[1]  the semaphore
--- KEYS[2]  what came of this request
--- ARGV[1]  permits; fewer than none take some away, free or not
--- ARGV[2]  1: only if there is such a semaphore | 0: also if there is none
--- ARGV[3]  for how long the request is remembered, in ms
+-- Adds permits to a semaphore and publishes its available count. Deduplicated.
+-- KEYS[1]  the semaphore's available count
+-- KEYS[2]  the idempotency key
+-- ARGV[1]  the number of permits; a negative number may make the count negative
+-- ARGV[2]  1: only if the semaphore exists | 0: create it if necessary
+-- ARGV[3]  TTL of the idempotency key in ms
 -- ARGV[4]  channel
 -- ARGV[5]  PUBLISH or SPUBLISH
--- reply    a text, 1: added | 0: there is no such semaphore
-local before = redis.pcall('getex', KEYS[2])
-if type(before) == 'table' then
-    return blame(KEYS[2], before)
+-- reply    a string, 1: added | 0: the semaphore does not exist
+local semaphore, request_key = KEYS[1], KEYS[2]
+local permits, creates, request_ttl = ARGV[1], ARGV[2] == '0', ARGV[3]
+local channel, publish_command = ARGV[4], ARGV[5]
+
+local stored = stored_result(request_key)
+if is_error(stored) then
+    return stored
 end
-if before then
-    return (before == '0' or before == '1') and before or damaged(KEYS[2], 'result')
+if stored then
+    return (stored == '0' or stored == '1') and stored or damaged(request_key, 'result')
 end
-local adds = ARGV[2] == '0' or redis.call('exists', KEYS[1]) == 1
+local adds = creates or redis.call('exists', semaphore) == 1
 local reply = adds and '1' or '0'
-local kept = redis.pcall('set', KEYS[2], reply, 'PX', ARGV[3])
-if kept['err'] then
-    return kept
+local saved = redis.pcall('set', request_key, reply, 'PX', request_ttl)
+if is_error(saved) then
+    return saved
 end
 if adds then
-    local sum = redis.pcall('incrby', KEYS[1], ARGV[1])
-    if type(sum) == 'table' then
-        -- Forgets the request: nothing came of it.
-        redis.call('getex', KEYS[2], 'PXAT', '1')
-        return blame(KEYS[1], sum)
+    local sum = redis.pcall('incrby', semaphore, permits)
+    if is_error(sum) then
+        discard_result(request_key)
+        return blame(semaphore, sum)
     end
-    -- Read back as a text, since a number would lose digits.
-    redis.pcall(ARGV[5], ARGV[4], redis.call('get', KEYS[1]))
+    -- Read the count back as a string, because a Lua number could lose digits.
+    redis.pcall(publish_command, channel, redis.call('get', semaphore))
 end
 return reply

@@ -1,38 +1,38 @@
--- Undo an acquire of permits. If it comes later, it takes none. May be sent twice.
--- KEYS[1]  the semaphore
--- KEYS[2]  what came of the acquire
--- ARGV[1]  for how long the request is remembered, in ms
+-- Rolls back an acquire of permits. If the acquire arrives later, it has no effect. Idempotent.
+-- KEYS[1]  the semaphore's available count
+-- KEYS[2]  the idempotency key of the acquire
+-- ARGV[1]  TTL of the idempotency key in ms
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- reply    2: given back, but the announcement was refused | 1: given back | -3: none were taken
-local taken = redis.pcall('getex', KEYS[2])
-if type(taken) == 'table' then
-    return blame(KEYS[2], taken)
+-- reply    1: released | 2: released, but the ACL denied the publish | -3: nothing to release
+local semaphore, request_key = KEYS[1], KEYS[2]
+local request_ttl, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
+
+local permits = stored_result(request_key)
+if is_error(permits) then
+    return permits
 end
-if taken and (not is_integer(taken) or tonumber(taken) < 0 or tonumber(taken) >= 2 ^ 32) then
-    return damaged(KEYS[2], 'result')
+if permits and not is_acquire_result(permits) then
+    return damaged(request_key, 'result')
 end
--- A semaphore that was deleted meanwhile is not made anew.
-local free = taken and taken ~= '0' and redis.pcall('get', KEYS[1])
-if type(free) == 'table' then
-    return free
+-- Do not recreate a semaphore that was deleted.
+local available = permits and permits ~= '0' and redis.pcall('get', semaphore)
+if is_error(available) then
+    return available
 end
-local sum = free and redis.pcall('incrby', KEYS[1], taken)
-if type(sum) == 'table' then
-    return blame(KEYS[1], sum)
+local sum = available and redis.pcall('incrby', semaphore, permits)
+if is_error(sum) then
+    return blame(semaphore, sum)
 end
-local marked = redis.pcall('set', KEYS[2], '0', 'PX', ARGV[1])
-if marked['err'] then
+local saved = redis.pcall('set', request_key, '0', 'PX', request_ttl)
+if is_error(saved) then
     if sum then
-        redis.call('incrby', KEYS[1], string.format('-%s', taken))
+        redis.call('incrby', semaphore, string.format('-%s', permits))
     end
-    return marked
+    return saved
 end
 if not sum then
     return -3
 end
--- Read back as a text, since a number would lose digits.
-if type(redis.pcall(ARGV[3], ARGV[2], redis.call('get', KEYS[1]))) == 'table' then
-    return 2
-end
-return 1
+-- Read the count back as a string, because a Lua number could lose digits.
+return publish(publish_command, channel, redis.call('get', semaphore))

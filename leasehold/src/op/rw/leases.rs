@@ -1,38 +1,31 @@
-//! How long the readers of a lock may hold it: the in-memory specification of `leases.lua`.
+//! How long the readers of a lock may hold it: the in-memory specification of `rw_leases.lua`.
 
 use std::collections::BTreeSet;
 
-use super::{MODE, READING, key};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::op::check::hold_count;
 use crate::op::keyspace::{Keyspace, Value};
 
-/// Prepends the shared Lua functions to a script.
-macro_rules! with_leases {
-    ($($part:expr),+) => {
-        $crate::op::join::joined!(
-            $crate::op::check::DAMAGED,
-            $crate::op::check::HOLD_COUNT,
-            $crate::op::check::HOLD,
-            include_str!("fragments/rw_leases.lua"),
-            $($part),+
-        )
-    };
-}
-pub(in crate::op) use with_leases;
+pub(super) const MODE: &str = "mode";
+pub(super) const READING: &str = "read";
 
-pub(in crate::op) const NO_TTL: i64 = -1;
-pub(in crate::op) const EXPIRED: i64 = -2;
+pub(super) const NO_TTL: i64 = -1;
+pub(super) const EXPIRED: i64 = -2;
 /// The hold may last as long as the lock.
-pub(in crate::op) const UNKNOWN: i64 = -3;
+pub(super) const UNKNOWN: i64 = -3;
 /// How much longer than its longest lease a lock may live, in ms.
 pub(super) const TOLERANCE: i64 = 100;
 /// How many lease keys of one hold an operation renews or deletes. The others expire.
 pub(super) const MAX_LEASES: u64 = 1024;
 
-/// The hash that says which foreign clients maintain lease keys.
-pub(in crate::op) fn clients_key(name: &Name) -> String {
+/// Returns the lease key for one count of a read hold.
+pub(super) fn lease_key(name: &Name, field: &str, count: u64) -> String {
+    format!("{}{field}:rwlock_timeout:{count}", name.read_holds())
+}
+
+/// Returns the key of the hash that says which foreign clients maintain lease keys.
+pub(super) fn clients_key(name: &Name) -> String {
     format!("{}leasehold_clients", name.read_holds())
 }
 
@@ -44,12 +37,12 @@ fn foreign_client(field: &str) -> Option<&str> {
 
 /// Returns the longest TTL among the lease keys of a hold, or [`EXPIRED`] if it has none.
 pub(super) fn stored(state: &Keyspace, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
-    let count = match hold_count(count).filter(|_| HoldId::is_of_lock(field)) {
+    let count = match hold_count(count).filter(|_| HoldId::is_lock_hold(field)) {
         Some(_) if foreign_client(field).is_none() => 1,
         Some(count @ 1..=MAX_LEASES) => count,
         _ => return UNKNOWN,
     };
-    let ttls = (1..=count).map(|index| state.pttl(&key(name, field, index), now.mono_ms));
+    let ttls = (1..=count).map(|index| state.pttl(&lease_key(name, field, index), now.mono_ms));
     ttls.max().unwrap_or(EXPIRED)
 }
 
@@ -62,7 +55,7 @@ pub(super) fn are_maintained(state: &Keyspace, name: &Name, field: &str) -> bool
 }
 
 /// Like [`stored`], but [`UNKNOWN`] where a missing key is no proof that the hold has expired.
-pub(in crate::op) fn observed(state: &Keyspace, name: &Name, hold: (&str, &str), now: Now) -> i64 {
+pub(super) fn observed(state: &Keyspace, name: &Name, hold: (&str, &str), now: Now) -> i64 {
     match stored(state, name, hold, now) {
         EXPIRED if !are_maintained(state, name, hold.0) => UNKNOWN,
         lease => lease,
@@ -104,7 +97,7 @@ pub(super) fn record_clients(
     }
     match u64::try_from(lock_ttl).unwrap_or(0).max(ttl_ms) {
         0 => _ = state.remove(&key),
-        ttl_ms => state.cut(&key, ttl_ms, now.mono_ms),
+        ttl_ms => state.set_ttl(&key, ttl_ms, now.mono_ms),
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
--- Make a write that the server replicates but that leaves the data as it is. Idempotent.
+-- Makes a write that the server replicates but that leaves the data as it is. Idempotent.
 -- KEYS     the keys of the request that is to be replicated; only one of them is written
 -- reply    1, or the last error if no key can be written
 local probe = 'leasehold:probe'
@@ -12,7 +12,7 @@ for _, key in ipairs(KEYS) do
         return 1
     end
 end
--- A full server only checks a script's first write command, and never refuses HDEL or ZREM.
+-- A server at maxmemory checks only a script's first write, and never rejects HDEL or ZREM.
 for _, key in ipairs(KEYS) do
     if try('hdel', key, probe) and try('hset', key, probe, '0') and try('hdel', key, probe) then
         return 1

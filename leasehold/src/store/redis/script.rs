@@ -1,4 +1,4 @@
-//! Calling a script by its hash, and loading it where the server does not have it.
+//! Calls scripts by their hash, and loads them on servers that lack them.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,9 +12,9 @@ use crate::error::{Error, Refusal, Result};
 use crate::op::{Args, Operation, Raw, SCRIPTS, Script, check};
 use crate::planted::{Fault, planted};
 
-/// Room for the call of a lock with a name of usual length, so that it is made in one piece.
-const ARGS: usize = 7;
-const BYTES: usize = 256;
+/// Enough capacity to build a typical call without reallocating.
+const ARGS_CAPACITY: usize = 7;
+const BYTES_CAPACITY: usize = 256;
 
 /// The hash of every script, by its name.
 static HASHES: LazyLock<HashMap<&'static str, String>> = LazyLock::new(|| {
@@ -25,27 +25,58 @@ static HASHES: LazyLock<HashMap<&'static str, String>> = LazyLock::new(|| {
         .collect()
 });
 
-/// What servers are given.
+/// The planted faults that patch a script: the fault, the script, a pattern and its replacement.
+const PATCHES: [(Fault, &str, &str, &str); 5] = [
+    (
+        Fault::ScriptWithoutOwner,
+        "mutex_release",
+        "count < 1 or",
+        "",
+    ),
+    (
+        Fault::ScriptWithoutTtl,
+        "mutex_acquire",
+        "lock_ttl < ",
+        "false and ",
+    ),
+    (
+        Fault::ScriptForgetsRequests,
+        "semaphore_add",
+        "if stored then",
+        "if false then",
+    ),
+    (
+        Fault::ScriptCountsDownAgain,
+        "latch_count_down",
+        "if stored then",
+        "if false then",
+    ),
+    (
+        Fault::ScriptKeepsDeadPermits,
+        "permit_acquire",
+        "'-inf', now",
+        "'-inf', 0",
+    ),
+];
+
+/// Returns the source that servers receive.
 fn text(script: &Script) -> Cow<'static, str> {
-    let (sound, broken) = match script.name {
-        "mutex_release" if planted(Fault::ScriptWithoutOwner) => ("have < 1 or", ""),
-        "mutex_acquire" if planted(Fault::ScriptWithoutTtl) => ("left < ", "false and "),
-        "semaphore_add" if planted(Fault::ScriptForgetsRequests) => ("if before", "if false"),
-        "latch_count_down" if planted(Fault::ScriptCountsDownAgain) => ("if before", "if false"),
-        "permit_acquire" if planted(Fault::ScriptKeepsDeadPermits) => ("'-inf', now", "'-inf', 0"),
-        _ => return script.text.into(),
-    };
-    script.text.replace(sound, broken).into()
+    for (fault, name, pattern, replacement) in PATCHES {
+        if name == script.name && planted(fault) {
+            return script.text.replace(pattern, replacement).into();
+        }
+    }
+    script.text.into()
 }
 
-/// The commands that give the server every script.
+/// Appends a `SCRIPT LOAD` for every script.
 pub(super) fn load_all(pipeline: &mut Pipeline) {
     for script in SCRIPTS {
         pipeline.cmd("SCRIPT").arg("LOAD").arg(&*text(script));
     }
 }
 
-/// The call of an operation's script, which announces in that way.
+/// Builds the `EVALSHA` for an operation, whose script publishes as `kind` requires.
 pub(super) fn call<O: Operation>(op: &O, kind: Kind) -> Result<Cmd> {
     pack(O::SCRIPT, &op.keys(), &|args| op.args(args), kind)
 }
@@ -54,7 +85,7 @@ fn pack(script: Script, keys: &[&str], add: &dyn Fn(&mut Args<'_>), kind: Kind) 
     let hash = HASHES
         .get(script.name)
         .ok_or_else(|| Error::protocol(format!("script {} is not registered", script.name)))?;
-    let mut call = Cmd::with_capacity(ARGS, BYTES);
+    let mut call = Cmd::with_capacity(ARGS_CAPACITY, BYTES_CAPACITY);
     call.arg("EVALSHA").arg(hash).arg(keys.len());
     for key in keys {
         call.arg(*key);
@@ -66,9 +97,9 @@ fn pack(script: Script, keys: &[&str], add: &dyn Fn(&mut Args<'_>), kind: Kind) 
     Ok(call)
 }
 
-/// The keys of a call, for naming them in an error.
+/// Returns the keys of a call, for error messages.
 fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
-    // Behind the command and the hash comes the number of keys, and then they do.
+    // EVALSHA hash numkeys key...
     let mut words = call.args_iter().skip(2).map(|arg| match arg {
         redis::Arg::Simple(word) => String::from_utf8_lossy(word),
         _ => Cow::default(),
@@ -77,7 +108,8 @@ fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
     words.take(count.unwrap_or(0)).collect()
 }
 
-/// Why the server refused a call. Many servers say that a right is missing, but not which one.
+/// Classifies the error of a call. Many servers do not say which permission is missing, so this
+/// adds the keys or commands that the script needs.
 pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> ErrorClass {
     let keys = keys(call);
     let mut class = error::classify(error, keys.first().map_or("", |key| key));
@@ -96,7 +128,7 @@ pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> ErrorC
     class
 }
 
-/// The commands that a script calls.
+/// Returns the commands that a script calls.
 fn commands(script: &str) -> Vec<&str> {
     let calls = script.split("call('").skip(1);
     let mut commands: Vec<_> = calls.filter_map(|rest| rest.split('\'').next()).collect();
@@ -105,18 +137,18 @@ fn commands(script: &str) -> Vec<&str> {
     commands
 }
 
-/// The script and its call in one piece, so that nothing comes between.
-pub(super) fn load_and_call(script: Script, call: &Cmd, ask: bool) -> Pipeline {
+/// Pipelines `SCRIPT LOAD` with the call, so that a `SCRIPT FLUSH` is unlikely to come between.
+pub(super) fn load_and_call(script: Script, call: &Cmd, is_asking: bool) -> Pipeline {
     let mut pipeline = redis::pipe();
     pipeline.cmd("SCRIPT").arg("LOAD").arg(&*text(&script));
-    if ask {
+    if is_asking {
         pipeline.cmd("ASKING");
     }
     pipeline.add_command(call.clone());
     pipeline
 }
 
-/// The call for a server that does not have the slot yet.
+/// Prefixes a call with `ASKING`, for a node that is importing the slot.
 pub(super) fn asking(call: &Cmd) -> Pipeline {
     let mut pipeline = redis::pipe();
     pipeline.cmd("ASKING");
@@ -124,7 +156,7 @@ pub(super) fn asking(call: &Cmd) -> Pipeline {
     pipeline
 }
 
-/// Whether the server said that it does not have the script, so that nothing ran.
+/// Returns `true` for `NOSCRIPT`, which means that nothing was executed.
 pub(super) fn is_missing(reply: &Value) -> bool {
     let Value::ServerError(error) = reply else {
         return false;
@@ -132,10 +164,10 @@ pub(super) fn is_missing(reply: &Value) -> bool {
     error.kind() == Some(ServerErrorKind::NoScript)
 }
 
-/// Why a script that could not be called could not be loaded either.
+/// Classifies the reply to a `SCRIPT LOAD` after which the script was still missing.
 pub(super) fn load_failed(reply: &Value) -> ErrorClass {
     let Value::ServerError(error) = reply else {
-        // Loaded, and flushed before the call: to be tried again.
+        // The script was flushed between the load and the call, so a retry can succeed.
         return ErrorClass {
             error: Error::unavailable("the server replied NOSCRIPT right after SCRIPT LOAD"),
             no_effect: true,
@@ -152,7 +184,7 @@ pub(super) fn load_failed(reply: &Value) -> ErrorClass {
     class
 }
 
-/// A reply in no client library's terms. An error inside a list is no reply of our scripts.
+/// Converts a reply to [`Raw`]. No script returns an error inside an array.
 pub(super) fn raw(reply: Value) -> Result<Raw> {
     Ok(match reply {
         Value::Nil => Raw::Nil,
@@ -175,6 +207,14 @@ mod tests {
     use crate::op::mutex::Inspect;
 
     #[test]
+    fn every_planted_patch_matches_exactly_once() {
+        for (_, name, pattern, _) in PATCHES {
+            let script = SCRIPTS.iter().find(|script| script.name == name).unwrap();
+            assert_eq!(script.text.matches(pattern).count(), 1, "{name}");
+        }
+    }
+
+    #[test]
     fn a_call_names_hash_keys_and_arguments() {
         let name = Name::new("a b").unwrap();
         let packed = call(&Inspect { name }, Kind::Global)
@@ -190,7 +230,7 @@ mod tests {
     fn a_refusal_names_the_keys_or_the_commands_that_may_be_missing() {
         let name = Name::new("n").unwrap();
         let call = call(&Inspect { name }, Kind::Global).unwrap();
-        for (reply, said) in [
+        for (reply, expected) in [
             ("NOPERM No permissions to access a key", "a key: n"),
             (
                 "ERR The user executing the script can't run this command or subcommand",
@@ -199,15 +239,15 @@ mod tests {
         ] {
             let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
             let Value::ServerError(error) = value else {
-                panic!("{reply} is no error");
+                panic!("{reply} is not an error");
             };
             let error = refused(&error, Inspect::SCRIPT, &call).error.to_string();
-            assert!(error.ends_with(said), "{error}");
+            assert!(error.ends_with(expected), "{error}");
         }
     }
 
     #[test]
-    fn replies_lose_the_librarys_terms() {
+    fn replies_convert_to_raw() {
         let reply = Value::Array(vec![Value::Int(-2), Value::Nil, Value::Okay]);
         let want = vec![Raw::Int(-2), Raw::Nil, Raw::Bytes(b"OK".to_vec())];
         assert_eq!(raw(reply).unwrap(), Raw::List(want));

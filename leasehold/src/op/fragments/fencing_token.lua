@@ -1,0 +1,24 @@
+-- The body of `fencing_token(key, is_held)`. Returns the current token of an existing hold, or
+-- mints one. On failure it returns an error, and true if accessing `key` was what failed.
+local token = is_held and redis.pcall('get', key)
+if not token then
+    local time = redis.pcall('time')
+    if time['err'] then
+        return time
+    end
+    local minted = redis.pcall('incr', key)
+    -- The clock keeps tokens increasing after the server has lost the counter.
+    local floor = tonumber(time[1]) * 1048576 + tonumber(time[2])
+    if type(minted) == 'number' and minted < floor then
+        minted = redis.pcall('set', key, string.format('%.0f', floor))
+    end
+    -- Read the token back as a string, because a Lua number could lose digits.
+    local failed = type(minted) == 'table' and minted['err']
+    token = failed and minted or redis.pcall('get', key)
+end
+if type(token) == 'table' then
+    return blame(key, token, 'token'), true
+elseif not is_integer(token) or tonumber(token) < 0 then
+    return damaged(key, 'token'), true
+end
+return token
