@@ -1,8 +1,8 @@
-//! The sources of leasehold on locks, tasks and timers of which a scheduler decides who runs when.
+//! The sources of `leasehold`, compiled for a deterministic scheduler.
 //!
-//! Only the module [`sync`] is another one. On the memory store, the whole engine runs under
-//! [`interleave`], which tries one order of steps after the other. The other stores only compile.
-// The tests and examples in the sources are for threads of the system.
+//! Only the [`sync`] module differs. With the memory store, the whole engine runs under
+//! [`interleave`], on the same request path as in production. The other stores only compile.
+// The unit tests and doctests in the sources need real threads.
 #![cfg(not(any(test, doctest)))]
 #![allow(
     dead_code,
@@ -32,6 +32,8 @@ mod platform;
 #[path = "../../leasehold/src/store/mod.rs"]
 mod store;
 mod sync;
+#[path = "../../leasehold/src/telemetry/mod.rs"]
+mod telemetry;
 #[path = "../../leasehold/src/testing/mod.rs"]
 pub mod testing;
 
@@ -39,31 +41,32 @@ pub use shuttle;
 
 pub use client::Client;
 pub use error::{Error, Result};
-pub use lock::{Lease, Mutex, MutexGuard};
+pub use lock::{Lease, Mutex, MutexGuard, RedLock};
 pub use model::lease::LeaseState;
 pub use store::memory::Memory;
 pub use sync::interleave;
-pub use sync::time::pass;
+pub use sync::time::advance;
 
-/// Who listens to the announcements of a mutex, as a waiter does.
-pub struct Listener(engine::hub::Listening);
+/// A subscription to the notifications of a mutex, like a waiter's.
+pub struct Subscriber(engine::introspect::Subscription);
 
-impl Listener {
-    pub fn start(client: &Client, name: &str) -> Result<Self> {
-        let shared = &client.core().shared;
-        let name = client.core().name(name)?;
-        let channel = name.mutex_channel();
-        Ok(Self(engine::hub::Listening::start(shared, &name, channel)))
+impl Subscriber {
+    pub fn new(client: &Client, name: &str) -> Result<Self> {
+        let engine = client.engine();
+        Ok(Self(engine::introspect::subscribe(
+            engine,
+            &engine.name(name)?,
+        )))
     }
 
-    /// Returns when no announcement is missed from now on.
-    pub async fn live(&mut self) {
-        self.0.live().await;
-        self.0.mark();
+    /// Waits until the store delivers every notification.
+    pub async fn active(&mut self) {
+        self.0.active().await;
+        self.0.mark_seen();
     }
 
-    /// Returns when something was announced since.
-    pub async fn woken(&mut self) {
-        self.0.woken().await;
+    /// Waits for a notification.
+    pub async fn notified(&mut self) {
+        self.0.notified().await;
     }
 }

@@ -1,7 +1,7 @@
-//! What the engine is made of, under a scheduler: in the place of `leasehold/src/sync.rs`.
+//! Replaces `leasehold/src/sync.rs` with shuttle's mutex and tasks, and a manual clock.
 //!
-//! Locks are shuttle's: before each of their steps another thread may run. What the engine uses of
-//! `tokio::sync` is the real thing, which works with any executor, and counts as one step.
+//! The scheduler can switch threads at every mutex operation. The `tokio::sync` types work with any
+//! executor, so they stay, and each of their operations is one step.
 
 pub(crate) use shuttle::sync::MutexGuard;
 
@@ -20,18 +20,37 @@ impl<T> Mutex<T> {
     }
 }
 
-/// Runs `scenario` in as many orders of steps as `times` says, all of which follow from `seed`.
+/// The scheduler is the only runtime.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Runtime;
+
+impl Runtime {
+    pub(crate) fn current() -> Self {
+        Self
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        task::spawn(task);
+    }
+}
+
+/// Keeps a request in flight while other tasks run.
+pub(crate) async fn reply_latency() {
+    task::yield_now().await;
+}
+
+/// Runs `scenario` under `times` random schedules, which are derived from `seed`.
 ///
 /// # Panics
 ///
-/// When the scenario does, or when nothing can go on any more.
+/// If the scenario panics or deadlocks.
 pub fn interleave(seed: u64, times: usize, scenario: impl Fn() + Send + Sync + 'static) {
     let scheduler = shuttle::scheduler::RandomScheduler::new_from_seed(seed, times);
     let mut config = shuttle::Config::new();
     config.stack_size = 1 << 20;
     let runner = shuttle::Runner::new(scheduler, config);
     runner.run(move || {
-        time::begin();
+        time::reset();
         scenario();
     });
 }
@@ -45,7 +64,7 @@ pub(crate) mod task {
 
     pub(crate) use shuttle::future::{spawn, yield_now};
 
-    /// As tokio's: tasks that end with it.
+    /// Like tokio's, it aborts its tasks on drop.
     #[derive(Debug)]
     pub(crate) struct JoinSet<T>(Vec<JoinHandle<T>>);
 
@@ -93,7 +112,7 @@ pub(crate) mod time {
     use std::time::Duration;
 
     thread_local! {
-        /// Of the scenario that runs: shuttle runs all its threads on one of the system's.
+        /// The clock of the current scenario. Shuttle runs all of its threads on one OS thread.
         static TIME: RefCell<Time> = RefCell::default();
     }
 
@@ -103,16 +122,16 @@ pub(crate) mod time {
         sleepers: Vec<Waker>,
     }
 
-    /// Time begins anew, with nobody asleep.
-    pub(super) fn begin() {
+    /// Resets the clock.
+    pub(super) fn reset() {
         TIME.take();
     }
 
-    /// Lets time pass. It does so in no other way.
-    pub fn pass(time: Duration) {
-        let woken = TIME.with_borrow_mut(|here| {
-            here.now += time;
-            std::mem::take(&mut here.sleepers)
+    /// Advances the clock, which otherwise stands still.
+    pub fn advance(time: Duration) {
+        let woken = TIME.with_borrow_mut(|clock| {
+            clock.now += time;
+            std::mem::take(&mut clock.sleepers)
         });
         woken.into_iter().for_each(Waker::wake);
     }
@@ -133,11 +152,11 @@ pub(crate) mod time {
     pub(crate) async fn sleep(time: Duration) {
         let end = Instant::now().0.saturating_add(time);
         poll_fn(|context| {
-            TIME.with_borrow_mut(|here| {
-                if here.now >= end {
+            TIME.with_borrow_mut(|clock| {
+                if clock.now >= end {
                     return Poll::Ready(());
                 }
-                here.sleepers.push(context.waker().clone());
+                clock.sleepers.push(context.waker().clone());
                 Poll::Pending
             })
         })

@@ -3,12 +3,9 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use crate::engine::close::LiveHolds;
-use crate::engine::hub::Hub;
-use crate::engine::{Core, Identity, Limits, Names, presence};
+use crate::engine::{self, Engine, EngineConfig, LiveHolds, Subscriptions};
 use crate::error::{Error, Result};
 use crate::lock::{
     Counter, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RwLock, Semaphore,
@@ -19,7 +16,8 @@ use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
 use crate::store::redis::{RedisStore, Settings, TlsConfig};
 use crate::store::url::{StoreUrl, Target};
-use crate::store::{EventHandler, SharedClientInfo, Store, observe};
+use crate::store::{EventHandler, SharedClientInfo, Store};
+use crate::telemetry;
 
 /// A client for one lock store, such as a Redis deployment.
 ///
@@ -56,19 +54,7 @@ use crate::store::{EventHandler, SharedClientInfo, Store, observe};
 #[doc(alias = "RedissonClient")]
 #[derive(Clone)]
 pub struct Client {
-    core: Arc<Core>,
-    identity: Arc<StoreIdentity>,
-}
-
-/// Which store a client uses, shared by its clones.
-#[derive(Default)]
-pub(crate) struct StoreIdentity {
-    /// `None` for the memory store.
-    pub(crate) url: Option<StoreUrl>,
-    /// Whether a RedLock has waited for the server to identify itself.
-    pub(crate) awaited: AtomicBool,
-    /// Whether a RedLock has warned that another member uses the same server.
-    pub(crate) warned: AtomicBool,
+    engine: Arc<Engine>,
 }
 
 impl Client {
@@ -140,7 +126,7 @@ impl Client {
     #[doc(alias = "getNonReentrantLock")]
     #[must_use]
     pub fn mutex(&self, name: &str) -> Mutex {
-        Mutex::new(Arc::clone(&self.core), name)
+        Mutex::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`FairMutex`] named `name`, which serves waiters in FIFO order.
@@ -150,7 +136,7 @@ impl Client {
     #[doc(alias = "getNonReentrantFairLock")]
     #[must_use]
     pub fn fair_mutex(&self, name: &str) -> FairMutex {
-        FairMutex::fair(Arc::clone(&self.core), name)
+        FairMutex::fair(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`RwLock`] named `name`, which allows many readers or one writer.
@@ -159,7 +145,7 @@ impl Client {
     #[doc(alias = "getReadWriteLock")]
     #[must_use]
     pub fn rw_lock(&self, name: &str) -> RwLock {
-        RwLock::new(Arc::clone(&self.core), name)
+        RwLock::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a [`MultiLock`] that acquires all of the named mutexes or none of them.
@@ -169,7 +155,7 @@ impl Client {
     #[doc(alias = "getMultiLock")]
     #[must_use]
     pub fn multi_lock(&self, names: impl IntoIterator<Item: AsRef<str>>) -> MultiLock {
-        MultiLock::new(&self.core, names.into_iter())
+        MultiLock::new(&self.engine, names.into_iter())
     }
 
     /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.
@@ -178,7 +164,7 @@ impl Client {
     #[doc(alias = "getPermitExpirableSemaphore")]
     #[must_use]
     pub fn permit_semaphore(&self, name: &str) -> PermitSemaphore {
-        PermitSemaphore::new(Arc::clone(&self.core), name)
+        PermitSemaphore::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`Semaphore`] named `name`, whose permits have no owner or lease.
@@ -187,7 +173,7 @@ impl Client {
     #[doc(alias = "getSemaphore")]
     #[must_use]
     pub fn semaphore(&self, name: &str) -> Semaphore {
-        Semaphore::new(Arc::clone(&self.core), name)
+        Semaphore::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the countdown [`Latch`] named `name`.
@@ -196,7 +182,7 @@ impl Client {
     #[doc(alias = "getCountDownLatch")]
     #[must_use]
     pub fn latch(&self, name: &str) -> Latch {
-        Latch::new(Arc::clone(&self.core), name)
+        Latch::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`Counter`] named `name`, an atomic integer.
@@ -205,7 +191,7 @@ impl Client {
     #[doc(alias = "getAtomicLong")]
     #[must_use]
     pub fn counter(&self, name: &str) -> Counter {
-        Counter::new(Arc::clone(&self.core), name)
+        Counter::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`FloatCounter`] named `name`, an atomic float.
@@ -214,7 +200,7 @@ impl Client {
     #[doc(alias = "getAtomicDouble")]
     #[must_use]
     pub fn float_counter(&self, name: &str) -> FloatCounter {
-        FloatCounter::new(Arc::clone(&self.core), name)
+        FloatCounter::new(Arc::clone(&self.engine), name)
     }
 
     /// Creates a new [`Owner`], an identity for reentrant locking.
@@ -223,21 +209,18 @@ impl Client {
     /// request.
     #[must_use]
     pub fn owner(&self) -> Owner {
-        self.core.fresh_owner()
+        self.engine.new_owner()
     }
 
     #[cfg(feature = "blocking")]
     pub(crate) fn id(&self) -> ClientId {
-        self.core.id
+        self.engine.id()
     }
 
     /// Returns the directory of the local store, or `None` for any other store.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {
-        match &self.core.shared.store {
-            Store::Local(store) => Some(store.directory()),
-            Store::Memory(_) | Store::Redis(_) => None,
-        }
+        self.engine.directory()
     }
 
     /// Closes the client and waits for queued releases to complete.
@@ -270,21 +253,16 @@ impl Client {
     }
 
     async fn close_with(self, live: LiveHolds) -> CloseReport {
-        let outstanding = self.core.close(live).await;
-        let tally = self.core.debts.tally();
+        let (stats, outstanding) = engine::close(&self.engine, live).await;
         CloseReport {
-            released: tally.released,
-            unreleased: tally.owed + tally.asking + tally.abandoned,
+            released: stats.released,
+            unreleased: stats.pending + stats.in_flight + stats.abandoned,
             outstanding,
         }
     }
 
-    pub(crate) fn identity(&self) -> &StoreIdentity {
-        &self.identity
-    }
-
-    pub(crate) fn core(&self) -> &Arc<Core> {
-        &self.core
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
+        &self.engine
     }
 }
 
@@ -292,7 +270,7 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
-            .field("id", &format_args!("{}", self.core.id))
+            .field("id", &format_args!("{}", self.engine.id()))
             .finish_non_exhaustive()
     }
 }
@@ -606,9 +584,8 @@ impl ClientBuilder {
     }
 
     async fn connect_to(self, url: StoreUrl) -> Result<Client> {
-        let (hub, id) = (Arc::new(Hub::new()), ClientId::random());
-        let introduction = Arc::new(presence::introduction(id, &self.label));
-        let events = Arc::clone(&hub) as Arc<dyn EventHandler>;
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
+        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
         let store = match &url.target {
             Target::Local(_) if self.trust.is_set() => {
                 return Err(Error::config(
@@ -623,15 +600,20 @@ impl ClientBuilder {
                     self.replicas
                 )));
             }
-            Target::Local(path) => Store::Local(LocalStore::open(path.as_deref(), events)?),
+            Target::Local(path) => {
+                let store = LocalStore::open(path.as_deref(), events)?;
+                store.introduce(&config.client_info).await;
+                Store::Local(Arc::new(store))
+            }
             _ => {
-                let settings = self.settings(&url, &introduction)?;
+                let settings = self.settings(&url, &config.client_info)?;
                 let store = RedisStore::connect(&url, settings, events).await?;
                 Store::Redis(Closable::new(store))
             }
         };
-        store.introduce(&introduction).await;
-        Ok(self.start(store, hub, id, introduction, Some(url)))
+        let url = Some(url);
+        let engine = Engine::start(store, subscriptions, EngineConfig { url, ..config });
+        Ok(Client { engine })
     }
 
     /// Creates a client on a shared in-memory store.
@@ -645,55 +627,36 @@ impl ClientBuilder {
     #[must_use]
     #[track_caller]
     pub fn memory(self, memory: &Memory) -> Client {
-        let (hub, id) = (Arc::new(Hub::new()), ClientId::random());
-        let introduction = Arc::new(presence::introduction(id, &self.label));
-        let store = MemoryStore::new(memory, Arc::clone(&hub) as Arc<dyn EventHandler>);
-        store.introduce(&introduction);
-        self.start(Store::Memory(store), hub, id, introduction, None)
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
+        let store = MemoryStore::new(memory, Arc::clone(&subscriptions) as Arc<dyn EventHandler>);
+        store.write_client_record(&config.client_info);
+        let engine = Engine::start(Store::Memory(store), subscriptions, config);
+        Client { engine }
     }
 
-    #[track_caller]
-    fn start(
-        self,
-        store: Store,
-        hub: Arc<Hub>,
-        id: ClientId,
-        introduction: Arc<SharedClientInfo>,
-        url: Option<StoreUrl>,
-    ) -> Client {
-        let limits = Limits {
-            call: self.call_timeout,
-        };
-        let names = Names {
-            fault: self.check().err(),
-            prefix: self.prefix,
-        };
-        let identity = Identity {
+    fn engine_config(&self) -> EngineConfig {
+        let id = ClientId::random();
+        EngineConfig {
             id,
-            introduction,
-            names,
-        };
-        Client {
-            core: Core::start(store, hub, limits, identity),
-            identity: Arc::new(StoreIdentity {
-                url,
-                ..StoreIdentity::default()
-            }),
+            client_info: engine::client_info(id, &self.label),
+            prefix: self.check().map(|()| self.prefix.clone()),
+            call_timeout: self.call_timeout,
+            url: None,
         }
     }
 
     /// What a client of these settings brings along to a server.
-    fn settings(&self, url: &StoreUrl, introduction: &Arc<SharedClientInfo>) -> Result<Settings> {
+    fn settings(&self, url: &StoreUrl, client_info: &Arc<SharedClientInfo>) -> Result<Settings> {
         Ok(Settings {
             connect_timeout: self.connect_timeout,
             response_timeout: self.response_timeout,
             replicas: self.replicas,
-            trust: self.trust.with_files(&url.options)?,
-            addresses: self.addresses.clone(),
-            sharded: self.sharded,
+            tls: self.trust.with_files(&url.options)?,
+            address_map: self.addresses.clone(),
+            sharded_pubsub: self.sharded,
             lazy: self.lazy,
-            name: self.connection_name(),
-            introduction: Arc::clone(introduction),
+            connection_name: self.connection_name(),
+            client_info: Arc::clone(client_info),
         })
     }
 
@@ -712,9 +675,9 @@ impl ClientBuilder {
         self.check()?;
         let url = parse_url(url)?;
         if !url.is_local() {
-            let nobody = Arc::new(presence::introduction(ClientId::random(), ""));
-            let settings = self.settings(&url, &nobody)?;
-            return RedisStore::examine_at(&url, &settings, &self.prefix).await;
+            let client_info = engine::client_info(ClientId::random(), "");
+            let settings = self.settings(&url, &client_info)?;
+            return RedisStore::examine_url(&url, &settings, &self.prefix).await;
         }
         let client = self.connect_to(url).await?;
         let found = client.examine().await;
@@ -774,7 +737,7 @@ impl ClientBuilder {
 fn parse_url(text: &str) -> Result<StoreUrl> {
     let url: StoreUrl = text.parse()?;
     for warning in url.warnings() {
-        observe::config_warning(warning);
+        telemetry::config_warning(warning);
     }
     Ok(url)
 }

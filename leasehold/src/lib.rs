@@ -21,6 +21,7 @@ mod planted;
 mod platform;
 mod store;
 mod sync;
+mod telemetry;
 #[cfg(feature = "test-util")]
 pub mod testing;
 

@@ -21,3 +21,29 @@ impl<T> Mutex<T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+/// A handle to a tokio runtime, for spawning tasks from any thread.
+#[derive(Clone, Debug)]
+pub(crate) struct Runtime(tokio::runtime::Handle);
+
+impl Runtime {
+    #[track_caller]
+    pub(crate) fn current() -> Self {
+        Self(tokio::runtime::Handle::current())
+    }
+
+    /// Spawns `task`, or drops it if the runtime has shut down.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.spawn(task);
+    }
+}
+
+impl PartialEq for Runtime {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.id() == other.0.id()
+    }
+}
+
+/// Precedes each reply of the memory store. Under the deterministic scheduler it yields, so that
+/// other tasks can run, or cancel the caller, while the request is in flight.
+pub(crate) async fn reply_latency() {}

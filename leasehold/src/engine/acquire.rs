@@ -1,485 +1,531 @@
-//! The acquire loop: try, listen, try again, sleep until woken.
+//! The acquire loop of every lock kind.
+//!
+//! 1. Wait to become the head of the client's local queue for the lock.
+//! 2. Send an acquire request, and return if the store grants it.
+//! 3. Subscribe to the lock's channel and, once the subscription is active, go back to step 2: the
+//!    holder may have released the lock in between.
+//! 4. Sleep until a notification arrives or the holder's TTL expires, and go back to step 2.
+//!
+//! An owner that already holds the lock skips the queue, and increments the hold count instead.
 
-pub(crate) mod bid;
-mod call;
-mod grant;
-mod place;
-mod under;
-
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::attendance::Place;
-use super::chance::random;
-use super::hub::{Listening, Woken};
-use super::observe::Cause;
-use super::queue::{self, Turn, Word};
-use super::reaper::Asking;
-use super::release::Retry;
-use super::tenure::Post;
-use super::{Claim, Core, Grant, Patience, Request, Stake};
+use futures_util::future::BoxFuture;
+use tracing::{Instrument, Span};
+
+use super::attempt::{Attempt, Grant};
+use super::kind::Kind;
+use super::owned_hold::OwnedHold;
+use super::reaper::InFlightGuard;
+use super::reentrancy::OwnerSlot;
+use super::release::release_in_background;
+use super::request::{AcquireRequest, WaitLimit};
+use super::retry::Retry;
+use super::shared::Shared;
+use super::state::Engine;
+use super::subscriptions::Subscription;
+use super::wait_queue::{HeadGuard, QueueKey};
 use crate::error::{Error, Refusal, Result};
-use crate::model::{Backoff, HoldId, Name, Timestamp};
+use crate::model::{Backoff, HoldId, Name, Timestamp, Token};
 use crate::op::mutex::Acquired;
 use crate::planted::{Fault, planted};
-use crate::store::{Boxed, Outcome};
+use crate::store::Outcome;
+use crate::telemetry::{AcquireOutcome, WakeCause};
 
-use call::Call;
-
-/// How long to wait for a holder that has no TTL before looking again.
-const LOOK: Duration = Duration::from_secs(30);
-/// How long to wait for a subscription before looking without one.
-const DEAF: Duration = Duration::from_secs(1);
-/// How often to look where holders may announce nothing.
-const SILENT: Backoff =
+/// How often a waiter checks a lock that has no TTL.
+const NO_TTL_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a waiter waits for its subscription before it checks the lock anyway.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a waiter checks a lock whose holder may not publish its release.
+const UNPUBLISHED_RELEASE_POLL: Backoff =
     Backoff::exponential(Duration::from_millis(20), Duration::from_millis(250), 2);
-/// How often one who wants several locks goes from line to line before that is said to be in vain.
-const MOVES: u32 = 8;
-/// Servers count expiry in whole milliseconds.
-const TICK: Duration = Duration::from_millis(1);
+/// How often a multi-lock request moves to another lock's queue before it gives up.
+const MAX_QUEUE_CHANGES: u32 = 8;
+/// Servers round a TTL down to milliseconds.
+const TTL_RESOLUTION: Duration = Duration::from_millis(1);
 
-impl Core {
-    /// Takes the lock, or says that it is busy. Of several locks it may also be said, before the
-    /// patience is at its end, that they are never free at one time.
-    ///
-    /// Boxed, so that it is compiled here, and not again in every program that takes a lock.
-    pub(crate) fn acquire<'a>(
-        self: &'a Arc<Self>,
-        request: &'a Request,
-        patience: Patience,
-    ) -> Boxed<'a, Result<Option<Grant>>> {
-        Box::pin(self.take(request, patience))
-    }
-
-    async fn take(
-        self: &Arc<Self>,
-        request: &Request,
-        patience: Patience,
-    ) -> Result<Option<Grant>> {
-        self.shared.life.check()?;
-        let mut acquisition = Acquisition::new(self, request, patience);
-        let mut call = Call::begin(&acquisition);
-        acquisition.see_through(&mut call.acquiring).await
-    }
+/// Acquires a lock. Returns `None` if it stays busy for as long as `limit` allows.
+///
+/// A request with extra locks also returns `None` early if they are never all free at once. The
+/// future is boxed so that it is compiled once, not in every dependent crate.
+pub(crate) fn acquire<'a>(
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    limit: WaitLimit,
+) -> BoxFuture<'a, Result<Option<Grant>>> {
+    Box::pin(async move {
+        engine.shared.shutdown.check()?;
+        let mut acquisition = Acquisition::new(engine, request, limit);
+        let span = acquisition.span.clone();
+        let result = {
+            let run = pin!(acquisition.run().instrument(span));
+            engine.shared.shutdown.while_open(run).await
+        };
+        acquisition.record(&result);
+        let grant = result?;
+        // A reentrant acquisition shares the token of the first one.
+        let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
+        if request.fenced && grant.as_ref().is_some_and(lacks_token) {
+            return Err(Error::config(format!(
+                "the owner already holds lock {:?} without a fencing token; set `fenced` on its \
+                 first acquisition too",
+                engine.strip_prefix(&request.name)
+            )));
+        }
+        Ok(grant)
+    })
 }
 
-/// One call that takes a lock. Whatever it leaves behind when dropped, the reaper gets.
+/// The state of one call.
+///
+/// The order of the first four fields matters on cancellation. `attempt` and `reentry` start their
+/// rollback before `close` stops waiting for `in_flight`, and before the next waiter is the `head`.
 struct Acquisition<'a> {
-    core: &'a Arc<Core>,
-    request: &'a Request,
-    /// In whose line it stands: of several locks, the one that was busy last.
-    front: &'a Name,
-    patience: Patience,
-    begun: Timestamp,
-    limit: Timestamp,
-    /// Boxed, since the many who only stand in line have none.
-    claim: Option<Box<Claim>>,
-    /// The claim's place in a queue at the store.
-    place: Option<Box<Place>>,
-    /// Where the owner holds or will hold, if there is an owner.
-    post: Option<Arc<Post>>,
-    /// The right to enter what the owner holds.
-    stake: Option<Stake>,
-    /// The write hold that was shown last, for a reader to be let in.
-    shown: Option<Box<HoldId>>,
-    /// While a request is out. Dropped after claim and stake were left to the reaper.
-    asking: Option<Asking>,
-    /// Since when every answer is missing.
-    failing: Option<Timestamp>,
+    attempt: Option<Attempt<'a>>,
+    /// An entry in the owner's hold that the store has not confirmed yet.
+    reentry: Option<OwnedHold>,
+    in_flight: Option<InFlightGuard>,
+    head: Option<HeadGuard<'a>>,
+
+    engine: &'a Arc<Engine>,
+    request: &'a AcquireRequest,
+    limit: WaitLimit,
+    started: Timestamp,
+    deadline: Timestamp,
+    /// The lock to wait for. Of several locks, it is the one that was busy last.
+    blocked_on: &'a Name,
+    owner: Option<Arc<OwnerSlot>>,
+    /// The write hold that the last read request named as its parent.
+    parent_write_hold: Option<HoldId>,
+    /// When the current series of failed requests began.
+    failing_since: Option<Timestamp>,
     retry: Retry,
-    tries: u32,
-    /// How often another lock than the one it waited for was busy.
-    moves: u32,
+    polls: u32,
+    queue_changes: u32,
+    span: Span,
+    outcome: AcquireOutcome,
 }
 
-impl Drop for Acquisition<'_> {
-    fn drop(&mut self) {
-        self.abandon();
-    }
+/// What to do after a request.
+enum NextStep {
+    Return(Grant),
+    /// Wait for the lock. The holder's lease ends at this time unless it is renewed.
+    Wait(Timestamp),
+    Retry,
+    /// Retry after a delay, because of this transient error.
+    BackOff(Error),
+    GiveUp,
 }
 
 impl<'a> Acquisition<'a> {
-    fn new(core: &'a Arc<Core>, request: &'a Request, patience: Patience) -> Self {
-        let now = core.shared.clock.now();
-        let limit = match patience {
-            Patience::Once => now.after(core.shared.limits.call),
-            Patience::For(wait) => now.after(wait),
-            Patience::Outage(_) => Timestamp::NEVER,
-        };
-        let (claim, place, stake, asking, failing) = (None, None, None, None, None);
-        let shown = None;
-        let Request { kind, name, .. } = request;
-        let post = |owner| core.tenures.post(owner, *kind, name);
-        let post = request.owner.as_ref().map(post);
-        let (retry, tries, moves) = (Retry::default(), 0, 0);
+    fn new(engine: &'a Arc<Engine>, request: &'a AcquireRequest, limit: WaitLimit) -> Self {
+        let shared = &engine.shared;
+        let now = shared.clock.now();
+        let slot = |owner| engine.owners.slot(owner, request.kind, &request.name);
         Self {
-            core,
+            attempt: None,
+            reentry: None,
+            in_flight: None,
+            head: None,
+            engine,
             request,
-            front: name,
-            patience,
-            begun: now,
             limit,
-            claim,
-            place,
-            post,
-            stake,
-            shown,
-            asking,
-            failing,
-            retry,
-            tries,
-            moves,
+            started: now,
+            deadline: match limit {
+                WaitLimit::NoWait => now.after(shared.call_timeout),
+                WaitLimit::Timeout(wait) => now.after(wait),
+                WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+            },
+            blocked_on: &request.name,
+            owner: request.owner.as_ref().map(slot),
+            parent_write_hold: None,
+            failing_since: None,
+            retry: Retry::default(),
+            polls: 0,
+            queue_changes: 0,
+            span: shared.telemetry.acquire_span(&request.name),
+            outcome: AcquireOutcome::Cancelled,
         }
     }
 
-    /// Gives the claim to the reaper if anything of it may be, or come to be, at the store.
-    fn abandon(&mut self) {
-        // Kept until the reaper has the claim.
-        let place = self.place.take();
-        let Some(claim) = self.claim.take() else {
-            return;
-        };
-        let left = place.is_some() || claim.in_flight.unanswered().is_some();
-        if left && !planted(Fault::DroppedClaimStays) {
-            self.core.debts.leave_claim(*claim);
-        } else {
-            claim.settle();
-        }
+    fn shared(&self) -> &'a Shared {
+        &self.engine.shared
+    }
+
+    fn may_wait(&self) -> bool {
+        self.limit != WaitLimit::NoWait
     }
 
     async fn run(&mut self) -> Result<Option<Grant>> {
-        // No copy of the clock: whoever waits has all this.
-        let shared = &self.core.shared;
-        let waits = !matches!(self.patience, Patience::Once);
-        let mut turn = None;
         loop {
-            let name = self.front;
-            if self.is_open() {
-                // Who holds already waits for nobody.
-                turn = None;
-            } else if waits && turn.is_none() {
-                turn = self.core.queue.free(self.line(), shared.clock, self.limit);
-                if turn.is_some() {
-                    continue;
-                }
-                let (limit, outage) = (self.limit, self.patience.outage());
-                let line = self.line();
-                // Boxed, since who asks once stands in no line.
-                let standing = Box::pin(self.core.queue.turn(line, shared.clock, limit, outage));
-                turn = tokio::select! {
-                    biased;
-                    () = self.opened() => continue,
-                    turn = shared.observer.waiting(name, standing) => turn?,
-                };
-                if turn.is_none() {
-                    break;
-                }
-            }
-            let known = turn.as_mut().and_then(|turn| turn.busy_until(shared.clock));
-            let late = |turn: &Turn| turn.is_too_late(shared.clock, self.limit);
-            if known.is_none() && turn.as_ref().is_some_and(late) {
+            if self.owner.as_ref().is_some_and(|owner| owner.is_held()) {
+                self.head = None;
+            } else if self.may_wait() && self.head.is_none() && !self.join_queue().await? {
                 break;
             }
-            let busy_until = match known {
-                Some(until) => until,
-                // Boxed, so that the many who only stand in line stay small.
-                None => match Box::pin(self.attempt(turn.as_mut())).await? {
-                    Attempt::Held(grant) => return Ok(Some(grant)),
-                    Attempt::Busy(_) if !waits => break,
-                    Attempt::Busy(until) => until,
-                    Attempt::Late => break,
-                    Attempt::Again => continue,
-                    Attempt::Elsewhere if !waits || self.moves == MOVES => break,
-                    Attempt::Elsewhere => {
-                        self.moves += 1;
-                        // Whoever is next in this line looks for itself.
-                        turn = None;
-                        continue;
-                    }
-                },
+            let step = match self.step_without_request() {
+                Some(step) => step,
+                None => self.send_request().await?,
             };
-            // What the owner held was lost just now: it has to stand in line after all.
-            let Some(turn) = turn.as_mut() else {
-                continue;
-            };
-            // Boxed for the same reason.
-            let wait = Box::pin(self.wait(turn, busy_until));
-            if !shared.observer.waiting(name, wait).await {
-                break;
+            match step {
+                NextStep::Return(grant) => return Ok(Some(grant)),
+                NextStep::Wait(busy_until) if self.may_wait() && self.wait(busy_until).await => {}
+                NextStep::Retry => {}
+                NextStep::BackOff(error) => self.back_off(error).await?,
+                NextStep::Wait(_) | NextStep::GiveUp => break,
             }
         }
-        if self.place.is_some() {
-            Box::pin(self.give_up()).await;
+        if let Some(attempt) = self.attempt.take() {
+            attempt.dequeue().await;
         }
         Ok(None)
     }
 
-    /// The line of those who wait for the same in the same way.
-    fn line(&self) -> queue::Key {
-        queue::Key {
+    /// Waits until this call is the head of the local queue, or its owner holds the lock. Returns
+    /// `false` at the deadline.
+    async fn join_queue(&mut self) -> Result<bool> {
+        let shared = self.shared();
+        let waiter = self.engine.wait_queues.join(QueueKey {
             kind: self.request.kind,
-            name: self.front.clone(),
-            polls: self.request.polls.clone(),
+            name: self.blocked_on.clone(),
+            polling: self.request.polling.clone(),
+        });
+        let head = pin!(waiter.become_head(shared.clock, self.deadline, self.limit.outage()));
+        self.head = tokio::select! {
+            biased;
+            () = owner_acquired(self.owner.as_deref(), None) => return Ok(true),
+            head = shared.telemetry.waiting(self.blocked_on, head) => head?,
+        };
+        Ok(self.head.is_some())
+    }
+
+    /// Returns the next step if what the previous head has learned makes a request pointless.
+    fn step_without_request(&mut self) -> Option<NextStep> {
+        let clock = self.shared().clock;
+        let head = self.head.as_mut()?;
+        if let Some(busy_until) = head.take_busy_until(clock) {
+            return Some(NextStep::Wait(busy_until));
+        }
+        let is_too_late = head.is_too_late(clock, self.deadline);
+        is_too_late.then_some(NextStep::GiveUp)
+    }
+
+    /// Sends one request: a first acquire, or an increment if the owner holds the lock.
+    async fn send_request(&mut self) -> Result<NextStep> {
+        let shared = self.shared();
+        // An outage also counts for the time that this call spent behind the previous head.
+        let inherited = || Some(self.head.as_ref()?.failing_since()?.max(self.started));
+        self.failing_since = self.failing_since.or_else(inherited);
+        let now = shared.clock.now();
+        // Time out like any other call, so that the queued waiters learn of an unresponsive store.
+        let deadline = self.retry_deadline(now).min(now.after(shared.call_timeout));
+        self.in_flight = Some(self.engine.reaper.in_flight());
+        shared.shutdown.check()?;
+
+        let step = match self.owner.clone() {
+            None => self.send_acquire(deadline).await?,
+            Some(owner) => self.send_for_owner(&owner, deadline).await?,
+        };
+        if self.reentry.is_none() && !self.attempt.as_ref().is_some_and(Attempt::is_in_flight) {
+            // Canceling the call now would need no rollback, so `close` need not wait for it.
+            self.in_flight = None;
+        }
+        if let NextStep::BackOff(_) = step {
+            self.failing_since.get_or_insert(now);
+        }
+        Ok(step)
+    }
+
+    /// Re-enters the owner's hold, or sends its first acquire.
+    async fn send_for_owner(&mut self, owner: &OwnerSlot, deadline: Timestamp) -> Result<NextStep> {
+        let shared = self.shared();
+        let first_acquire = match owner.lock_first_acquire(shared.clock, deadline).await {
+            Ok(guard) => guard,
+            Err(error) => return Ok(NextStep::BackOff(error)),
+        };
+        self.reentry.take_if(|entry| !entry.hold().is_active());
+        if self.reentry.is_none() {
+            self.reentry = owner
+                .enter()
+                .map(|hold| OwnedHold::entry(self.engine, hold));
+        }
+        let Some(reentrant) = self.reentry.as_ref().and_then(OwnedHold::reentrant) else {
+            // The store may still have a hold that the owner has lost, which would block this one.
+            let lost = owner.take_ended();
+            if let Some(hold) = lost.filter(|hold| hold.loss().is_some() && !hold.is_detached()) {
+                release_in_background(self.engine, &hold);
+            }
+            return self.send_acquire(deadline).await;
+        };
+        // Another call of the owner has acquired the lock, so this call's own attempt is obsolete.
+        self.attempt = None;
+        drop(first_acquire);
+        match reentrant
+            .increment(shared, self.request.term, deadline)
+            .await
+        {
+            Outcome::Done(entered) => {
+                let Some(hold) = self.reentry.take().filter(|_| entered) else {
+                    return Ok(NextStep::Retry);
+                };
+                self.engine.watchdog.reschedule(hold.hold());
+                let extra = vec![];
+                Ok(NextStep::Return(Grant { hold, extra }))
+            }
+            Outcome::NotExecuted(error) if !is_transient(&error) => Err(error),
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => Ok(NextStep::BackOff(error)),
         }
     }
 
-    /// Asks once.
-    async fn attempt(&mut self, mut turn: Option<&mut Turn>) -> Result<Attempt> {
-        let core = Arc::clone(self.core);
-        let clock = core.shared.clock;
-        self.inherit_outage(turn.as_deref());
-        let begun = clock.now();
-        // No longer than other calls, so that those in line hear of a silence.
-        let until = self.until(begun).min(begun.after(core.shared.limits.call));
-        self.asking = Some(self.core.debts.asking());
-        // After that, so that a close either waits for this request or is seen here.
-        core.shared.life.check()?;
-        let post = self.post.clone();
-        let opening = match &post {
-            Some(post) => match post.opening(clock, until).await {
-                Ok(opening) => Some(opening),
-                // Another call of this owner has no answer yet.
-                Err(error) => return self.failed(begun, error, None).await,
-            },
-            None => None,
+    /// Sends an acquire request for a new hold.
+    async fn send_acquire(&mut self, deadline: Timestamp) -> Result<NextStep> {
+        let (clock, request) = (self.shared().clock, self.request);
+        self.parent_write_hold = self.find_parent_write_hold();
+        let enqueue = request.waiter_ttl.filter(|_| self.may_wait());
+        let mut attempt = match self.attempt.take() {
+            Some(attempt) => attempt,
+            None => Attempt::new(self.engine, request, self.blocked_on, enqueue)?,
         };
-        if self.stakes() {
-            drop(opening);
-            // Boxed, since most calls have no owner.
-            return Box::pin(self.enter(until)).await;
+        let sent_at = clock.now();
+        if let Some(head) = &mut self.head {
+            head.on_request(sent_at);
         }
-        let (under, claim) = (self.shows(), self.claim()?);
-        let asked = clock.now();
-        if let Some(turn) = turn.as_deref_mut() {
-            turn.asks(asked);
+        let outcome = attempt
+            .send(self.parent_write_hold.as_ref(), deadline)
+            .await;
+        let now = clock.now();
+        if let (Some(head), Outcome::Done(_)) = (&self.head, &outcome) {
+            head.on_reply(sent_at, now);
         }
-        let outcome = claim.acquire(&core.shared.store, under, until).await;
-        let (answered, settled) = (clock.now(), claim.in_flight.unanswered().is_none());
-        let asking = self.asking.take_if(|_| settled);
-        if let (Some(turn), Outcome::Done(_)) = (turn.as_deref_mut(), &outcome) {
-            turn.answered(asked, answered);
-        }
-        match outcome {
-            Outcome::Done(Acquired::Held(token)) => {
-                let granted = self.granted(asked, answered, token)?;
-                // Only now: a close finds the hold watched, or left to the reaper.
-                drop(asking);
-                let Some(grant) = granted else {
-                    drop(opening);
-                    let why = "the lease expired before the reply arrived; use a longer lease";
-                    return self.failed(asked, Error::unavailable(why), turn).await;
-                };
-                if let Some(turn) = turn {
-                    turn.is_busy(asked.after(self.request.term.ttl().as_duration()));
-                }
-                Ok(Attempt::Held(grant))
+        let error = match outcome {
+            Outcome::Done(Acquired::Held(token)) => return self.on_grant(attempt, sent_at, token),
+            Outcome::Done(Acquired::Busy(remaining)) => {
+                (self.attempt, self.failing_since) = (Some(attempt), None);
+                self.retry = Retry::default();
+                let remaining = remaining.map_or(NO_TTL_POLL_INTERVAL, |ttl| ttl + TTL_RESOLUTION);
+                return Ok(NextStep::Wait(now.after(remaining)));
             }
-            Outcome::Done(Acquired::Busy(left)) => {
-                self.is_busy();
-                let left = left.map_or(LOOK, |left| left + TICK);
-                Ok(Attempt::Busy(answered.after(left)))
+            Outcome::Done(Acquired::Elsewhere(position)) => {
+                drop(attempt);
+                return Ok(self.on_other_lock_busy(position));
             }
-            Outcome::Done(Acquired::Elsewhere(number)) => Ok(self.elsewhere(number)),
-            Outcome::Done(Acquired::Gone) => self.gone(),
-            Outcome::NotExecuted(error) if !self.request.along.is_empty() && answered < until => {
-                // On this error, the multi-lock acquires its members one by one.
-                Err(Error::protocol(error.to_string()))
+            // An earlier request without a reply acquired all of the locks, and some were deleted
+            // since. Dropping the attempt releases the rest, and the retry uses new IDs.
+            Outcome::Done(Acquired::Gone) if !request.extra_locks.is_empty() => {
+                return Ok(NextStep::Retry);
             }
-            Outcome::NotExecuted(error) if !worth_waiting(&error) => Err(error),
-            // Asked too late for an answer, or to be asked at all; just before, the lock was busy.
+            Outcome::Done(Acquired::Gone) => {
+                let message = "the store reported a new hold as already lost";
+                return Err(Error::protocol(message));
+            }
+            // On this error, the multi-lock acquires its members one by one.
+            Outcome::NotExecuted(error) if !request.extra_locks.is_empty() && now < deadline => {
+                return Err(Error::protocol(error.to_string()));
+            }
+            Outcome::NotExecuted(error) if !is_transient(&error) => return Err(error),
             Outcome::Unknown(Error::Timeout(_))
             | Outcome::NotExecuted(Error::Unavailable { .. })
-                if answered >= self.limit
-                    && turn
-                        .as_deref_mut()
-                        .is_some_and(|turn| turn.was_late(asked, answered)) =>
+                if now >= self.deadline
+                    && (self.head.as_ref()).is_some_and(|head| head.on_deadline(sent_at, now)) =>
             {
-                Ok(Attempt::Late)
+                self.attempt = Some(attempt);
+                return Ok(NextStep::GiveUp);
             }
-            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
-                drop((asking, opening));
-                self.failed(asked, error, turn).await
-            }
-        }
-    }
-
-    /// Counts an outage that began while this caller was queued behind another waiter.
-    fn inherit_outage(&mut self, turn: Option<&Turn>) {
-        if let (None, Some(turn)) = (self.failing, turn) {
-            self.failing = turn.failing_since().map(|since| since.max(self.begun));
-        }
-    }
-
-    /// Whether the owner holds, so that it may enter again.
-    fn is_open(&self) -> bool {
-        self.post.as_ref().is_some_and(|post| post.is_open())
-    }
-
-    /// Returns when the owner holds; never without an owner.
-    async fn opened(&self) {
-        match &self.post {
-            Some(post) => Box::pin(post.opened(None)).await,
-            None => std::future::pending().await,
-        }
-    }
-
-    /// Takes a right to enter what the owner holds. False if it holds nothing.
-    fn stakes(&mut self) -> bool {
-        let Some(post) = &self.post else { return false };
-        let usable = |stake: &Stake| stake.hold().is_some_and(|hold| hold.is_usable());
-        if !self.stake.as_ref().is_some_and(usable) {
-            self.stake = post.stake(self.core);
-        }
-        if self.stake.is_none() {
-            post.clear(self.core);
-            return false;
-        }
-        // What was asked for before somebody else of this owner got it.
-        self.abandon();
-        true
-    }
-
-    /// Enters once what the owner holds.
-    async fn enter(&mut self, until: Timestamp) -> Result<Attempt> {
-        let asked = self.core.shared.clock.now();
-        let Some(stake) = self.stake.take() else {
-            return Ok(Attempt::Again);
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
         };
-        // Dropped in the middle it steps back.
-        let outcome = stake.rise(self.request.term, until).await;
-        match (outcome, stake.hold().cloned()) {
-            (Outcome::Done(true), Some(hold)) => {
-                self.asking = None;
-                let stake = Some(stake);
-                Ok(Attempt::Held(Grant::of(hold, stake)))
-            }
-            // It was lost: the next try starts anew.
-            (Outcome::Done(_), _) => Ok(Attempt::Again),
-            (Outcome::NotExecuted(error), _) if !worth_waiting(&error) => Err(error),
-            (Outcome::NotExecuted(error) | Outcome::Unknown(error), _) => {
-                // With the request still out for a close, which waits until the stake is gone.
-                self.stake = Some(stake);
-                self.failed(asked, error, None).await
-            }
-        }
+        self.attempt = Some(attempt);
+        Ok(NextStep::BackOff(error))
     }
 
-    /// No answer, or a refusal that may pass: pauses, or gives up with the error.
-    async fn failed(
+    /// Returns the caller's own write hold, which admits it as a reader.
+    fn find_parent_write_hold(&self) -> Option<HoldId> {
+        let request = self.request;
+        if request.kind != Kind::Read || request.downgrades.is_some() {
+            return request.downgrades.clone();
+        }
+        let owner = request.owner.as_ref()?;
+        self.engine.owner_hold_id(owner, Kind::Write, &request.name)
+    }
+
+    fn on_grant(
         &mut self,
-        asked: Timestamp,
-        error: Error,
-        turn: Option<&mut Turn>,
-    ) -> Result<Attempt> {
-        let since = *self.failing.get_or_insert(asked);
-        if let Some(turn) = turn {
-            turn.tell(Word::Failed(error.clone(), since));
-        }
-        let clock = self.core.shared.clock;
-        let until = self.until(clock.now());
-        self.retry.pause(clock, until, error).await?;
-        Ok(Attempt::Again)
-    }
-
-    /// Until when the store may stay away.
-    fn until(&self, now: Timestamp) -> Timestamp {
-        match self.patience {
-            Patience::Once | Patience::For(_) => self.limit,
-            Patience::Outage(outage) => self.failing.unwrap_or(now).after(outage),
-        }
-    }
-
-    /// Sleeps until the lock may be free. Whether the caller still wants it then.
-    async fn wait(&mut self, turn: &mut Turn, busy_until: Timestamp) -> bool {
-        let clock = self.core.shared.clock;
-        let Some(seat) = turn.seat() else {
-            return false;
+        attempt: Attempt<'a>,
+        sent_at: Timestamp,
+        token: Option<Token>,
+    ) -> Result<NextStep> {
+        let Some(mut grant) = attempt.accept(sent_at, token)? else {
+            let message = "the lease expired before the reply arrived; use a longer lease";
+            return Ok(NextStep::BackOff(Error::unavailable(message)));
         };
-        // Waited for once: after that, the store is asked.
-        seat.busy_until = None;
-        match &self.request.polls {
-            None => {
-                let listening = self.listen(seat);
-                let look = match self.request.kind.announces() {
-                    true => Timestamp::NEVER,
-                    false => clock.now().after(self.rest(&SILENT)),
-                };
-                tokio::select! {
-                    () = self.let_in() => {}
-                    () = self.notified(listening, busy_until, look) => {}
-                }
-            }
-            Some(backoff) => {
-                let pause = self.rest(backoff);
-                let end = clock.now().after(pause).min(self.limit);
-                let _ = clock.timeout_at(end, self.let_in()).await;
-            }
+        if let Some(owner) = &self.owner {
+            grant.hold.disarm();
+            grant.hold = OwnedHold::entry(self.engine, owner.set(grant.hold.hold()));
         }
-        let wanted = clock.now() < self.limit;
-        if !wanted {
-            // Whoever is next goes on where this one stops, and hears what was announced meanwhile.
-            turn.is_busy(busy_until);
+        if let Some(head) = &mut self.head {
+            head.set_busy_until(sent_at.after(self.request.term.ttl().as_duration()));
         }
-        wanted
+        Ok(NextStep::Return(grant))
     }
 
-    /// How long to rest before the next try.
-    fn rest(&mut self, backoff: &Backoff) -> Duration {
-        let pause = backoff.pause(self.tries, random());
-        self.tries = self.tries.saturating_add(1);
-        pause
+    /// Moves to the queue of the lock that a multi-lock request found busy at `position`.
+    fn on_other_lock_busy(&mut self, position: usize) -> NextStep {
+        if !self.may_wait() || self.queue_changes == MAX_QUEUE_CHANGES {
+            return NextStep::GiveUp;
+        }
+        let mut others = self.request.names_except(self.blocked_on);
+        self.blocked_on = others.nth(position - 1).unwrap_or(self.blocked_on);
+        self.queue_changes += 1;
+        (self.head, self.failing_since, self.retry) = (None, None, Retry::default());
+        NextStep::Retry
     }
 
-    /// Sleeps until an announcement, a gap, the end of the holder's lease, or the next look.
-    async fn notified(&self, listening: &mut Listening, busy_until: Timestamp, look: Timestamp) {
-        let core = self.core;
-        let clock = core.shared.clock;
-        let end = match planted(Fault::NoLookAtTheEnd) {
-            true => self.limit,
-            false => busy_until.min(look).min(self.limit),
+    /// Sleeps after a transient failure, or returns `error` if there is no time for a retry.
+    async fn back_off(&mut self, error: Error) -> Result<()> {
+        if let (Some(head), Some(since)) = (&self.head, self.failing_since) {
+            head.on_failure(error.clone(), since);
+        }
+        let clock = self.shared().clock;
+        let deadline = self.retry_deadline(clock.now());
+        self.retry.back_off(clock, deadline, error).await
+    }
+
+    /// Returns until when failed requests are retried.
+    fn retry_deadline(&self, now: Timestamp) -> Timestamp {
+        let outage_end = self.failing_since.unwrap_or(now).after(self.limit.outage());
+        outage_end.min(self.deadline)
+    }
+
+    /// Sleeps until the lock may be free. Returns `false` at the deadline.
+    async fn wait(&mut self, busy_until: Timestamp) -> bool {
+        let (engine, request, name) = (self.engine, self.request, self.blocked_on);
+        let (shared, deadline) = (self.shared(), self.deadline);
+        let next_poll = self.next_poll();
+        // A call that skipped the queue because its owner held the lock must join it first.
+        let Some(head) = &mut self.head else {
+            return true;
         };
-        let timer = match look < busy_until {
-            true => Cause::Look,
-            false => Cause::Timer,
-        };
-        if !listening.was_live() && !planted(Fault::NoSecondLook) {
-            // Between the last try and this point anything may have been announced: the next try
-            // finds out.
-            let deaf = end.min(clock.now().after(DEAF));
-            let live = clock.timeout_at(deaf, listening.live()).await;
-            if live.is_none() && deaf < self.limit {
-                self.woken(timer);
+        let channel = || (request.kind).channel(name, self.attempt.as_ref().map(Attempt::id));
+        let subscribe =
+            |channel| Subscription::new(&engine.shared, &engine.subscriptions, name, channel);
+        let subscription =
+            (request.polling.is_none()).then(|| head.subscription(channel(), subscribe));
+        let released = async {
+            let Some(subscription) = subscription else {
+                return shared.clock.sleep_until(next_poll.min(deadline)).await;
+            };
+            let woken = wait_for_release(shared, subscription, busy_until, next_poll, deadline);
+            if let Some(cause) = woken.await {
+                shared.stats.count_wakeup(cause);
+                shared.telemetry.woken(name, cause);
             }
-            return;
+        };
+        // A reader can also proceed once its owner has acquired the write lock.
+        let write_slot = |owner| engine.owners.slot(owner, Kind::Write, name);
+        let reading_owner = request
+            .owner
+            .as_ref()
+            .filter(|_| request.kind == Kind::Read);
+        let writer = reading_owner.map(write_slot);
+        let wait = async {
+            tokio::select! {
+                () = released => {}
+                () = owner_acquired(self.owner.as_deref(), None) => {}
+                () = owner_acquired(writer.as_deref(), self.parent_write_hold.as_ref()) => {}
+            }
+        };
+        shared.telemetry.waiting(name, pin!(wait)).await;
+
+        let in_time = shared.clock.is_before(deadline);
+        if !in_time && let Some(head) = &mut self.head {
+            // The next head continues this wait, and sees any notification that has arrived since.
+            head.set_busy_until(busy_until);
         }
-        match clock.timeout_at(end, listening.woken()).await {
-            Some(Woken::Message) => self.woken(Cause::Message),
-            Some(Woken::Gap) => self.woken(Cause::Gap),
-            None if end == self.limit => {}
-            None => self.woken(timer),
-        }
+        in_time
     }
 
-    fn woken(&self, cause: Cause) {
-        let shared = &self.core.shared;
-        shared.counts.woken(cause);
-        shared.observer.woken(self.front, cause);
+    /// Returns when to check the lock if no notification arrives.
+    fn next_poll(&mut self) -> Timestamp {
+        let backoff = match &self.request.polling {
+            Some(backoff) => backoff,
+            None if self.request.kind.publishes_release() => return Timestamp::NEVER,
+            None => &UNPUBLISHED_RELEASE_POLL,
+        };
+        let delay = backoff.delay(self.polls);
+        self.polls = self.polls.saturating_add(1);
+        self.shared().clock.now().after(delay)
+    }
+
+    fn record(&mut self, result: &Result<Option<Grant>>) {
+        self.outcome = match result {
+            Ok(Some(grant)) => {
+                let holds = std::iter::once(&grant.hold).chain(&grant.extra);
+                let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
+                let telemetry = &self.shared().telemetry;
+                telemetry.acquired(&self.span, holds, || self.elapsed());
+                AcquireOutcome::Held
+            }
+            Ok(None) => AcquireOutcome::Busy,
+            Err(_) => AcquireOutcome::Failed,
+        };
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.shared().clock.now().since(self.started)
     }
 }
 
-/// What came of one try.
-enum Attempt {
-    Held(Grant),
-    /// Somebody holds, at most until then unless the lease is renewed.
-    Busy(Timestamp),
-    /// Somebody held a moment ago, and there is no time to ask again.
-    Late,
-    Again,
-    /// Another of the locks is busy, in whose line to stand now.
-    Elsewhere,
+impl Drop for Acquisition<'_> {
+    fn drop(&mut self) {
+        let telemetry = &self.shared().telemetry;
+        telemetry.acquire_finished(&self.span, self.outcome, || self.elapsed());
+        if planted(Fault::TurnLeavesToo) {
+            std::mem::forget(self.head.take_if(|head| !head.has_busy_until()));
+        }
+    }
 }
 
-/// Refusals that may pass by themselves while a caller waits.
-fn worth_waiting(error: &Error) -> bool {
+/// Sleeps until a notification arrives or may have been lost, the holder's lease ends, or a poll is
+/// due. Returns the cause, or `None` at `deadline` or once the subscription has become active.
+async fn wait_for_release(
+    shared: &Shared,
+    subscription: &mut Subscription,
+    busy_until: Timestamp,
+    next_poll: Timestamp,
+    deadline: Timestamp,
+) -> Option<WakeCause> {
+    let clock = shared.clock;
+    let (mut timer, timer_cause) = if next_poll < busy_until {
+        (next_poll, WakeCause::Poll)
+    } else {
+        (busy_until, WakeCause::Timer)
+    };
+    if planted(Fault::NoLookAtTheEnd) {
+        timer = Timestamp::NEVER;
+    }
+    let event = if subscription.was_active() || planted(Fault::NoSecondLook) {
+        let notified = clock.timeout_at(timer.min(deadline), subscription.notified());
+        notified.await.map(Some)
+    } else {
+        // The holder may have released the lock after the last request but before the subscription
+        // became active. Only another request can find that out.
+        timer = timer.min(clock.now().after(SUBSCRIBE_TIMEOUT));
+        let active = clock.timeout_at(timer.min(deadline), subscription.active());
+        active.await.map(|()| None)
+    };
+    event.unwrap_or_else(|| (timer < deadline).then_some(timer_cause))
+}
+
+/// Waits until `owner` has a hold other than `known`. Never returns without an owner.
+async fn owner_acquired(owner: Option<&OwnerSlot>, known: Option<&HoldId>) {
+    match owner {
+        Some(owner) => owner.acquired(known).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns `true` if `error` may go away while the caller waits.
+fn is_transient(error: &Error) -> bool {
     error.is_retryable() && !matches!(error, Error::Refused(Refusal::OutOfMemory(_)))
 }

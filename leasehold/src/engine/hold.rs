@@ -1,313 +1,310 @@
-//! A hold that this client has: its lease as far as it is known, and the signal of its end.
+//! A granted hold: what this client knows of its lease, and the signal that it has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::Claim;
-use super::observe::Observer;
-use crate::error::Error;
-use crate::model::lease::{End, LeaseState, Tracker};
-use crate::model::{LeaseTerm, Timestamp, Token, Ttl};
+use super::shared::Shared;
+use super::spec::HoldSpec;
+use crate::error::{Error, Result};
+use crate::model::lease::{End, LeaseState, LossReason, Tracker};
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};
 use crate::planted::{Fault, planted};
 use crate::store::Clock;
 use crate::sync::Mutex;
+use crate::telemetry::Telemetry;
 
-/// One hold. It knows when it may be lost; it does not release itself.
+/// The lease state of one hold. It sends no requests: the watchdog renews it, and an `OwnedHold`
+/// releases it.
 #[derive(Debug)]
 pub(crate) struct Hold {
-    pub(crate) claim: Claim,
-    /// Its fencing token, if it was asked for.
-    pub(crate) token: Option<Token>,
+    pub(super) spec: HoldSpec,
+    token: Option<Token>,
     clock: Clock,
-    inner: Mutex<Inner>,
-    ended: Notify,
-    observer: Arc<Observer>,
+    state: Mutex<State>,
+    /// Notified when the hold ends or is detached.
+    changed: Notify,
+    telemetry: Arc<Telemetry>,
 }
 
 #[derive(Debug)]
-struct Inner {
-    tracker: Tracker,
-    /// It was let go: nobody here gives it back.
+struct State {
+    lease: Tracker,
+    /// This client must not release the hold.
     detached: bool,
-    /// Its end was told to those who wait for it.
-    told: bool,
-    /// Not before then is the store asked again after a failure.
-    retry: Option<Timestamp>,
-    /// Why renewals have failed since the last success.
+    /// The tasks that wait for the end have been notified.
+    end_notified: bool,
+    /// The hold is included in the gauge of held locks.
+    counted: bool,
+    /// When to retry after a failed renewal.
+    retry_at: Option<Timestamp>,
+    /// Why renewals have failed since the last success. Boxed, because few holds ever have one.
     renewal_error: Option<Box<Error>>,
-    /// The longest TTL that the store was asked for.
-    longest: Ttl,
-    /// Whether it counts as one of the client's.
-    holding: bool,
+    /// The longest TTL that any request has set.
+    max_ttl: Ttl,
+}
+
+impl State {
+    fn clear_failure_if_confirmed(&mut self) {
+        if !self.lease.is_uncertain() {
+            (self.retry_at, self.renewal_error) = (None, None);
+        }
+    }
 }
 
 impl Hold {
-    pub(crate) fn granted(
-        claim: Claim,
-        clock: Clock,
-        tracker: Tracker,
+    pub(super) fn new(
+        shared: &Shared,
+        spec: HoldSpec,
+        lease: Tracker,
         token: Option<Token>,
-        observer: &Arc<Observer>,
-    ) -> Self {
-        observer.holds(1.0);
-        let inner = Mutex::new(Inner {
-            tracker,
+    ) -> Arc<Self> {
+        shared.telemetry.hold_started();
+        let state = Mutex::new(State {
+            lease,
             detached: false,
-            told: false,
-            retry: None,
+            end_notified: false,
+            counted: true,
+            retry_at: None,
             renewal_error: None,
-            longest: claim.term.ttl(),
-            holding: true,
+            max_ttl: spec.term.ttl(),
         });
-        Self {
-            claim,
+        Arc::new(Self {
+            spec,
             token,
-            clock,
-            inner,
-            ended: Notify::new(),
-            observer: Arc::clone(observer),
-        }
+            clock: shared.clock,
+            state,
+            changed: Notify::new(),
+            telemetry: Arc::clone(&shared.telemetry),
+        })
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut Inner, Timestamp) -> T) -> T {
+    /// Runs `change` at the current time, and reports the end of the hold if that is new.
+    fn update<T>(&self, change: impl FnOnce(&mut State, Timestamp) -> T) -> T {
         let now = self.clock.now();
-        let mut inner = self.inner.lock();
-        let result = change(&mut inner, now);
-        let ended = inner.tracker.ended(now);
-        let over = ended.is_some() && std::mem::take(&mut inner.holding);
-        let news = ended.is_some() && !std::mem::replace(&mut inner.told, true);
-        drop(inner);
-        if over {
-            self.observer.holds(-1.0);
-            if let Some(End::Lost(reason)) = ended {
-                self.observer.lost(&self.claim, reason);
+        let mut state = self.state.lock();
+        let result = change(&mut state, now);
+        let Some(end) = state.lease.end(now) else {
+            return result;
+        };
+        let was_counted = std::mem::take(&mut state.counted);
+        let was_notified = std::mem::replace(&mut state.end_notified, true);
+        // Unlock first, so that a slow tracing subscriber cannot stall a renewal.
+        drop(state);
+        if was_counted {
+            self.telemetry.hold_ended();
+            if let End::Lost(reason) = end {
+                self.telemetry.lost(self.name(), self.id(), reason);
             }
         }
-        if news {
-            // Outside the mutex, so that no listener can stall a renewal.
-            self.ended.notify_waiters();
+        if !was_notified {
+            self.changed.notify_waiters();
         }
         result
     }
 
-    /// What the passing of time does not change, so that no clock is read.
-    fn peek<T>(&self, read: impl FnOnce(&Inner) -> T) -> T {
-        read(&self.inner.lock())
+    pub(crate) fn name(&self) -> &Name {
+        &self.spec.name
+    }
+
+    pub(crate) fn id(&self) -> &HoldId {
+        &self.spec.id
+    }
+
+    pub(crate) fn token(&self) -> Option<Token> {
+        self.token
     }
 
     pub(crate) fn state(&self) -> LeaseState {
-        self.with(|inner, now| inner.tracker.state(now))
+        self.update(|state, now| state.lease.state(now))
     }
 
-    /// Why the hold was lost, if it was.
-    pub(crate) fn loss(&self) -> Option<&'static str> {
-        self.with(|inner, now| inner.tracker.ended(now))
-            .and_then(End::loss)
+    /// Returns how the hold ended, if it has.
+    pub(crate) fn end_reason(&self) -> Option<End> {
+        self.update(|state, now| state.lease.end(now))
     }
 
-    /// Why nothing is held any more, if that is so.
-    pub(crate) fn over(&self) -> Option<&'static str> {
-        self.with(|inner, now| inner.tracker.ended(now))
-            .map(|end| match end {
-                End::Lost(reason) => reason,
-                End::Released => "it was already released",
-            })
+    pub(super) fn has_ended(&self) -> bool {
+        self.end_reason().is_some()
     }
 
-    /// How long the lease may still be relied upon.
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        self.end_reason().and_then(End::loss)
+    }
+
+    /// Returns [`Error::Lost`] if the hold was lost.
+    pub(super) fn check_not_lost(&self) -> Result<()> {
+        self.loss().map_or(Ok(()), |reason| Err(reason.into()))
+    }
+
+    /// Returns `true` if the hold has neither ended nor been detached.
+    pub(super) fn is_active(&self) -> bool {
+        self.update(|state, now| state.lease.end(now).is_none() && !state.detached)
+    }
+
+    pub(super) fn is_detached(&self) -> bool {
+        self.state.lock().detached
+    }
+
+    /// Returns how long the lease stays valid without another renewal.
     pub(crate) fn remaining(&self) -> Duration {
-        self.with(|inner, now| match inner.tracker.ended(now) {
+        self.update(|state, now| match state.lease.end(now) {
             Some(_) => Duration::ZERO,
-            None => inner.tracker.deadline().since(now),
+            None => state.lease.deadline().since(now),
         })
     }
 
-    pub(crate) fn deadline(&self) -> Timestamp {
-        self.peek(|inner| inner.tracker.deadline())
+    /// Returns a TTL that neither shortens nor noticeably extends the lease.
+    pub(super) fn remaining_ttl(&self) -> Ttl {
+        Ttl::left(self.remaining())
     }
 
-    /// Returns when the hold is lost. Giving it back is no loss.
+    pub(crate) fn deadline(&self) -> Timestamp {
+        self.state.lock().lease.deadline()
+    }
+
+    /// Returns the lease term, which a reentrant acquisition may have extended.
+    pub(super) fn term(&self) -> LeaseTerm {
+        self.state.lock().lease.term()
+    }
+
+    pub(super) fn max_ttl(&self) -> Ttl {
+        self.state.lock().max_ttl
+    }
+
+    /// Estimates when the key expires in the store if it is neither renewed nor released.
+    pub(super) fn expires_at(&self) -> Timestamp {
+        self.deadline().after(self.max_ttl().margin())
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<Error> {
+        self.state.lock().renewal_error.as_deref().cloned()
+    }
+
+    /// Returns the TTL that a renewal must set now, or `None` if it must only check the hold.
+    pub(super) fn renewal_ttl(&self) -> Option<Ttl> {
+        self.update(|state, now| state.lease.renewal_ttl(now))
+    }
+
+    /// Returns when the watchdog must next renew or check the hold, or report its expiry.
+    pub(super) fn due(&self) -> Timestamp {
+        let state = self.state.lock();
+        let regular = || state.lease.due(self.spec.kind.max_renewal_interval());
+        let due = state.retry_at.unwrap_or_else(regular);
+        due.min(state.lease.deadline())
+    }
+
+    /// Waits until the hold is lost. A release is not a loss.
     pub(crate) async fn lost(&self) {
         self.wait(|| self.loss().is_some(), Duration::ZERO).await;
     }
 
-    /// Returns when nothing is held any more.
+    /// Waits until the hold is lost or released.
     pub(crate) async fn ended(&self) {
-        self.wait(|| self.over().is_some(), Duration::ZERO).await;
+        self.wait(|| self.has_ended(), Duration::ZERO).await;
     }
 
-    /// Returns when the hold has ended, or this client is no longer responsible for releasing it.
-    pub(crate) async fn ended_or_detached(&self) {
-        self.wait(|| !self.is_usable(), Duration::ZERO).await;
+    pub(super) async fn ended_or_detached(&self) {
+        self.wait(|| !self.is_active(), Duration::ZERO).await;
     }
 
-    /// Returns when at most `margin` is left of the lease, or nothing is held any more.
+    /// Waits until at most `margin` of the lease remains.
     pub(crate) async fn ends_within(&self, margin: Duration) {
         self.wait(|| self.remaining() <= margin, margin).await;
     }
 
-    /// Returns when `done` says so; it is asked at the end, and `margin` before the deadline.
-    async fn wait(&self, done: impl Fn() -> bool, margin: Duration) {
+    /// Waits until `condition` holds, checking it on each change and `margin` before the deadline.
+    async fn wait(&self, condition: impl Fn() -> bool, margin: Duration) {
         loop {
-            // Made before the look, so that no end comes between.
-            let ended = self.ended.notified();
-            if done() {
+            // Created before the check, so that a change in between is not missed.
+            let changed = self.changed.notified();
+            if condition() {
                 return;
             }
-            // The watchdog tells of the end; the timer is for when it cannot.
-            let look = match self.over() {
-                Some(_) => Timestamp::NEVER,
-                None => self
-                    .clock
-                    .now()
-                    .after(self.remaining().saturating_sub(margin)),
+            // The watchdog normally reports an expiry, but its runtime may be blocked.
+            let next_check = if self.has_ended() {
+                Timestamp::NEVER
+            } else {
+                self.deadline().before(margin)
             };
-            // Boxed: who waits for a lock has room from the start for what it does once it holds.
-            let _ = Box::pin(self.clock.timeout_at(look, ended)).await;
+            self.clock.timeout_at(next_check, changed).await;
         }
     }
 
-    /// The store said held; with a TTL, it also set that TTL.
-    pub(crate) fn confirmed(&self, asked: Timestamp, ttl: Option<Ttl>) {
-        self.with(|inner, now| {
+    /// Records that a request sent at `sent_at` found the hold, and set `ttl` if there is one.
+    pub(super) fn confirm(&self, sent_at: Timestamp, ttl: Option<Ttl>) {
+        self.update(|state, now| {
             if planted(Fault::LossIsNotLatched) {
-                inner.tracker = Tracker::granted(inner.tracker.term(), asked);
+                state.lease = Tracker::granted(state.lease.term(), sent_at);
             }
-            match ttl {
-                Some(ttl) => inner.tracker.renewed(asked, ttl, now),
-                None => inner.tracker.held(asked, now),
-            }
-            if !inner.tracker.is_doubted() {
-                inner.retry = None;
-                inner.renewal_error = None;
-            }
+            state.lease.confirm(sent_at, ttl, now);
+            state.clear_failure_if_confirmed();
         });
     }
 
-    /// No definite answer; the store is to be asked again after `pause`.
-    pub(crate) fn doubt(&self, pause: Duration) {
-        self.with(|inner, now| {
-            inner.tracker.doubt(now);
-            inner.retry = Some(now.after(pause));
+    /// Records that the store granted a reentrant acquisition with `term`.
+    pub(super) fn confirm_reentry(&self, sent_at: Timestamp, term: LeaseTerm) {
+        self.update(|state, now| {
+            state.lease.reenter(term, sent_at, now);
+            state.clear_failure_if_confirmed();
+        });
+    }
+
+    /// Records that a request is about to set `ttl`, so the store may keep the hold that long.
+    pub(super) fn raise_max_ttl(&self, ttl: Ttl) {
+        let mut state = self.state.lock();
+        state.max_ttl = state.max_ttl.max(ttl);
+    }
+
+    /// Marks the lease as uncertain, and makes its next check due after `delay`.
+    pub(super) fn mark_uncertain(&self, delay: Duration) {
+        self.update(|state, now| {
+            state.lease.mark_uncertain(now);
+            state.retry_at = Some(now.after(delay));
         });
     }
 
     /// Records why a renewal failed. A timeout does not replace an earlier reason, because the
     /// last attempt before the deadline may have too little time for a reply.
-    pub(crate) fn renewal_failed(&self, error: &Error) {
-        self.with(|inner, _| {
-            if inner.renewal_error.is_none() || !matches!(error, Error::Timeout(_)) {
-                inner.renewal_error = Some(Box::new(error.clone()));
-            }
-        });
-    }
-
-    pub(crate) fn renewal_error(&self) -> Option<Error> {
-        self.peek(|inner| inner.renewal_error.as_deref().cloned())
-    }
-
-    /// The store may have forgotten; it is to be asked at once.
-    pub(crate) fn distrust(&self) {
-        self.doubt(Duration::ZERO);
-    }
-
-    /// The hold is gone. That is no news once it was given back.
-    pub(crate) fn lose(&self, reason: &'static str) {
-        self.with(|inner, now| inner.tracker.end(End::Lost(reason), now));
-    }
-
-    /// The hold is being given back: that it is gone is no loss from now on. Why it was lost
-    /// before, if it was.
-    pub(crate) fn give_back(&self) -> Option<&'static str> {
-        self.with(|inner, now| {
-            if !inner.detached {
-                inner.tracker.end(End::Released, now);
-            }
-            inner.tracker.ended(now).and_then(End::loss)
-        })
-    }
-
-    /// From now on nobody here gives the hold back.
-    pub(crate) fn detach(&self) {
-        let held = self.with(|inner, _| {
-            inner.detached = true;
-            std::mem::take(&mut inner.holding)
-        });
-        if held {
-            self.observer.holds(-1.0);
-            self.ended.notify_waiters();
+    pub(super) fn record_renewal_error(&self, error: &Error) {
+        let mut state = self.state.lock();
+        if state.renewal_error.is_none() || !matches!(error, Error::Timeout(_)) {
+            state.renewal_error = Some(Box::new(error.clone()));
         }
     }
 
-    /// Whether it is held by this client as far as is known, so that it can be entered.
-    pub(crate) fn is_usable(&self) -> bool {
-        self.with(|inner, now| inner.tracker.ended(now).is_none() && !inner.detached)
+    /// Marks the hold as lost, unless it has already ended.
+    pub(super) fn mark_lost(&self, reason: LossReason) {
+        self.update(|state, now| state.lease.finish(End::Lost(reason), now));
     }
 
-    pub(crate) fn is_detached(&self) -> bool {
-        self.peek(|inner| inner.detached)
-    }
-
-    /// The store is about to be asked for `ttl`, and may keep the hold so long.
-    pub(crate) fn may_last(&self, ttl: Ttl) {
-        self.with(|inner, _| inner.longest = inner.longest.max(ttl));
-    }
-
-    /// The longest that the store may keep the hold.
-    pub(crate) fn longest(&self) -> Ttl {
-        self.peek(|inner| inner.longest)
-    }
-
-    /// When the store forgets the hold if nobody renews it or gives it back, as far as is known.
-    pub(crate) fn end(&self) -> Timestamp {
-        self.deadline().after(self.longest().margin())
-    }
-
-    /// The TTL that a renewal at this moment sets; none if the hold is only to be looked at.
-    pub(crate) fn renewal(&self) -> Option<Ttl> {
-        self.with(|inner, now| match inner.tracker.term() {
-            LeaseTerm::Fixed(_) => None,
-            LeaseTerm::Renewed { ttl, .. } => inner.tracker.renews(now).then_some(ttl),
-        })
-    }
-
-    /// The term of the lease: that of the claim, joined with those of who entered again.
-    pub(crate) fn term(&self) -> LeaseTerm {
-        self.peek(|inner| inner.tracker.term())
-    }
-
-    /// The store said held to somebody who entered again under `term`.
-    pub(crate) fn entered(&self, asked: Timestamp, term: LeaseTerm) {
-        self.with(|inner, now| {
-            inner.tracker.entered(term, asked, now);
-            if !inner.tracker.is_doubted() {
-                inner.retry = None;
-                inner.renewal_error = None;
+    /// Marks the hold as released, unless it has already ended or is detached.
+    pub(super) fn mark_released(&self) {
+        self.update(|state, now| {
+            if !state.detached {
+                state.lease.finish(End::Released, now);
             }
         });
     }
 
-    /// The TTL that leaves the lease as it is when one of several leaves.
-    pub(crate) fn kept(&self) -> Ttl {
-        Ttl::left(self.remaining())
-    }
-
-    /// When the store is to be asked about the hold, or its loss is to be told.
-    pub(crate) fn due(&self) -> Timestamp {
-        self.peek(|inner| {
-            let rest = self.claim.kind.longest_rest();
-            let ask = inner.retry.unwrap_or_else(|| inner.tracker.due(rest));
-            ask.min(inner.tracker.deadline())
-        })
+    /// Ends this client's responsibility for releasing the hold.
+    pub(super) fn detach(&self) {
+        let was_counted = self.update(|state, _| {
+            state.detached = true;
+            std::mem::take(&mut state.counted)
+        });
+        if was_counted {
+            self.telemetry.hold_ended();
+            self.changed.notify_waiters();
+        }
     }
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        if self.peek(|inner| inner.holding) {
-            self.observer.holds(-1.0);
+        if self.state.lock().counted {
+            self.telemetry.hold_ended();
         }
     }
 }

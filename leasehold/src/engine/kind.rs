@@ -1,45 +1,29 @@
-//! The kinds of locks, and what the engine has to know of each.
+//! The lock kinds, and the properties that the engine's algorithms depend on.
 
 use std::time::Duration;
 
-use super::Core;
-use crate::model::{HoldId, Name, Timestamp, Wire};
-use crate::op::renew::{self, Renewal};
-use crate::op::{fair, permit, plain, rw};
-use crate::store::{InFlight, Outcome, Store};
+use crate::model::{HoldId, Name, Wire};
+use crate::op::fair;
 
-/// Which kind of lock, and which side of it.
+/// A kind of lock together with its lock mode.
+///
+/// Waiters share a wait queue only if their kinds are equal, so a request for one permit does not
+/// wait behind a request for many.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Kind {
+    /// A mutex in the hash format.
     Mutex,
-    /// A mutex in the format of others.
+    /// A mutex in the `SET NX PX` format.
     Plain,
-    /// So many permits of a semaphore. Who wants another number stands in another line.
-    Semaphore(Permits),
-    Latch,
-    /// So many permits at once, of a semaphore. Each number has a line of waiters of its own, so
-    /// that who wants one does not stand behind who wants many.
-    Permits(u16),
-    /// The shared side of a read-write lock.
-    Read,
-    /// The side of it that has the lock alone.
-    Write,
-    /// A mutex with a queue at the store.
+    /// A mutex whose waiters queue in the store.
     Fair,
-}
-
-/// A number of permits. In bytes, which fit where whoever waits has room for a kind already.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct Permits([u8; 4]);
-
-impl Permits {
-    pub(crate) const fn new(permits: u32) -> Self {
-        Self(permits.to_be_bytes())
-    }
-
-    pub(crate) const fn get(self) -> u32 {
-        u32::from_be_bytes(self.0)
-    }
+    Read,
+    Write,
+    /// This many permits with a lease.
+    Permits(u16),
+    /// This many permits without a lease.
+    Semaphore(u32),
+    Latch,
 }
 
 impl Kind {
@@ -50,90 +34,61 @@ impl Kind {
         }
     }
 
-    /// Whether what is got is held under a lease, and given back. If not, it is the caller's alone.
-    pub(crate) fn leases(self) -> bool {
+    /// Returns `true` if a grant has a lease, which the client renews and releases.
+    pub(super) fn has_lease(self) -> bool {
         match self {
-            Self::Mutex | Self::Fair | Self::Plain | Self::Permits(_) => true,
-            Self::Read | Self::Write => true,
+            Self::Mutex | Self::Plain | Self::Fair => true,
+            Self::Read | Self::Write | Self::Permits(_) => true,
             Self::Semaphore(_) | Self::Latch => false,
         }
     }
 
-    /// Whether every holder announces its release; if not, waiters ask again and again.
-    pub(crate) fn announces(self) -> bool {
+    /// Returns `true` if every holder publishes its release. Otherwise waiters must also poll.
+    pub(super) fn publishes_release(self) -> bool {
         match self {
-            Self::Mutex | Self::Fair | Self::Permits(_) => true,
-            Self::Read | Self::Write => true,
-            Self::Semaphore(_) | Self::Latch => true,
+            Self::Mutex | Self::Fair | Self::Read | Self::Write => true,
+            Self::Permits(_) | Self::Semaphore(_) | Self::Latch => true,
             Self::Plain => false,
         }
     }
 
-    /// Whether one waiter of a client asks for all, and the others stand in line behind it. If not,
-    /// each asks for itself.
-    pub(crate) fn queues(self) -> bool {
+    /// Returns `true` if a client's waiters queue locally, and only the first one sends requests.
+    pub(super) fn queues_locally(self) -> bool {
         match self {
             Self::Mutex | Self::Plain | Self::Write => true,
-            Self::Semaphore(_) | Self::Permits(_) => true,
+            Self::Permits(_) | Self::Semaphore(_) => true,
             Self::Fair | Self::Read | Self::Latch => false,
         }
     }
 
-    /// Whether one holder bars everybody else, so that what was busy for one is so for the next.
-    pub(crate) fn excludes(self) -> bool {
+    /// Returns `true` if a grant to one waiter means that the lock is busy for the next.
+    pub(super) fn is_exclusive(self) -> bool {
         match self {
-            Self::Mutex | Self::Fair | Self::Plain | Self::Write => true,
-            Self::Read | Self::Semaphore(_) | Self::Permits(_) | Self::Latch => false,
+            Self::Mutex | Self::Plain | Self::Fair | Self::Write => true,
+            Self::Read | Self::Permits(_) | Self::Semaphore(_) | Self::Latch => false,
         }
     }
 
-    /// How long a hold may go at most until the store is asked about it again. A Java client that
-    /// reads along lets the lock end after its own watchdog's timeout, whoever else reads longer.
-    pub(crate) fn longest_rest(self) -> Duration {
+    /// Returns the maximum time between two renewals, whatever the TTL.
+    ///
+    /// A Redisson reader sets the shared key's TTL to its own watchdog timeout, even if another
+    /// reader has a longer lease.
+    pub(super) fn max_renewal_interval(self) -> Duration {
         match self {
             Self::Read => Duration::from_secs(10),
             _ => Duration::MAX,
         }
     }
 
-    /// Where a release of this kind of lock is announced to who asks for it by this hold.
-    pub(crate) fn channel(self, name: &Name, hold: Option<&HoldId>) -> String {
+    /// Returns the channel on which the waiter with the ID `hold` is notified of a release.
+    pub(super) fn channel(self, name: &Name, hold: Option<&HoldId>) -> String {
         match (self, hold) {
             (Self::Fair, Some(hold)) => fair::channel(name, hold.as_str()),
             (Self::Mutex | Self::Fair, _) => name.mutex_channel(),
             (Self::Plain, _) => name.plain_channel(),
-            (Self::Semaphore(_) | Self::Permits(_), _) => name.semaphore_channel(),
-            (Self::Latch, _) => name.latch_channel(),
             (Self::Read | Self::Write, _) => name.rw_channel(),
-        }
-    }
-
-    /// The identity of a new hold of this kind.
-    pub(super) fn identity(self, core: &Core) -> HoldId {
-        match self {
-            Self::Permits(count) => core.fresh_permits(count),
-            _ => core.fresh_hold(),
-        }
-    }
-
-    /// Renews holds of this kind in one slot, in one command.
-    pub(crate) async fn renew(
-        self,
-        store: &Store,
-        renewals: Vec<Renewal>,
-        in_flight: &InFlight,
-        until: Timestamp,
-    ) -> Outcome<Vec<bool>> {
-        match self {
-            Self::Semaphore(_) | Self::Latch => Outcome::Done(vec![false; renewals.len()]),
-            Self::Permits(_) => {
-                let batch = permit::Batch::new(renewals);
-                store.run(&batch, in_flight, until).await
-            }
-            Self::Mutex | Self::Fair => store.run(&renew::Batch(renewals), in_flight, until).await,
-            Self::Plain => store.run(&plain::Batch(renewals), in_flight, until).await,
-            Self::Read => store.run(&rw::Batch::new(renewals), in_flight, until).await,
-            Self::Write => store.run(&rw::writers(renewals), in_flight, until).await,
+            (Self::Permits(_) | Self::Semaphore(_), _) => name.semaphore_channel(),
+            (Self::Latch, _) => name.latch_channel(),
         }
     }
 }

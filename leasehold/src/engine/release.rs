@@ -1,216 +1,239 @@
-//! Giving a hold back, and whatever else is repeated until it is answered.
-
-pub(crate) mod returning;
+//! Releases a hold, either for a caller that awaits the result or in the background.
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tracing::{Instrument, Span};
 
-use super::chance::jitter;
-use super::{Core, Hold, Shared};
+use super::dispatch;
+use super::hold::Hold;
+use super::reaper::PendingRelease;
+use super::reentrancy::ReentrantHold;
+use super::retry::retry;
+use super::shared::Shared;
+use super::shutdown::ShutdownReason;
+use super::spec::HoldSpec;
+use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
-use crate::model::lease::NOT_IN_STORE;
-use crate::op::Operation;
+use crate::model::lease::LossReason;
+use crate::model::{Timestamp, Ttl};
 use crate::op::mutex::Released;
 use crate::planted::{Fault, planted};
-use crate::store::{Boxed, Clock, InFlight, Outcome};
+use crate::store::{Outcome, ReplyUse, Response};
+use crate::telemetry::{ReleaseOutcome, ReleasedBy};
 
-/// The first pause after a failure; doubled up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The longest pause between two tries.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-
-/// The pauses between the tries of one call.
-#[derive(Debug)]
-pub(crate) struct Retry {
-    pause: Duration,
-    /// Whether one of the tries may have run.
-    silence: bool,
-}
-
-impl Default for Retry {
-    fn default() -> Self {
-        Self::after(false)
+/// Marks `hold` as released and stops renewing it. This must precede the release request, or a
+/// renewal that follows the request would report a loss.
+pub(super) fn stop_renewal(engine: &Engine, hold: &Hold) {
+    hold.mark_released();
+    if !planted(Fault::RenewalOutlivesRelease) {
+        engine.watchdog.unwatch(hold);
     }
 }
 
-impl Retry {
-    /// For who has sent the same before, and has no answer.
-    pub(crate) fn after(silence: bool) -> Self {
-        let pause = FIRST_PAUSE;
-        Self { pause, silence }
+/// Releases `hold`, retrying until the call timeout. Fails with [`Error::Lost`] if it was lost.
+///
+/// Returns the result, and whether the store certainly has nothing left of the hold. If not, the
+/// caller must release it [in the background](release_in_background).
+pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) {
+    let (shared, spec) = (&*engine.shared, &hold.spec);
+    stop_renewal(engine, hold);
+    if let Err(lost) = hold.check_not_lost() {
+        return (Err(lost), false);
     }
+    let span = shared.telemetry.release_span(&spec.name, &spec.id);
+    let requests = pin!(send_release(shared, hold).instrument(span.clone()));
+    let result = shared.shutdown.while_open(requests).await;
+    let outcome = match &result {
+        Ok(()) => ReleaseOutcome::Freed,
+        Err(Error::Lost(_)) => ReleaseOutcome::Lost,
+        Err(_) => ReleaseOutcome::Unconfirmed,
+    };
+    let telemetry = &shared.telemetry;
+    telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Caller, outcome);
+    let is_complete = outcome != ReleaseOutcome::Unconfirmed && !spec.in_flight.is_pending();
+    if is_complete {
+        spec.unregister();
+    }
+    (result, is_complete)
+}
 
-    /// Pauses, or gives up with the error if there is no time for another try.
-    pub(crate) async fn pause(
-        &mut self,
-        clock: Clock,
-        until: Timestamp,
-        error: Error,
-    ) -> Result<()> {
-        self.silence |= error.outcome_is_unknown();
-        // Whoever lost the same connection must not come back all at once.
-        let again = clock.now().after(self.pause / 2 + jitter(self.pause / 2));
-        if again >= until {
-            return Err(if self.silence {
-                error.after_silence()
-            } else {
-                error
-            });
+async fn send_release(shared: &Shared, hold: &Hold) -> Result<()> {
+    let (spec, call_deadline) = (&hold.spec, shared.call_deadline());
+    // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided that
+    // the first request was sent while the lease was valid.
+    let may_have_freed = AtomicBool::new(false);
+    let attempt = || async {
+        let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
+        let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
+        let outcome = dispatch::release(&shared.store, spec, spec.options(deadline)).await;
+        if lease_deadline.is_some() && matches!(outcome, Outcome::Unknown(_)) {
+            may_have_freed.store(true, Ordering::Relaxed);
         }
-        clock.sleep_until(again).await;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
-        Ok(())
-    }
-}
-
-impl Shared {
-    /// Repeats an operation until it is answered, or `until`. One that must not run twice is
-    /// repeated only while it certainly did not run.
-    pub(crate) async fn repeat<O: Operation>(&self, op: &O, until: Timestamp) -> Result<O::Reply> {
-        let in_flight = InFlight::default();
-        let mut retry = Retry::default();
-        loop {
-            let error = match self.store.run(op, &in_flight, until).await {
-                Outcome::Done(reply) => return Ok(reply),
-                Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
-                Outcome::Unknown(error) if !O::IDEMPOTENT => return Err(error),
-                Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
-            };
-            retry.pause(self.clock, until, error).await?;
+        outcome
+    };
+    match retry(shared.clock, call_deadline, attempt).await? {
+        Released::Freed { published: true } => Ok(()),
+        Released::Freed { published: false } => {
+            tracing::warn!(
+                lock = spec.name.as_str(),
+                "cannot publish the release notification, so waiters may be delayed; check the \
+                 user's ACL permissions for pub/sub"
+            );
+            Ok(())
+        }
+        Released::Gone if may_have_freed.load(Ordering::Relaxed) => Ok(()),
+        Released::Gone | Released::StillHeld => {
+            let reason = LossReason::NotInStore;
+            shared.telemetry.lost(&spec.name, &spec.id, reason);
+            Err(reason.into())
         }
     }
 }
 
-/// One release, as far as it has got.
-pub(crate) struct Release {
-    /// How long to go on trying.
-    until: Timestamp,
-    /// None before the first try.
-    span: Span,
-    /// It was sent before, and has no answer.
-    silence: bool,
-    /// It was sent while the lease was valid, and may have been run: then it is no loss that
-    /// nothing is found.
-    may_be_free: bool,
+/// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
+pub(super) fn release_in_background(engine: &Engine, hold: &Hold) {
+    // Count the release before the hold ends: a closed client disconnects when its last hold has
+    // ended and no release is pending.
+    let release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
+    stop_renewal(engine, hold);
+    release.start(engine, ReplyUse::Normal);
 }
 
-impl Release {
-    fn new(core: &Core) -> Self {
+/// Undoes an acquire request whose reply the caller will not use.
+///
+/// The request's response must have been dropped, so that it sends nothing after this release.
+pub(super) fn roll_back(engine: &Engine, spec: HoldSpec) {
+    let ttl = spec.term.ttl();
+    BackgroundRelease::new(engine, spec, ttl).start(engine, ReplyUse::Ignored);
+}
+
+struct BackgroundRelease {
+    shared: Arc<Shared>,
+    spec: HoldSpec,
+    /// How long the store can keep the hold. Later retries would be pointless.
+    ttl: Duration,
+    pending: PendingRelease,
+}
+
+impl BackgroundRelease {
+    fn new(engine: &Engine, spec: HoldSpec, ttl: Ttl) -> Self {
         Self {
-            until: core.call_limit(),
-            span: Span::none(),
-            silence: false,
-            may_be_free: false,
+            shared: Arc::clone(&engine.shared),
+            spec,
+            ttl: ttl.as_duration(),
+            pending: engine.reaper.pending_release(),
         }
     }
 
-    /// Stops watching the hold, which is now about to be given back. Why it was lost before, if it
-    /// was.
-    fn begin(&mut self, core: &Core, hold: &Hold) -> Option<&'static str> {
-        let loss = core.end(hold);
-        if loss.is_none() && self.span.is_none() {
-            self.span = core.shared.observer.releasing(&hold.claim);
-        }
-        loss
-    }
-}
-
-impl Core {
-    /// Gives the hold back and says whether it had been held all the while.
-    ///
-    /// Whatever is not settled here is owed by the reaper, also when the future is dropped.
-    ///
-    /// Boxed for the same reason as [`Core::acquire`].
-    pub(crate) fn release(self: &Arc<Self>, hold: Arc<Hold>) -> Boxed<'_, Result<()>> {
-        let release = Release::new(self);
-        Box::pin(self.free(hold, release))
+    /// Submits the first request before returning, so that it precedes the caller's next acquire.
+    fn start(self, engine: &Engine, reply_use: ReplyUse) {
+        let (spec, deadline) = (&self.spec, self.shared.clock.now().after(self.ttl));
+        let span = self.shared.telemetry.release_span(&spec.name, &spec.id);
+        let options = spec.options(deadline).with_reply_use(reply_use);
+        let first = dispatch::release(&self.shared.store, spec, options);
+        let run = self.run(first, deadline, span.clone());
+        engine.reaper.spawn(run.instrument(span));
     }
 
-    async fn free(self: &Arc<Self>, hold: Arc<Hold>, mut release: Release) -> Result<()> {
-        if hold.is_detached() {
-            return hold.loss().map_or(Ok(()), |why| Err(Error::Lost(why)));
-        }
-        let owed = self.debts.owe(&hold);
-        // Whatever the store still has of a lost hold is the reaper's.
-        if let Some(reason) = release.begin(self, &hold) {
-            return Err(Error::Lost(reason));
-        }
-        let span = release.span.clone();
-        let giving = pin!(self.shared.give_back(&hold, &mut release));
-        let giving = giving.instrument(span.clone());
-        let result = self.shared.life.while_open(giving).await;
-        span.in_scope(|| self.shared.gave_back(&hold, &result, &span));
-        if matches!(result, Ok(()) | Err(Error::Lost(_)))
-            && hold.claim.in_flight.unanswered().is_none()
-        {
-            hold.claim.settle();
-            owed.settled();
-        }
-        result
-    }
-
-    /// Lets a hold go on without this client, for as long as its TTL lasts.
-    pub(crate) fn forget(&self, hold: &Hold) {
-        hold.detach();
-        self.shared.presence.leaves(hold.end());
-        self.end(hold);
-        hold.claim.settle();
-    }
-
-    /// Stops watching: from now on a missing hold is no loss. Why it was lost before, if it was.
-    pub(crate) fn end(&self, hold: &Hold) -> Option<&'static str> {
-        let loss = hold.give_back();
-        if !planted(Fault::RenewalOutlivesRelease) {
-            self.shared.watchdog.forget(hold);
-        }
-        loss
-    }
-}
-
-impl Shared {
-    /// Tells how a release went. A hold that turned out to be gone is a loss that nobody saw.
-    fn gave_back(&self, hold: &Hold, result: &Result<()>, span: &Span) {
-        let outcome = match result {
-            Ok(()) => "freed",
-            Err(Error::Lost(reason)) => {
-                self.observer.lost(&hold.claim, reason);
-                "lost"
-            }
-            Err(_) => "unanswered",
+    async fn run(mut self, first: Response<Released>, deadline: Timestamp, span: Span) {
+        let (shared, spec) = (&self.shared, &self.spec);
+        let requests = async {
+            let confirmed = self.retry(first, deadline).await;
+            let fenced = spec.in_flight.is_pending() && self.fence_stale_requests().await;
+            confirmed || fenced
         };
-        self.observer.released(&hold.claim, span, "caller", outcome);
+        let confirmed = tokio::select! {
+            biased;
+            confirmed = requests => confirmed,
+            // Permits without a lease never expire, so their rollback keeps all of its retries.
+            () = close_timeout(shared), if spec.kind.has_lease() => false,
+        };
+        let outcome = if confirmed {
+            self.pending.confirm();
+            ReleaseOutcome::Freed
+        } else {
+            ReleaseOutcome::Unconfirmed
+        };
+        let telemetry = &shared.telemetry;
+        telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
     }
 
-    async fn give_back(&self, hold: &Hold, release: &mut Release) -> Result<()> {
-        let until = release.until;
-        let mut retry = Retry::after(release.silence);
-        loop {
-            // Only what is certainly sent before the deadline excuses that nothing is found later.
-            let deadline = hold.deadline();
-            let in_time = self.clock.now() < deadline;
-            let end = if in_time { until.min(deadline) } else { until };
-            let error = match hold.claim.release(&self.store, end).await {
-                Outcome::Done(Released::Freed { published }) => {
-                    hold.claim.freed(published);
-                    return Ok(());
-                }
-                // The first try may have freed it, and it was sent while the lease was valid.
-                Outcome::Done(Released::Gone) if release.may_be_free => return Ok(()),
-                Outcome::Done(Released::Gone | Released::StillHeld) => {
-                    return Err(Error::Lost(NOT_IN_STORE));
-                }
-                Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
-                Outcome::NotExecuted(error) => error,
-                Outcome::Unknown(error) => {
-                    release.may_be_free |= in_time;
-                    error
-                }
-            };
-            retry.pause(self.clock, until, error).await?;
-        }
+    fn submit(&self, deadline: Timestamp) -> Response<Released> {
+        dispatch::release(&self.shared.store, &self.spec, self.spec.options(deadline))
     }
+
+    /// Returns `true` once the store has replied to a release.
+    async fn retry(&self, first: Response<Released>, deadline: Timestamp) -> bool {
+        let mut first = Some(first);
+        let attempt = || first.take().unwrap_or_else(|| self.submit(deadline));
+        let result = retry(self.shared.clock, deadline, attempt).await;
+        if let Err(error) = &result
+            && !error.is_retryable()
+            && !matches!(error, Error::Closed(_))
+        {
+            tracing::warn!(lock = self.spec.name.as_str(), %error,
+                "release rejected; the lock may stay held until its lease expires");
+        }
+        result.is_ok()
+    }
+
+    /// Repeats the release a few times, and returns `true` if the last one got a reply.
+    ///
+    /// An acquire that is delayed on an older connection can execute after the first release. The
+    /// store kills that connection, but the acquire may run just before, or the server may refuse
+    /// `CLIENT KILL`.
+    async fn fence_stale_requests(&self) -> bool {
+        let (clock, started) = (self.shared.clock, self.shared.clock.now());
+        let step = Duration::from_secs(1).min(self.ttl / 3);
+        let mut confirmed = false;
+        for delay in [Duration::ZERO, step, (step * 3).min(self.ttl / 2)] {
+            clock.sleep_until(started.after(delay)).await;
+            let outcome = self.submit(self.shared.call_deadline()).await;
+            confirmed = matches!(outcome, Outcome::Done(_));
+        }
+        confirmed
+    }
+}
+
+/// Also runs if the runtime drops the task. On the local store too, the TTL then ends the hold.
+impl Drop for BackgroundRelease {
+    fn drop(&mut self) {
+        self.spec.unregister();
+    }
+}
+
+/// Lowers the stored count of a hold that still has other entries.
+pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantHold>) {
+    let (shared, mut pending) = (Arc::clone(&engine.shared), engine.reaper.pending_release());
+    engine.reaper.spawn(async move {
+        let hold = &reentrant.hold;
+        let deadline = shared.clock.now().after(hold.max_ttl().as_duration());
+        let requests = async {
+            reentrant.reconcile(&shared, deadline).await?;
+            reentrant.recheck_stale_requests(&shared, deadline).await
+        };
+        tokio::select! {
+            biased;
+            result = requests => match result {
+                Ok(()) => pending.confirm(),
+                Err(error) => tracing::warn!(lock = hold.name().as_str(), %error,
+                    "cannot decrement the hold count; the final release will clear it"),
+            },
+            () = close_timeout(&shared) => {}
+        }
+    });
+}
+
+/// Waits until `close` has been called, and then for one call timeout.
+///
+/// Never returns for a client that was only dropped: its last handle is often a guard, whose
+/// release must survive an outage like any other.
+async fn close_timeout(shared: &Shared) {
+    if shared.shutdown.triggered().await != ShutdownReason::CloseCalled {
+        return std::future::pending().await;
+    }
+    shared.clock.sleep_until(shared.call_deadline()).await;
 }

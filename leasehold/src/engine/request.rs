@@ -1,76 +1,114 @@
-//! What is asked of the acquire loop.
+//! What a caller wants to acquire, and how long it will wait.
 
 use std::time::Duration;
 
-use super::{Core, Kind};
-use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, WaiterTtl};
+use super::kind::Kind;
+use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
+use crate::store::Clock;
 
-/// What is asked for.
+/// The validated settings of one acquisition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Request {
+pub(crate) struct AcquireRequest {
     pub(crate) kind: Kind,
-    /// Whether a fencing token is asked for.
-    pub(crate) fenced: bool,
     pub(crate) name: Name,
-    /// Further mutexes in the same slot, taken along with it: all of them or none.
-    pub(crate) along: Vec<Name>,
     pub(crate) term: LeaseTerm,
-    /// The pauses of one who asks again and again; none for one who is told. Boxed, since everybody
-    /// who waits has room for it.
-    pub(crate) polls: Option<Box<Backoff>>,
-    /// How long a place in a queue at the store outlives a sign of life.
-    pub(crate) place: WaiterTtl,
-    /// Who may enter again what it holds; nobody, if none.
+    /// Whether the store must issue a fencing token.
+    pub(crate) fenced: bool,
+    /// The delays of a waiter that polls instead of subscribing.
+    pub(crate) polling: Option<Backoff>,
+    /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat.
+    pub(crate) waiter_ttl: Option<WaiterTtl>,
+    /// Makes the lock reentrant for this owner.
     pub(crate) owner: Option<Owner>,
-    /// A write hold that is to become this read hold. Boxed, since most requests have none.
-    pub(crate) downgrades: Option<Box<HoldId>>,
+    /// Further mutexes in the same slot, which are acquired atomically with `name`.
+    pub(super) extra_locks: Vec<Name>,
+    /// The write hold that this read hold replaces.
+    pub(super) downgrades: Option<HoldId>,
 }
 
-impl Request {
-    /// The write hold that lets a reader in: its own, or that of its owner at this moment.
-    pub(crate) fn under(&self, core: &Core) -> Option<HoldId> {
-        if self.kind != Kind::Read {
-            return None;
-        }
-        let writes = |owner| core.tenures.hold(owner, Kind::Write, &self.name);
-        let own = self.downgrades.as_deref().cloned();
-        own.or_else(|| self.owner.as_ref().and_then(writes))
-    }
-}
-
-impl Request {
-    /// All names but `front`.
-    pub(crate) fn but<'a>(&'a self, front: &'a Name) -> impl Iterator<Item = &'a Name> {
-        let names = std::iter::once(&self.name).chain(&self.along);
-        names.filter(move |name| *name != front)
-    }
-}
-
-/// How long the caller wants to wait.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
-    /// One look; a store that does not answer is asked again within the call's limit.
-    Once,
-    /// While the lock is busy or the store is away, for this long.
-    For(Duration),
-    /// While the lock is busy; a store that stays away this long is an error.
-    Outage(Duration),
-}
-
-impl Patience {
-    /// At most `wait`; no time at all is one look.
-    pub(crate) fn within(wait: Duration) -> Self {
-        match wait {
-            Duration::ZERO => Self::Once,
-            wait => Self::For(wait),
+impl AcquireRequest {
+    pub(crate) fn new(kind: Kind, name: Name, term: LeaseTerm) -> Self {
+        Self {
+            kind,
+            name,
+            term,
+            fenced: false,
+            polling: None,
+            waiter_ttl: None,
+            owner: None,
+            extra_locks: vec![],
+            downgrades: None,
         }
     }
 
-    /// How long a store may stay away.
-    pub(crate) fn outage(self) -> Duration {
+    /// Returns the names of all requested locks but `name`.
+    pub(super) fn names_except<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
+        let names = std::iter::once(&self.name).chain(&self.extra_locks);
+        names.filter(move |other| *other != name)
+    }
+}
+
+/// How long an acquisition waits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WaitLimit {
+    /// Does not wait for a busy lock. Retries failed requests until the call timeout.
+    NoWait,
+    /// Waits this long in total, for a busy lock or an unavailable store.
+    Timeout(Duration),
+    /// Waits for a busy lock without limit, but fails if the store is unavailable for `outage`.
+    Unbounded { outage: Duration },
+}
+
+impl WaitLimit {
+    pub(crate) fn timeout(wait: Duration) -> Self {
+        if wait.is_zero() {
+            Self::NoWait
+        } else {
+            Self::Timeout(wait)
+        }
+    }
+
+    /// Returns how long the store may be unavailable, if no other deadline applies.
+    pub(super) fn outage(self) -> Duration {
         match self {
-            Self::Outage(outage) => outage,
-            Self::Once | Self::For(_) => Duration::MAX,
+            Self::Unbounded { outage } => outage,
+            Self::NoWait | Self::Timeout(_) => Duration::MAX,
         }
+    }
+}
+
+/// Applies a [`WaitLimit`] to an algorithm that makes several acquisitions in rounds.
+#[derive(Debug)]
+pub(super) struct WaitTimer {
+    pub(super) clock: Clock,
+    pub(super) limit: WaitLimit,
+    pub(super) deadline: Timestamp,
+}
+
+impl WaitTimer {
+    pub(super) fn start(clock: Clock, limit: WaitLimit) -> Self {
+        let deadline = match limit {
+            WaitLimit::Timeout(wait) => clock.now().after(wait),
+            WaitLimit::NoWait | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+        };
+        Self {
+            clock,
+            limit,
+            deadline,
+        }
+    }
+
+    /// Returns `true` if the caller does not want another round.
+    pub(super) fn is_expired(&self) -> bool {
+        self.limit == WaitLimit::NoWait || !self.clock.is_before(self.deadline)
+    }
+
+    /// Returns the time after `timeout`, or the caller's deadline if that is earlier.
+    pub(super) fn after(&self, timeout: Duration) -> Timestamp {
+        self.clock.now().after(timeout).min(self.deadline)
+    }
+
+    pub(super) async fn sleep(&self, delay: Duration) {
+        self.clock.sleep_until(self.after(delay)).await;
     }
 }

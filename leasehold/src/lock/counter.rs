@@ -5,7 +5,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use super::handle::Handle;
-use crate::engine::Core;
+use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::op::count::Read;
 use crate::op::counter::{Add, Replace, read_whole};
@@ -61,8 +61,8 @@ pub struct Counter {
 }
 
 impl Counter {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        let handle = Handle::new(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let handle = Handle::new(engine, name);
         Self { handle }
     }
 
@@ -80,7 +80,12 @@ impl Counter {
     #[doc(alias = "get")]
     pub async fn load(&self) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(self.handle.core.ask(&Read { name, float: false }).await?)
+        read_whole(
+            self.handle
+                .engine
+                .execute(Read { name, float: false })
+                .await?,
+        )
     }
 
     /// Sets the value to `number`.
@@ -113,7 +118,7 @@ impl Counter {
     #[doc(alias("incrementAndGet", "increment"))]
     pub async fn fetch_add(&self, number: i64) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(self.handle.core.ask(&Add { name, number }).await?)
+        read_whole(self.handle.engine.execute(Add { name, number }).await?)
     }
 
     /// Subtracts `number` and returns the previous value.
@@ -228,7 +233,7 @@ impl Counter {
             greatest: greatest.to_string(),
             float: false,
         };
-        self.handle.core.ask(&op).await
+        self.handle.engine.execute(op).await
     }
 }
 

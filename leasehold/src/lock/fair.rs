@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use super::handle::Handle;
 use super::mutex::Mutex;
-use crate::engine::{Core, Kind, Request};
-use crate::error::{Error, Result};
+use crate::engine::{Engine, Kind};
 
 /// A [`Mutex`] that serves waiters in FIFO order across processes and hosts.
 ///
@@ -95,22 +94,9 @@ mod sealed {
     pub trait Sealed: Copy + std::fmt::Debug + 'static {}
 }
 
-/// Checks that a polling waiter polls often enough to keep its queue position.
-pub(super) fn check_place(request: &Request) -> Result<()> {
-    let waiter_ttl = request.place.as_duration();
-    match &request.polls {
-        Some(backoff) if backoff.longest() > waiter_ttl / 3 => Err(Error::config(format!(
-            "the maximum poll interval ({:?}) must not exceed one third of `keep_place` \
-             ({waiter_ttl:?}), or the waiter could lose its queue position",
-            backoff.longest()
-        ))),
-        Some(_) | None => Ok(()),
-    }
-}
-
 impl Mutex<Fair> {
-    pub(crate) fn fair(core: Arc<Core>, name: &str) -> Self {
-        Self::of(Handle::new(core, name), Kind::Fair)
+    pub(crate) fn fair(engine: Arc<Engine>, name: &str) -> Self {
+        Self::of(Handle::new(engine, name), Kind::Fair)
     }
 
     /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.

@@ -5,7 +5,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use super::handle::Handle;
-use crate::engine::Core;
+use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::op::count::Read;
 use crate::op::counter::{AddFloat, Replace, read_float, write_float};
@@ -52,8 +52,8 @@ pub struct FloatCounter {
 }
 
 impl FloatCounter {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        let handle = Handle::new(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let handle = Handle::new(engine, name);
         Self { handle }
     }
 
@@ -71,7 +71,12 @@ impl FloatCounter {
     #[doc(alias = "get")]
     pub async fn load(&self) -> Result<f64> {
         let name = self.handle.key()?;
-        read_float(self.handle.core.ask(&Read { name, float: true }).await?)
+        read_float(
+            self.handle
+                .engine
+                .execute(Read { name, float: true })
+                .await?,
+        )
     }
 
     /// Sets the value to `number`.
@@ -105,7 +110,12 @@ impl FloatCounter {
     pub async fn fetch_add(&self, number: f64) -> Result<f64> {
         let name = self.handle.key()?;
         let number = finite(number)?;
-        read_float(self.handle.core.ask(&AddFloat { name, number }).await?)
+        read_float(
+            self.handle
+                .engine
+                .execute(AddFloat { name, number })
+                .await?,
+        )
     }
 
     /// Subtracts `number` and returns the previous value.
@@ -221,7 +231,7 @@ impl FloatCounter {
             greatest: bound(greatest)?,
             float: true,
         };
-        self.handle.core.ask(&op).await
+        self.handle.engine.execute(op).await
     }
 }
 

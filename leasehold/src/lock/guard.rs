@@ -10,11 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Lease;
-use crate::engine::{Core, Grant, Hold, Kind, Patience, Request, Stake};
-use crate::error::{Error, Result};
-use crate::model::lease::NOT_IN_STORE;
-use crate::model::{HoldId, LeaseTerm, Token, Ttl, WaiterTtl};
-use crate::op::renew::Renewal;
+use crate::engine::{self, Hold, OwnedHold};
+use crate::error::Result;
+use crate::model::{HoldId, Token};
 
 /// A [`Guard`] that releases a [`Mutex`](crate::Mutex) when dropped.
 pub type MutexGuard = Guard<Exclusive>;
@@ -52,25 +50,16 @@ pub enum Reading {}
 #[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
 pub enum Writing {}
 
-/// Marks the guards that a [`MultiGuard`](crate::MultiGuard) keeps, of whatever kind.
-#[derive(Debug)]
-pub(super) enum Any {}
-
 /// The lock mode of a [`Guard`]: [`Exclusive`], [`Reading`], [`Writing`] or [`Leased`].
 ///
 /// This trait is sealed and cannot be implemented outside this crate.
 #[doc(alias = "LockMode")]
 pub trait Side: Named {}
 
-impl Side for Any {}
 impl Side for Exclusive {}
 impl Side for Leased {}
 impl Side for Reading {}
 impl Side for Writing {}
-
-impl Named for Any {
-    const NAME: &'static str = "Guard";
-}
 
 impl Named for Exclusive {
     const NAME: &'static str = "MutexGuard";
@@ -124,58 +113,21 @@ mod sealed {
 #[must_use = "the lock is released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct Guard<S: Side> {
-    held: Arc<Held>,
+    /// Shared with the guards from `reenter`.
+    owned: Arc<OwnedHold>,
     side: PhantomData<fn() -> S>,
 }
 
-/// What all guards of one hold share. The last one to go leaves the hold to the reaper.
-struct Held {
-    core: Arc<Core>,
-    /// What is to be given back.
-    part: Option<Part>,
-    /// The hold, for those who only look.
-    seen: Arc<Hold>,
-}
-
-/// Which part of a hold its guards have.
-enum Part {
-    Whole(Arc<Hold>),
-    /// One entry of a named owner; gives itself back.
-    Entry(Stake),
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        if let Some(Part::Whole(hold)) = self.part.take() {
-            self.core.leave(&hold);
+impl<S: Side> Guard<S> {
+    pub(super) fn new(owned: impl Into<Arc<OwnedHold>>) -> Self {
+        Self {
+            owned: owned.into(),
+            side: PhantomData,
         }
     }
-}
 
-impl<S: Side> Guard<S> {
-    pub(crate) fn new(core: Arc<Core>, Grant { hold, stake, .. }: Grant) -> Self {
-        let seen = Arc::clone(&hold);
-        let part = Some(stake.map_or(Part::Whole(hold), Part::Entry));
-        Self::of(Arc::new(Held { core, part, seen }))
-    }
-
-    /// A guard for each hold that was got in one step.
-    pub(super) fn each(core: &Arc<Core>, mut grant: Grant) -> Vec<Self> {
-        let along = std::mem::take(&mut grant.along);
-        let along = along.into_iter().map(|hold| Grant::of(hold, None));
-        let grants = std::iter::once(grant).chain(along);
-        grants
-            .map(|grant| Self::new(Arc::clone(core), grant))
-            .collect()
-    }
-
-    pub(super) fn hold(&self) -> &Arc<Hold> {
-        &self.held.seen
-    }
-
-    fn of(held: Arc<Held>) -> Self {
-        let side = PhantomData;
-        Self { held, side }
+    fn hold(&self) -> &Arc<Hold> {
+        self.owned.hold()
     }
 
     /// Releases the lock, returning an error if it had been lost.
@@ -204,13 +156,8 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "unlock")]
     #[doc(alias = "unlockAsync")]
     pub async fn release(self) -> Result<()> {
-        let Some(mut last) = Arc::into_inner(self.held) else {
-            return Ok(());
-        };
-        let core = Arc::clone(&last.core);
-        match last.part.take() {
-            Some(Part::Whole(hold)) => core.release(hold).await,
-            Some(Part::Entry(stake)) => stake.leave().await,
+        match Arc::into_inner(self.owned) {
+            Some(last) => last.release().await,
             None => Ok(()),
         }
     }
@@ -234,13 +181,13 @@ impl<S: Side> Guard<S> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) {
-        self.held.seen.lost().await;
+        self.hold().lost().await;
     }
 
     /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.
     #[must_use]
     pub fn lease(&self) -> Lease {
-        Lease::of(&self.held.seen)
+        Lease::of(self.hold())
     }
 
     /// Runs `work`, canceling it if the lock is lost first.
@@ -266,30 +213,21 @@ impl<S: Side> Guard<S> {
         self.lease().while_held(work).await
     }
 
-    /// Runs `work` as [`while_held`](Self::while_held), and gives the lock back. A release that the
-    /// store has not answered yet is no error.
-    pub(super) async fn over<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        let lease = self.lease();
-        let done = lease.while_held(work(lease.clone())).await?;
-        match self.release().await {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
-        }
+    pub(super) async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
+        self.lease().scope(work, self.release()).await
     }
 
     /// Returns the name of the lock, without the client's prefix.
     #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
-        let (core, name) = (&self.held.core, self.held.seen.claim.name.as_str());
-        let prefix = core.prefix().unwrap_or_default();
-        name.strip_prefix(prefix).unwrap_or(name)
+        self.owned.name()
     }
 
     /// Returns the ID that identifies this acquisition in the store.
     #[must_use]
     pub fn hold_id(&self) -> &HoldId {
-        &self.held.seen.claim.id
+        self.hold().id()
     }
 
     /// Returns the fencing token, or `None` if the lock was acquired without one.
@@ -302,7 +240,7 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "getToken")]
     #[must_use]
     pub fn token(&self) -> Option<Token> {
-        self.held.seen.token
+        self.hold().token()
     }
 
     /// Extends a fixed lease so that it lasts for at least `lease` from now.
@@ -327,25 +265,7 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "refresh")]
     #[doc(alias = "updateLeaseTime")]
     pub async fn extend(&self, lease: Duration) -> Result<()> {
-        extend(&self.held.core, &self.held.seen, lease).await
-    }
-
-    /// Asks the store whether it has the hold.
-    async fn look(&self) -> Result<()> {
-        let (core, hold) = (&self.held.core, &self.held.seen);
-        let renewal = Renewal {
-            name: hold.claim.name.clone(),
-            hold: hold.claim.id.clone(),
-            ttl: None,
-        };
-        let look = core
-            .shared
-            .renew(hold.claim.kind, renewal, core.call_limit());
-        if !core.shared.life.while_open(look).await? {
-            hold.lose(NOT_IN_STORE);
-        }
-        hold.loss()
-            .map_or(Ok(()), |reason| Err(Error::Lost(reason)))
+        engine::extend(&self.owned, lease).await
     }
 
     /// Returns another guard for the same acquisition.
@@ -355,7 +275,7 @@ impl<S: Side> Guard<S> {
     /// [`lock`](crate::Mutex::lock) without an owner would wait for this guard.
     #[doc(alias = "reentrant")]
     pub fn reenter(&self) -> Self {
-        Self::of(Arc::clone(&self.held))
+        Self::new(Arc::clone(&self.owned))
     }
 
     /// Consumes the guard without releasing the lock, and returns the hold ID.
@@ -367,9 +287,8 @@ impl<S: Side> Guard<S> {
     #[doc(alias = "leak")]
     #[must_use]
     pub fn forget(self) -> HoldId {
-        let hold = &self.held.seen;
-        self.held.core.forget(hold);
-        hold.claim.id.clone()
+        self.owned.forget();
+        self.hold_id().clone()
     }
 
     /// Returns the file whose OS lock keeps this lock held, or `None` if the store is not local.
@@ -381,13 +300,7 @@ impl<S: Side> Guard<S> {
     ///
     /// Returns [`Error::Unavailable`] if the file descriptor cannot be duplicated.
     pub fn hold_file(&self) -> Result<Option<File>> {
-        self.held
-            .seen
-            .claim
-            .binding
-            .as_ref()
-            .map(|binding| binding.share())
-            .transpose()
+        self.owned.hold_file()
     }
 
     /// Transfers the lock to a process that inherited its file, or releases it if there is none.
@@ -403,59 +316,11 @@ impl<S: Side> Guard<S> {
     /// [hold file]: Self::hold_file
     #[doc(alias = "transfer")]
     pub async fn hand_over(self) -> Result<bool> {
-        let hold = &self.held.seen;
-        let inherited = |binding: &crate::store::Binding| binding.yield_to_others();
-        if hold.loss().is_none() && hold.claim.binding.as_ref().is_some_and(inherited) {
-            hold.detach();
-            self.held.core.shared.presence.leaves(hold.end());
-            self.held.core.end(hold);
+        if self.owned.transfer() {
             return Ok(true);
         }
         self.release().await.map(|()| false)
     }
-}
-
-/// Lets a fixed lease last for `lease` from now; see [`Guard::extend`].
-pub(super) async fn extend(core: &Arc<Core>, hold: &Arc<Hold>, lease: Duration) -> Result<()> {
-    let ttl = Ttl::fixed(lease)?;
-    if matches!(hold.term(), LeaseTerm::Renewed { .. }) {
-        return Err(Error::config(format!(
-            "cannot extend lock {:?}: its lease is renewed automatically; acquire it with \
-             `fixed_lease` to extend it manually",
-            hold.claim.name
-        )));
-    }
-    if let Some(reason) = hold.loss() {
-        return Err(Error::Lost(reason));
-    }
-    let (name, id) = (hold.claim.name.clone(), hold.claim.id.clone());
-    let renewal = Renewal {
-        name,
-        hold: id,
-        ttl: Some(ttl),
-    };
-    hold.may_last(ttl);
-    let asked = core.shared.clock.now();
-    let until = core.call_limit().min(hold.deadline());
-    let call = core.shared.renew(hold.claim.kind, renewal, until);
-    match core.shared.life.while_open(call).await {
-        Ok(true) => {
-            hold.confirmed(asked, Some(ttl));
-            core.shared.watch(hold, core.shared.clock.now());
-        }
-        Ok(false) => hold.lose(NOT_IN_STORE),
-        Err(error) => {
-            hold.distrust();
-            if !matches!(error, Error::Closed(_)) {
-                core.shared.watch(hold, core.shared.clock.now());
-            }
-            return hold
-                .loss()
-                .map_or(Err(error), |reason| Err(Error::Lost(reason)));
-        }
-    }
-    hold.loss()
-        .map_or(Ok(()), |reason| Err(Error::Lost(reason)))
 }
 
 impl WriteGuard {
@@ -475,53 +340,16 @@ impl WriteGuard {
     ///
     /// Dropping the future releases both the write lock and the read lock.
     pub async fn downgrade(self) -> Result<ReadGuard> {
-        let (core, hold) = (Arc::clone(&self.held.core), &self.held.seen);
-        if let Some(reason) = hold.loss() {
-            return Err(Error::Lost(reason));
-        }
-        let owner = match &self.held.part {
-            Some(Part::Entry(stake)) => stake.owner().cloned(),
-            Some(Part::Whole(_)) | None => None,
-        };
-        let request = Request {
-            kind: Kind::Read,
-            fenced: false,
-            name: hold.claim.name.clone(),
-            term: match hold.term() {
-                LeaseTerm::Fixed(_) => LeaseTerm::Fixed(hold.kept()),
-                renewed @ LeaseTerm::Renewed { .. } => renewed,
-            },
-            polls: None,
-            owner,
-            place: WaiterTtl::new(Duration::from_secs(5))?, // which no reader takes
-            along: vec![],
-            downgrades: Some(Box::new(hold.claim.id.clone())),
-        };
-        let Some(grant) = core.acquire(&request, Patience::Once).await? else {
-            return Err(Error::Lost(NOT_IN_STORE));
-        };
-        let reader = ReadGuard::new(core, grant);
-        if Arc::strong_count(&self.held) > 1 {
-            // With other guards around a release asks nobody.
-            self.look().await?;
-        }
-        if let Err(Error::Lost(reason)) = self.release().await {
-            return Err(Error::Lost(reason));
-        }
-        // The answer may have taken longer than the lease.
-        match reader.held.seen.loss() {
-            Some(reason) => Err(Error::Lost(reason)),
-            None => Ok(reader),
-        }
+        engine::downgrade(self.owned).await.map(ReadGuard::new)
     }
 }
 
 impl<S: Side> fmt::Debug for Guard<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hold = &self.held.seen;
+        let hold = self.hold();
         f.debug_struct(S::NAME)
-            .field("name", &hold.claim.name)
-            .field("hold", &hold.claim.id)
+            .field("name", hold.name())
+            .field("hold", hold.id())
             .field("remaining", &hold.remaining())
             .finish()
     }

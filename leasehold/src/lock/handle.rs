@@ -4,24 +4,25 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Core, Grant, Kind, Patience, Request};
+use crate::engine::{self, AcquireRequest, Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm, Name, Owner, Ttl, WaiterTtl};
+use crate::model::Who;
+use crate::model::{Backoff, HoldId, Identity, LeaseTerm, Name, Owner, Ttl, WaiterTtl};
 use crate::op::count::REMEMBERED;
 
 /// A client, a name, and how the lock is to be taken.
 #[derive(Clone)]
 pub(super) struct Handle {
-    pub(super) core: Arc<Core>,
+    pub(super) engine: Arc<Engine>,
     /// As the user calls it.
     pub(super) name: Arc<str>,
-    /// The lock's name, or what is wrong with it. Boxed, since many copies of a handle may wait.
-    key: std::result::Result<Name, Box<Error>>,
+    /// The name with the client's prefix, or the reason why it is invalid.
+    key: Result<Name>,
     pub(super) lease: Length,
     pub(super) max_hold: Option<Duration>,
     pub(super) outage: Duration,
     /// The pauses of who asks again and again.
-    pub(super) polls: Option<Box<Backoff>>,
+    pub(super) polling: Option<Backoff>,
     /// How long a place in a queue at the store outlives a sign of life.
     pub(super) place: Duration,
     pub(super) owner: Option<Owner>,
@@ -36,15 +37,15 @@ pub(super) enum Length {
 }
 
 impl Handle {
-    pub(super) fn new(core: Arc<Core>, name: &str) -> Self {
+    pub(super) fn new(engine: Arc<Engine>, name: &str) -> Self {
         Self {
-            key: core.name(name).map_err(Box::new),
-            core,
+            key: engine.name(name),
+            engine,
             name: name.into(),
             lease: Length::Renewed(Ttl::DEFAULT.as_duration()),
             max_hold: None,
             outage: Duration::from_secs(30),
-            polls: None,
+            polling: None,
             place: Duration::from_secs(5),
             owner: None,
             fenced: false,
@@ -52,16 +53,16 @@ impl Handle {
     }
 
     /// For what has no lease: asked for under an id that the store remembers for this long.
-    pub(super) fn without_lease(core: Arc<Core>, name: &str) -> Self {
+    pub(super) fn without_lease(engine: Arc<Engine>, name: &str) -> Self {
         Self {
             lease: Length::Fixed(REMEMBERED),
-            ..Self::new(core, name)
+            ..Self::new(engine, name)
         }
     }
 
     /// The lock's name, or the error that the user's is.
     pub(super) fn key(&self) -> Result<Name> {
-        self.key.clone().map_err(|wrong| *wrong)
+        self.key.clone()
     }
 
     /// What a handle of that kind prints for debugging: also into the records of traces.
@@ -71,35 +72,36 @@ impl Handle {
             .finish_non_exhaustive()
     }
 
-    /// Takes the lock, or says that it is busy.
+    /// Acquires the lock, or returns `None` if it stays busy.
     pub(super) async fn acquire(
         &self,
-        request: &Request,
-        patience: Patience,
-    ) -> Result<Option<Grant>> {
-        let grant = self.core.acquire(request, patience).await?;
-        // An owner's further entries have the token of its first, so that one must have asked.
-        if request.fenced
-            && grant
-                .as_ref()
-                .is_some_and(|grant| grant.hold.token.is_none())
-        {
-            return Err(Error::config(format!(
-                "the owner already holds lock {:?} without a fencing token; set `fenced` on its \
-                 first acquisition too",
-                self.name
-            )));
+        request: &AcquireRequest,
+        limit: WaitLimit,
+    ) -> Result<Option<OwnedHold>> {
+        let grant = engine::acquire(&self.engine, request, limit).await?;
+        Ok(grant.map(|grant| grant.hold))
+    }
+
+    /// Returns the limit of a call that has no timeout.
+    pub(super) fn unbounded_wait(&self) -> WaitLimit {
+        let outage = self.outage;
+        WaitLimit::Unbounded { outage }
+    }
+
+    /// Returns the ID of the hold that `identity` refers to, if it has one.
+    pub(super) fn hold_id(&self, kind: Kind, identity: &impl Identity) -> Result<Option<HoldId>> {
+        let name = self.key()?;
+        match identity.who() {
+            Who::Hold(hold) => Ok(Some(hold.clone())),
+            Who::Owner(owner) => {
+                self.check_owner(owner)?;
+                Ok(self.engine.owner_hold_id(owner, kind, &name))
+            }
         }
-        Ok(grant)
     }
 
-    /// As long as the lock is busy, and while the store is away no longer than the outage.
-    pub(super) fn patience(&self) -> Patience {
-        Patience::Outage(self.outage)
-    }
-
-    pub(super) fn check_owner(&self, owner: &Owner) -> Result<()> {
-        if owner.belongs_to(self.core.id) {
+    fn check_owner(&self, owner: &Owner) -> Result<()> {
+        if owner.belongs_to(self.engine.id()) {
             Ok(())
         } else {
             Err(Error::config(format!(
@@ -129,7 +131,7 @@ impl Handle {
     }
 
     /// Checks every setting.
-    pub(super) fn request(&self, kind: Kind) -> Result<Request> {
+    pub(super) fn request(&self, kind: Kind) -> Result<AcquireRequest> {
         let max_hold = self.max_hold;
         let term = match self.lease {
             Length::Fixed(_) if max_hold.is_some() => {
@@ -150,7 +152,7 @@ impl Handle {
         if self.outage.is_zero() {
             return Err(Error::config("`outage` must be greater than zero"));
         }
-        if let Some(backoff) = &self.polls {
+        if let Some(backoff) = &self.polling {
             backoff.check()?;
         }
         if let Some(owner) = &self.owner {
@@ -162,17 +164,27 @@ impl Handle {
                 ));
             }
         }
-        Ok(Request {
-            kind,
-            // Readers get no token.
-            fenced: self.fenced && kind != Kind::Read,
-            name: self.key()?,
-            along: vec![],
-            term,
-            polls: self.polls.clone(),
-            place: WaiterTtl::new(self.place)?,
-            owner: self.owner.clone(),
-            downgrades: None,
-        })
+        let mut request = AcquireRequest::new(kind, self.key()?, term);
+        // Readers get no token.
+        request.fenced = self.fenced && kind != Kind::Read;
+        request.polling = self.polling.clone();
+        request.owner = self.owner.clone();
+        if kind == Kind::Fair {
+            request.waiter_ttl = Some(self.waiter_ttl()?);
+        }
+        Ok(request)
+    }
+
+    fn waiter_ttl(&self) -> Result<WaiterTtl> {
+        let ttl = WaiterTtl::new(self.place)?;
+        let max_delay = self.polling.as_ref().map(Backoff::longest);
+        match max_delay.filter(|&delay| delay > ttl.as_duration() / 3) {
+            Some(delay) => Err(Error::config(format!(
+                "the maximum poll interval ({delay:?}) must not exceed one third of `keep_place` \
+                 ({:?}), or the waiter could lose its queue position",
+                ttl.as_duration()
+            ))),
+            None => Ok(ttl),
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::{Duration, SystemTime};
 
-use crate::engine::Core;
+use crate::engine::{Engine, admin};
 use crate::error::Result;
 use crate::model::{ClientId, HoldId};
 use crate::op::record::Record;
@@ -70,7 +70,10 @@ impl Holder {
 }
 
 /// Asks the store for what the clients of these holds say of themselves, each client once.
-pub(crate) async fn identify(core: &Core, people: impl Iterator<Item = &mut Holder>) -> Result<()> {
+pub(crate) async fn identify(
+    engine: &Engine,
+    people: impl Iterator<Item = &mut Holder>,
+) -> Result<()> {
     let mut known: HashMap<ClientId, Record> = HashMap::new();
     for holder in people {
         let Some(client) = ClientId::of(&holder.hold) else {
@@ -78,7 +81,7 @@ pub(crate) async fn identify(core: &Core, people: impl Iterator<Item = &mut Hold
         };
         holder.introduce(match known.entry(client) {
             Entry::Occupied(record) => record.into_mut(),
-            Entry::Vacant(place) => place.insert(core.record_of(client).await?),
+            Entry::Vacant(place) => place.insert(admin::client_record(engine, client).await?),
         });
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::handle::Handle;
-use crate::engine::{Core, Kind, Patience};
+use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
 use crate::op::counter::read_whole;
@@ -58,8 +58,8 @@ pub struct Latch {
 }
 
 impl Latch {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        let handle = Handle::without_lease(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let handle = Handle::without_lease(engine, name);
         Self { handle }
     }
 
@@ -86,7 +86,7 @@ impl Latch {
     /// This method is cancel safe. Waiting does not modify the latch.
     #[doc(alias = "await")]
     pub async fn wait(&self) -> Result<()> {
-        match self.pass(self.handle.patience()).await? {
+        match self.pass(self.handle.unbounded_wait()).await? {
             true => Ok(()),
             false => Err(Error::Closed("the wait ended before the latch opened")),
         }
@@ -105,7 +105,7 @@ impl Latch {
     ///
     /// This method is cancel safe. Waiting does not modify the latch.
     pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
-        self.pass(Patience::within(wait)).await
+        self.pass(WaitLimit::timeout(wait)).await
     }
 
     /// Returns the current count, or 0 if the latch does not exist.
@@ -117,7 +117,12 @@ impl Latch {
     #[doc(alias = "getCount")]
     pub async fn count(&self) -> Result<u64> {
         let name = self.handle.key()?;
-        let count = read_whole(self.handle.core.ask(&Read { name, float: false }).await?)?;
+        let count = read_whole(
+            self.handle
+                .engine
+                .execute(Read { name, float: false })
+                .await?,
+        )?;
         Ok(u64::try_from(count).unwrap_or(0))
     }
 
@@ -166,9 +171,12 @@ impl Latch {
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
-        let (core, name) = (&self.handle.core, self.handle.key()?);
-        let once = IdempotencyKey::new(&name, &core.fresh_hold());
-        core.order(CountDown { name, once }).await.map(drop)
+        let (engine, name) = (&self.handle.engine, self.handle.key()?);
+        let once = IdempotencyKey::new(&name, &engine.new_request_id());
+        engine
+            .execute_detached(CountDown { name, once })
+            .await
+            .map(drop)
     }
 
     /// Deletes the latch and wakes its waiters. Returns `true` if it existed.
@@ -188,23 +196,21 @@ impl Latch {
         Ok(before.is_some())
     }
 
-    async fn pass(&self, patience: Patience) -> Result<bool> {
-        // Boxed, so that the many who wait stay small.
-        let request = Box::new(self.handle.request(Kind::Latch)?);
-        let open = self.handle.core.acquire(&request, patience).await?;
-        Ok(open.is_some())
+    async fn pass(&self, limit: WaitLimit) -> Result<bool> {
+        let request = self.handle.request(Kind::Latch)?;
+        Ok(self.handle.acquire(&request, limit).await?.is_some())
     }
 
     async fn put(&self, wanted: Wanted) -> Result<Option<i64>> {
-        let (core, name) = (&self.handle.core, self.handle.key()?);
+        let (engine, name) = (&self.handle.engine, self.handle.key()?);
         let op = Put {
-            once: IdempotencyKey::new(&name, &core.fresh_hold()),
+            once: IdempotencyKey::new(&name, &engine.new_request_id()),
             channel: name.latch_channel(),
             payload: Some(CHANGED.to_owned()),
             name,
             wanted,
         };
-        core.order(op).await
+        engine.execute_detached(op).await
     }
 }
 

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Hold, Quorum};
+use crate::engine::{Hold, LeaseSet};
 use crate::error::{Error, Result};
-use crate::model::lease::{LeaseState, RAN_OUT};
+use crate::model::lease::{End, LeaseState, LossReason};
 
 /// A read-only view of a lock's lease, for checking its remaining time and detecting its loss.
 ///
@@ -24,19 +24,18 @@ pub struct Lease {
     holds: Holds,
 }
 
-/// One hold, or several of which so many are needed.
 #[derive(Clone)]
 enum Holds {
     One(Arc<Hold>),
-    Several(Arc<Quorum>),
+    Several(Arc<LeaseSet>),
 }
 
-/// Asks the one hold, or the several as one.
-macro_rules! ask {
-    ($lease:expr, $holds:ident => $question:expr) => {
+/// Evaluates an expression on either a `Hold` or a `LeaseSet`, which have the same methods.
+macro_rules! delegate {
+    ($lease:expr, $holds:ident => $expression:expr) => {
         match &$lease.holds {
-            Holds::One($holds) => $question,
-            Holds::Several($holds) => $question,
+            Holds::One($holds) => $expression,
+            Holds::Several($holds) => $expression,
         }
     };
 }
@@ -47,25 +46,20 @@ impl Lease {
         Self { holds }
     }
 
-    pub(crate) fn of_several(holds: &Arc<Quorum>) -> Self {
+    pub(crate) fn of_several(holds: &Arc<LeaseSet>) -> Self {
         let holds = Holds::Several(Arc::clone(holds));
         Self { holds }
     }
 
-    /// Why it was lost, if it was.
-    pub(super) fn loss(&self) -> Option<&'static str> {
-        ask!(self, holds => holds.loss())
-    }
-
     #[cfg(feature = "test-util")]
     pub(crate) fn deadline(&self) -> crate::model::Timestamp {
-        ask!(self, holds => holds.deadline())
+        delegate!(self, holds => holds.deadline())
     }
 
     /// Returns the current state of the lease.
     #[must_use]
     pub fn state(&self) -> LeaseState {
-        ask!(self, holds => holds.state())
+        delegate!(self, holds => holds.state())
     }
 
     /// Returns `true` if the lease is still valid: the lock has been neither lost nor released.
@@ -86,7 +80,7 @@ impl Lease {
     #[doc(alias = "getLeaseTime")]
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        ask!(self, holds => holds.remaining())
+        delegate!(self, holds => holds.remaining())
     }
 
     /// Returns the error that is causing background renewal to fail, if any.
@@ -109,7 +103,7 @@ impl Lease {
     ///
     /// This method is cancel safe. Loss is permanent, so a later call still observes it.
     pub async fn lost(&self) {
-        ask!(self, holds => holds.lost().await);
+        delegate!(self, holds => holds.lost().await);
     }
 
     /// Waits until at most `margin` of the lease remains, or the lock is lost or released.
@@ -122,7 +116,7 @@ impl Lease {
     /// This method is cancel safe.
     #[doc(alias = "expires_within")]
     pub async fn ends_within(&self, margin: Duration) {
-        ask!(self, holds => holds.ends_within(margin).await);
+        delegate!(self, holds => holds.ends_within(margin).await);
     }
 
     /// Runs `work`, canceling it if the lock is lost or released first.
@@ -132,21 +126,30 @@ impl Lease {
     /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
     /// completes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        let done = tokio::select! {
+        let output = tokio::select! {
             biased;
-            () = self.ended() => None,
-            done = work => Some(done),
+            () = async { delegate!(self, holds => holds.ended().await) } => None,
+            output = work => Some(output),
         };
-        let over = || ask!(self, holds => holds.over());
-        match (done, self.loss().or_else(over)) {
-            (Some(done), None) => Ok(done),
-            (_, reason) => Err(Error::Lost(reason.unwrap_or(RAN_OUT))),
+        let loss = delegate!(self, holds => holds.loss()).map(End::Lost);
+        match loss.or_else(|| delegate!(self, holds => holds.end_reason())) {
+            Some(end) => Err(end.into()),
+            None => output.ok_or_else(|| LossReason::Expired.into()),
         }
     }
 
-    /// Returns when nothing is held any more, or not enough.
-    async fn ended(&self) {
-        ask!(self, holds => holds.ended().await);
+    /// Implements the `with` methods: runs `work` while the lock is held, and then `release`. A
+    /// release that the store has not confirmed is not an error.
+    pub(super) async fn scope<T>(
+        self,
+        work: impl AsyncFnOnce(Self) -> T,
+        release: impl Future<Output = Result<()>>,
+    ) -> Result<T> {
+        let output = self.while_held(work(self.clone())).await?;
+        match release.await {
+            Err(lost @ Error::Lost(_)) => Err(lost),
+            Ok(()) | Err(_) => Ok(output),
+        }
     }
 }
 
@@ -158,9 +161,7 @@ impl fmt::Debug for Lease {
             Holds::Several(holds) => holds.holds(),
         };
         for hold in holds {
-            printed
-                .field("name", &hold.claim.name)
-                .field("hold", &hold.claim.id);
+            printed.field("name", hold.name()).field("hold", hold.id());
         }
         printed
             .field("state", &self.state())

@@ -5,15 +5,13 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fair::{Order, Unfair, check_place};
+use super::fair::{Order, Unfair};
 use super::handle::{Handle, Length};
 use super::holder::identify;
 use super::{Holder, Lease, MutexGuard, Status, survey};
-use crate::engine::{Core, Kind, Patience, Request};
+use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Identity, LockKind, Owner, Wait, Who, Wire};
-use crate::op::queue::Keys;
-use crate::op::{fair, mutex, plain};
+use crate::model::{HoldId, Identity, LockKind, Owner, Wait, Wire};
 
 /// A distributed lock with one holder at a time, across processes and hosts.
 ///
@@ -80,14 +78,9 @@ pub struct Mutex<O: Order = Unfair> {
 }
 
 impl Mutex {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        #[cfg(not(feature = "test-util"))]
-        let (kind, fenced) = (Kind::Mutex, false);
-        #[cfg(feature = "test-util")]
-        let flavour = core.flavour.get().copied();
-        #[cfg(feature = "test-util")]
-        let (kind, fenced) = flavour.unwrap_or((Kind::Mutex, false));
-        let mut handle = Handle::new(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let (kind, fenced) = engine.mutex_defaults();
+        let mut handle = Handle::new(engine, name);
         handle.fenced = fenced;
         Self::of(handle, kind)
     }
@@ -191,7 +184,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "spin_lock")]
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
-        self.handle.polls = wait.polls();
+        self.handle.polling = wait.backoff();
         self
     }
 
@@ -271,7 +264,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "acquire")]
     #[doc(alias = "lockAsync")]
     pub async fn lock(&self) -> Result<MutexGuard> {
-        self.acquire(self.handle.patience())
+        self.acquire(self.handle.unbounded_wait())
             .await?
             .ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
@@ -289,7 +282,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "tryLock")]
     #[doc(alias = "try_acquire")]
     pub async fn try_lock(&self) -> Result<Option<MutexGuard>> {
-        self.acquire(Patience::Once).await
+        self.acquire(WaitLimit::NoWait).await
     }
 
     /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
@@ -306,7 +299,7 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "lock_timeout")]
     #[doc(alias = "waitTime")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
-        self.acquire(Patience::within(wait)).await
+        self.acquire(WaitLimit::timeout(wait)).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock.
@@ -343,7 +336,7 @@ impl<O: Order> Mutex<O> {
     /// ```
     #[doc(alias = "with_lock")]
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lock().await?.over(work).await
+        self.lock().await?.scope(work).await
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.
@@ -365,15 +358,7 @@ impl<O: Order> Mutex<O> {
     /// If the future is dropped, the lock may or may not be released.
     #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
-        let name = self.handle.key()?;
-        match self.kind {
-            Kind::Plain => self.handle.core.ask(&plain::ForceUnlock { name }).await,
-            Kind::Fair => {
-                let keys = Keys::new(&name);
-                self.handle.core.ask(&fair::ForceUnlock { keys }).await
-            }
-            _ => self.handle.core.ask(&mutex::ForceUnlock { name }).await,
-        }
+        admin::force_unlock(&self.handle.engine, self.kind, &self.handle.key()?).await
     }
 
     /// Returns `true` if any client currently holds the lock.
@@ -407,14 +392,7 @@ impl<O: Order> Mutex<O> {
     /// Returns the same errors as [`is_held_by`](Self::is_held_by).
     #[doc(alias = "getHoldCount")]
     pub async fn hold_count(&self, who: &impl Identity) -> Result<u64> {
-        let name = self.handle.key()?;
-        let hold = match who.who() {
-            Who::Hold(hold) => Some(hold.clone()),
-            Who::Owner(owner) => {
-                self.handle.check_owner(owner)?;
-                self.handle.core.tenures.hold(owner, self.kind, &name)
-            }
-        };
+        let hold = self.handle.hold_id(self.kind, who)?;
         let holders = self.inspect().await?.map(|status| status.holders);
         let mut holders = holders.into_iter().flatten();
         let held = holders.find(|holder| Some(&holder.hold) == hold.as_ref());
@@ -472,8 +450,8 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "take_over")]
     pub async fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
         self.handle.check_adopter()?;
-        let grant = self.handle.core.adopt(&self.request()?, hold).await?;
-        Ok(MutexGuard::new(Arc::clone(&self.handle.core), grant))
+        let adopted = engine::adopt(&self.handle.engine, &self.request()?, hold).await?;
+        Ok(MutexGuard::new(adopted))
     }
 
     /// Returns the remaining TTL of the lock, or `None` if it is free or has no expiry.
@@ -506,7 +484,7 @@ impl<O: Order> Mutex<O> {
         }
         let mut status = self.inspect().await?;
         if let Some(status) = &mut status {
-            identify(&self.handle.core, status.people()).await?;
+            identify(&self.handle.engine, status.people()).await?;
         }
         Ok(status)
     }
@@ -541,40 +519,30 @@ impl<O: Order> Mutex<O> {
     }
 
     async fn inspect(&self) -> Result<Option<Status>> {
-        let name = self.handle.key()?;
-        match self.kind {
-            Kind::Plain => {
-                let seen = self.handle.core.ask(&plain::Inspect { name }).await?;
-                Ok(Status::read_plain(&self.handle.name, seen))
-            }
-            _ => {
-                let seen = self.handle.core.ask(&mutex::Inspect { name }).await?;
-                Status::read(&self.handle.name, &seen)
-            }
-        }
+        let holder =
+            admin::mutex_holder(&self.handle.engine, self.kind, &self.handle.key()?).await?;
+        let kind = if self.kind == Kind::Plain {
+            LockKind::Plain
+        } else {
+            LockKind::Mutex
+        };
+        Ok(holder.map(|holder| Status::of_mutex(&self.handle.name, kind, holder)))
     }
 
-    async fn acquire(&self, patience: Patience) -> Result<Option<MutexGuard>> {
-        // Boxed, so that the many who wait stay small.
-        let request = Box::new(self.request()?);
-        let grant = self.handle.acquire(&request, patience).await?;
-        let core = || Arc::clone(&self.handle.core);
-        Ok(grant.map(|grant| MutexGuard::new(core(), grant)))
+    async fn acquire(&self, limit: WaitLimit) -> Result<Option<MutexGuard>> {
+        let hold = self.handle.acquire(&self.request()?, limit).await?;
+        Ok(hold.map(MutexGuard::new))
     }
 
     /// Checks every setting.
-    pub(super) fn request(&self) -> Result<Request> {
+    pub(super) fn request(&self) -> Result<AcquireRequest> {
         if self.kind == Kind::Plain && self.handle.owner.is_some() {
             return Err(Error::config(
                 "`owner` cannot be used with the plain key format, which stores no hold count; \
                  remove `owner` or use the default format",
             ));
         }
-        let request = self.handle.request(self.kind)?;
-        if self.kind == Kind::Fair {
-            check_place(&request)?;
-        }
-        Ok(request)
+        self.handle.request(self.kind)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::handle::{Handle, Length};
 use super::{Holder, Lease, Permit, survey};
-use crate::engine::{Core, Kind, Patience};
+use crate::engine::{self, Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::hold::MOST_PERMITS;
 use crate::model::{HoldId, LockKind, Wait};
@@ -82,8 +82,8 @@ pub struct PermitSemaphore {
 }
 
 impl PermitSemaphore {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        let handle = Handle::new(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let handle = Handle::new(engine, name);
         Self { handle }
     }
 
@@ -139,7 +139,7 @@ impl PermitSemaphore {
     /// See [`Wait`] for the options.
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
-        self.handle.polls = wait.polls();
+        self.handle.polling = wait.backoff();
         self
     }
 
@@ -206,7 +206,7 @@ impl PermitSemaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u16) -> Result<Permit> {
-        self.take(permits, self.handle.patience())
+        self.take(permits, self.handle.unbounded_wait())
             .await?
             .ok_or(Error::Closed("the wait ended before a permit was acquired"))
     }
@@ -224,7 +224,7 @@ impl PermitSemaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
-        self.take(permits, Patience::Once).await
+        self.take(permits, WaitLimit::NoWait).await
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.
@@ -244,11 +244,7 @@ impl PermitSemaphore {
         permits: u16,
         wait: Duration,
     ) -> Result<Option<Permit>> {
-        let patience = match wait.is_zero() {
-            true => Patience::Once,
-            false => Patience::For(wait),
-        };
-        self.take(permits, patience).await
+        self.take(permits, WaitLimit::timeout(wait)).await
     }
 
     /// Acquires a permit, runs `work`, and releases the permit.
@@ -266,7 +262,7 @@ impl PermitSemaphore {
     ///
     /// Dropping the future cancels `work` and releases the permit.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.acquire().await?.over(work).await
+        self.acquire().await?.scope(work).await
     }
 
     /// Takes ownership of a permit that another client acquired.
@@ -318,8 +314,9 @@ impl PermitSemaphore {
         };
         let count = u16::try_from(permits.count()).unwrap_or(MOST_PERMITS);
         let request = self.handle.request(Kind::Permits(count))?;
-        let grant = self.handle.core.adopt(&request, hold).await?;
-        Ok(Permit::new(Arc::clone(&self.handle.core), grant))
+        engine::adopt(&self.handle.engine, &request, hold)
+            .await
+            .map(Permit::new)
     }
 
     /// Sets the total number of permits if it has not been set yet.
@@ -457,19 +454,17 @@ impl PermitSemaphore {
 
     async fn ask<O: Operation>(&self, order: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
         let keys = Keys::new(self.handle.key()?);
-        self.handle.core.ask(&order(keys)).await
+        self.handle.engine.execute(order(keys)).await
     }
 
-    async fn take(&self, permits: u16, patience: Patience) -> Result<Option<Permit>> {
+    async fn take(&self, permits: u16, limit: WaitLimit) -> Result<Option<Permit>> {
         if !(1..=MOST_PERMITS).contains(&permits) {
             return Err(Error::config(format!(
                 "number of permits to acquire must be between 1 and {MOST_PERMITS}, got {permits}"
             )));
         }
         let request = self.handle.request(Kind::Permits(permits))?;
-        let grant = self.handle.acquire(&request, patience).await?;
-        let core = || Arc::clone(&self.handle.core);
-        Ok(grant.map(|grant| Permit::new(core(), grant)))
+        Ok(self.handle.acquire(&request, limit).await?.map(Permit::new))
     }
 }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::handle::{Handle, Length};
 use super::holder::identify;
 use super::{Holder, Lease, ReadGuard, Status, WriteGuard};
-use crate::engine::{Core, Grant, Kind, Patience};
+use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Identity, Owner, Wait, Who};
+use crate::model::{HoldId, Identity, Owner, Wait};
 use crate::op::rw_whole;
 
 /// A distributed lock that allows many readers or one writer, across processes and hosts.
@@ -74,8 +74,8 @@ pub struct RwLock {
 }
 
 impl RwLock {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        let handle = Handle::new(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let handle = Handle::new(engine, name);
         Self { handle }
     }
 
@@ -129,7 +129,7 @@ impl RwLock {
     /// Sets whether waiters subscribe to release notifications (the default) or poll.
     #[must_use]
     pub fn wait(mut self, wait: Wait) -> Self {
-        self.handle.polls = wait.polls();
+        self.handle.polling = wait.backoff();
         self
     }
 
@@ -184,7 +184,7 @@ impl RwLock {
     #[doc(alias = "readLock")]
     #[doc(alias = "lock_shared")]
     pub async fn read(&self) -> Result<ReadGuard> {
-        let guard = self.acquire_read(self.handle.patience()).await?;
+        let guard = self.acquire_read(self.handle.unbounded_wait()).await?;
         guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
@@ -202,7 +202,7 @@ impl RwLock {
     #[doc(alias = "lock_exclusive")]
     pub async fn write(&self) -> Result<WriteGuard> {
         self.check_upgrade()?;
-        let guard = self.acquire_write(self.handle.patience()).await?;
+        let guard = self.acquire_write(self.handle.unbounded_wait()).await?;
         guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
@@ -217,7 +217,7 @@ impl RwLock {
     /// Same as [`read`](Self::read).
     #[doc(alias = "tryLock")]
     pub async fn try_read(&self) -> Result<Option<ReadGuard>> {
-        self.acquire_read(Patience::Once).await
+        self.acquire_read(WaitLimit::NoWait).await
     }
 
     /// Attempts to acquire the write lock without waiting, returning `None` if there is another
@@ -232,7 +232,7 @@ impl RwLock {
     /// Same as [`read`](Self::read).
     #[doc(alias = "tryLock")]
     pub async fn try_write(&self) -> Result<Option<WriteGuard>> {
-        self.acquire_write(Patience::Once).await
+        self.acquire_write(WaitLimit::NoWait).await
     }
 
     /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
@@ -245,7 +245,7 @@ impl RwLock {
     ///
     /// Same as [`read`](Self::read).
     pub async fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
-        self.acquire_read(Patience::within(wait)).await
+        self.acquire_read(WaitLimit::timeout(wait)).await
     }
 
     /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
@@ -258,7 +258,7 @@ impl RwLock {
     ///
     /// Same as [`write`](Self::write).
     pub async fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
-        self.acquire_write(Patience::within(wait)).await
+        self.acquire_write(WaitLimit::timeout(wait)).await
     }
 
     /// Acquires a read lock, runs `work`, and releases the lock.
@@ -274,7 +274,7 @@ impl RwLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_read<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.read().await?.over(work).await
+        self.read().await?.scope(work).await
     }
 
     /// Acquires the write lock, runs `work`, and releases the lock.
@@ -290,7 +290,7 @@ impl RwLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_write<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.write().await?.over(work).await
+        self.write().await?.scope(work).await
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.
@@ -307,7 +307,7 @@ impl RwLock {
     #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
         let name = self.handle.key()?;
-        self.handle.core.ask(&rw_whole::ForceUnlock { name }).await
+        admin::force_unlock(&self.handle.engine, Kind::Write, &name).await
     }
 
     /// Returns `true` if any read lock is currently held, including one held by the writer.
@@ -361,8 +361,7 @@ impl RwLock {
     ///
     /// Same as [`Mutex::adopt`](crate::Mutex::adopt).
     pub async fn adopt_read(&self, hold: HoldId) -> Result<ReadGuard> {
-        let grant = self.adopt(Kind::Read, hold).await?;
-        Ok(ReadGuard::new(self.core(), grant))
+        self.adopt(Kind::Read, hold).await.map(ReadGuard::new)
     }
 
     /// Takes over a write lock that another process, or an earlier run, acquired with the ID
@@ -376,8 +375,7 @@ impl RwLock {
     ///
     /// Same as [`Mutex::adopt`](crate::Mutex::adopt).
     pub async fn adopt_write(&self, hold: HoldId) -> Result<WriteGuard> {
-        let grant = self.adopt(Kind::Write, hold).await?;
-        Ok(WriteGuard::new(self.core(), grant))
+        self.adopt(Kind::Write, hold).await.map(WriteGuard::new)
     }
 
     /// Returns the remaining TTL of the whole lock, or `None` if it is free or has no expiry.
@@ -403,7 +401,7 @@ impl RwLock {
         let seen = self.inspect().await?;
         let mut status = Status::read_rw(&self.handle.name, seen);
         identify(
-            &self.handle.core,
+            &self.handle.engine,
             status.iter_mut().flat_map(Status::people),
         )
         .await?;
@@ -422,48 +420,49 @@ impl RwLock {
 
     async fn inspect(&self) -> Result<rw_whole::Inspected> {
         let name = self.handle.key()?;
-        self.handle.core.ask(&rw_whole::Inspect { name }).await
+        self.handle.engine.execute(rw_whole::Inspect { name }).await
     }
 
     async fn count(&self, side: Kind, who: &impl Identity) -> Result<u64> {
-        let name = self.handle.key()?;
-        let hold = match who.who() {
-            Who::Hold(hold) => Some(hold.clone()),
-            Who::Owner(owner) => {
-                self.handle.check_owner(owner)?;
-                self.handle.core.tenures.hold(owner, side, &name)
-            }
-        };
+        let hold = self.handle.hold_id(side, who)?;
         let seen = self.inspect().await?;
         let seen = hold.and_then(|hold| seen.find(&hold, side == Kind::Write).cloned());
         Ok(seen.map_or(0, |seen| seen.count))
     }
 
-    async fn adopt(&self, side: Kind, hold: HoldId) -> Result<Grant> {
+    async fn adopt(&self, side: Kind, hold: HoldId) -> Result<OwnedHold> {
         self.handle.check_adopter()?;
         let request = self.handle.request(side)?;
-        self.handle.core.adopt(&request, hold).await
+        engine::adopt(&self.handle.engine, &request, hold).await
     }
 
-    async fn acquire_read(&self, patience: Patience) -> Result<Option<ReadGuard>> {
+    async fn acquire_read(&self, limit: WaitLimit) -> Result<Option<ReadGuard>> {
         let request = self.handle.request(Kind::Read)?;
-        let grant = self.handle.acquire(&request, patience).await?;
-        Ok(grant.map(|grant| ReadGuard::new(self.core(), grant)))
+        Ok(self
+            .handle
+            .acquire(&request, limit)
+            .await?
+            .map(ReadGuard::new))
     }
 
-    async fn acquire_write(&self, patience: Patience) -> Result<Option<WriteGuard>> {
+    async fn acquire_write(&self, limit: WaitLimit) -> Result<Option<WriteGuard>> {
         let request = self.handle.request(Kind::Write)?;
-        let grant = self.handle.acquire(&request, patience).await?;
-        Ok(grant.map(|grant| WriteGuard::new(self.core(), grant)))
+        Ok(self
+            .handle
+            .acquire(&request, limit)
+            .await?
+            .map(WriteGuard::new))
     }
 
     /// Refuses to wait for a reader that waits for this very call.
     pub(super) fn check_upgrade(&self) -> Result<()> {
         let name = self.handle.key()?;
+        let holds = |owner, side| self.handle.engine.owner_holds(owner, side, &name);
         let has = |side| {
-            let post = |owner| self.handle.core.tenures.post(owner, side, &name);
-            let owner = self.handle.owner.as_ref();
-            owner.map(post).is_some_and(|post| post.is_open())
+            self.handle
+                .owner
+                .as_ref()
+                .is_some_and(|owner| holds(owner, side))
         };
         if has(Kind::Read) && !has(Kind::Write) {
             return Err(Error::config(format!(
@@ -473,10 +472,6 @@ impl RwLock {
             )));
         }
         Ok(())
-    }
-
-    fn core(&self) -> Arc<Core> {
-        Arc::clone(&self.handle.core)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::handle::Handle;
-use crate::engine::{Core, Kind, Patience, Permits};
+use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
 use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
@@ -67,8 +67,8 @@ pub struct Semaphore {
 }
 
 impl Semaphore {
-    pub(crate) fn new(core: Arc<Core>, name: &str) -> Self {
-        let handle = Handle::without_lease(core, name);
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let handle = Handle::without_lease(engine, name);
         Self { handle }
     }
 
@@ -108,7 +108,7 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u32) -> Result<()> {
-        match self.take(permits, self.handle.patience()).await? {
+        match self.take(permits, self.handle.unbounded_wait()).await? {
             true => Ok(()),
             false => Err(Error::Closed("the wait ended before a permit was acquired")),
         }
@@ -142,7 +142,7 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
-        self.take(permits, Patience::Once).await
+        self.take(permits, WaitLimit::NoWait).await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
@@ -173,7 +173,7 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
-        self.take(permits, Patience::within(wait)).await
+        self.take(permits, WaitLimit::timeout(wait)).await
     }
 
     /// Releases one permit, without checking that the caller acquired it.
@@ -303,7 +303,12 @@ impl Semaphore {
     #[doc(alias = "availablePermits")]
     pub async fn available_permits(&self) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(self.handle.core.ask(&Read { name, float: false }).await?)
+        read_whole(
+            self.handle
+                .engine
+                .execute(Read { name, float: false })
+                .await?,
+        )
     }
 
     /// Deletes the semaphore. Returns `true` if it existed.
@@ -324,26 +329,23 @@ impl Semaphore {
         Ok(before.is_some())
     }
 
-    async fn take(&self, permits: u32, patience: Patience) -> Result<bool> {
+    async fn take(&self, permits: u32, limit: WaitLimit) -> Result<bool> {
         some(permits)?;
-        let kind = Kind::Semaphore(Permits::new(permits));
-        // Boxed, so that the many who wait stay small.
-        let request = Box::new(self.handle.request(kind)?);
-        // Nothing is held: the permits are the caller's.
-        let granted = self.handle.core.acquire(&request, patience).await?;
-        Ok(granted.is_some())
+        let kind = Kind::Semaphore(permits);
+        let request = self.handle.request(kind)?;
+        Ok(self.handle.acquire(&request, limit).await?.is_some())
     }
 
     async fn add(&self, permits: i64, if_exists: bool) -> Result<bool> {
-        let (core, name) = (&self.handle.core, self.handle.key()?);
-        let once = IdempotencyKey::new(&name, &core.fresh_hold());
+        let (engine, name) = (&self.handle.engine, self.handle.key()?);
+        let once = IdempotencyKey::new(&name, &engine.new_request_id());
         let op = Add {
             name,
             once,
             permits,
             if_exists,
         };
-        core.order(op).await
+        engine.execute_detached(op).await
     }
 
     async fn set(&self, permits: u32, ttl: Option<Ttl>) -> Result<bool> {
@@ -353,15 +355,15 @@ impl Semaphore {
     }
 
     async fn put(&self, wanted: Wanted, said: Option<i64>) -> Result<Option<i64>> {
-        let (core, name) = (&self.handle.core, self.handle.key()?);
+        let (engine, name) = (&self.handle.engine, self.handle.key()?);
         let op = Put {
-            once: IdempotencyKey::new(&name, &core.fresh_hold()),
+            once: IdempotencyKey::new(&name, &engine.new_request_id()),
             channel: name.semaphore_channel(),
             payload: said.map(|permits| permits.to_string()),
             name,
             wanted,
         };
-        core.order(op).await
+        engine.execute_detached(op).await
     }
 }
 

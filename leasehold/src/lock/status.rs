@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::Holder;
-use crate::error::Result;
+use crate::engine::MutexHolder;
 use crate::model::{HoldId, LockKind};
-use crate::op::{any, mutex, plain, rw_whole};
+use crate::op::{any, rw_whole};
 
 /// A snapshot of a lock's holders and waiters, or of the value of a semaphore, latch or counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,20 +42,14 @@ impl Status {
         self.holding == 0
     }
 
-    /// None for a lock that is free; an error for a key that is no lock.
-    pub(crate) fn read(name: &str, seen: &mutex::Inspected) -> Result<Option<Self>> {
-        let mutex = |(hold, count)| {
-            let holder = Holder::unknown(hold, count);
-            Self::held(name, LockKind::Mutex, holder, seen.remaining())
-        };
-        Ok(seen.holder()?.map(mutex))
-    }
-
-    /// None for a lock that is free.
-    pub(crate) fn read_plain(name: &str, seen: plain::Inspected) -> Option<Self> {
-        let remaining = seen.remaining();
-        let holder = seen.holder.map(|hold| Holder::unknown(hold, 1));
-        holder.map(|holder| Self::held(name, LockKind::Plain, holder, remaining))
+    pub(super) fn of_mutex(name: &str, kind: LockKind, holder: MutexHolder) -> Self {
+        let remaining = holder.remaining;
+        Self::held(
+            name,
+            kind,
+            Holder::unknown(holder.id, holder.count),
+            remaining,
+        )
     }
 
     /// None for a lock that is free. The writer comes first.

@@ -4,12 +4,9 @@ use super::Status;
 use super::handle::Handle;
 use super::holder::identify;
 use crate::client::Client;
-use crate::engine::Core;
+use crate::engine::{Engine, admin};
 use crate::error::{Error, Result};
-use crate::model::{ClientId, Examined, LockKind, Name};
-use crate::op::permit::{self, Keys};
-use crate::op::{any, fair, mutex, plain, queue, rw_whole};
-use crate::store::glob;
+use crate::model::{Examined, LockKind};
 
 impl Client {
     /// Returns the status of the lock named `name`, of any kind, or `None` if it does not exist.
@@ -43,8 +40,8 @@ impl Client {
     #[doc(alias = "isExists")]
     #[doc(alias = "inspect")]
     pub async fn status(&self, name: &str) -> Result<Option<Status>> {
-        let mut found = look(self.core(), name).await?;
-        identify(self.core(), found.iter_mut().flat_map(Status::people)).await?;
+        let mut found = look(self.engine(), name).await?;
+        identify(self.engine(), found.iter_mut().flat_map(Status::people)).await?;
         Ok(found)
     }
 
@@ -65,32 +62,17 @@ impl Client {
     /// Returns [`Error::Unavailable`], [`Error::Timeout`] or [`Error::Refused`] if a request fails.
     #[doc(alias = "scan")]
     pub async fn list(&self, pattern: &str) -> Result<Vec<Status>> {
-        let core = self.core();
-        let shared = &core.shared;
-        let prefix = core.prefix()?;
-        let wide = format!("{prefix}{pattern}");
-        let keys = shared.store.names(&wide, core.call_limit());
-        let keys = shared.life.while_open(keys).await?;
-        // A star in the prefix is no wildcard, but the store took it for one.
-        let named = |key: &String| key.strip_prefix(prefix).map(str::to_owned);
-        let mut names: Vec<String> = keys
-            .iter()
-            .filter(|key| !ClientId::is_record(key))
-            .filter_map(named)
-            .filter(|name| glob(pattern, name))
-            .collect();
-        names.sort();
-        names.dedup();
+        let engine = self.engine();
         let mut found = Vec::new();
-        for name in names {
-            match look(core, &name).await {
+        for name in admin::names(engine, pattern).await? {
+            match look(engine, &name).await {
                 Ok(seen) => found.extend(seen.filter(is_told)),
                 // Keys of others, and names that no lock can have.
                 Err(Error::Protocol(_) | Error::Config(_)) => {}
                 Err(other) => return Err(other),
             }
         }
-        identify(core, found.iter_mut().flat_map(Status::people)).await?;
+        identify(engine, found.iter_mut().flat_map(Status::people)).await?;
         Ok(found)
     }
 
@@ -138,9 +120,7 @@ impl Client {
     #[doc(alias = "diagnose")]
     #[doc(alias = "health_check")]
     pub async fn examine(&self) -> Result<Vec<Examined>> {
-        let shared = &self.core().shared;
-        let examined = shared.store.examine(self.core().prefix()?);
-        shared.life.while_open(examined).await
+        admin::examine(self.engine()).await
     }
 
     /// Releases the lock named `name` regardless of kind or holder, and returns `true` if it was
@@ -164,55 +144,14 @@ impl Client {
     #[doc(alias = "delete")]
     #[doc(alias = "unlink")]
     pub async fn force_unlock(&self, name: &str) -> Result<bool> {
-        let core = self.core();
-        let name = core.name(name)?;
-        let Some(seen) = core.ask(&any::Inspect::at(&name)).await? else {
-            return Ok(false);
-        };
-        // Each refuses what is not its kind, if that has changed since the look.
-        match seen.kind {
-            LockKind::Mutex => core.ask(&mutex::ForceUnlock { name }).await,
-            LockKind::Fair => {
-                let keys = queue::Keys::new(&name);
-                core.ask(&fair::ForceUnlock { keys }).await
-            }
-            LockKind::ReadWrite => core.ask(&rw_whole::ForceUnlock { name }).await,
-            LockKind::Plain => core.ask(&plain::ForceUnlock { name }).await,
-            LockKind::Permits => take_back(core, &name, seen).await,
-            LockKind::Number => Err(Error::protocol(format!(
-                "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
-                 counter) and has no recorded holders"
-            ))),
-        }
+        let engine = self.engine();
+        admin::force_unlock_any(engine, &engine.name(name)?).await
     }
-}
-
-/// Gives back the permits that are out.
-async fn take_back(core: &Core, name: &Name, seen: any::Inspected) -> Result<bool> {
-    let (mut out, mut holds) = (seen.holding, seen.holds);
-    // What others take meanwhile is theirs.
-    while out > 0 && !holds.is_empty() {
-        if let Some(other) = holds.iter().find(|held| held.id.permits().is_none()) {
-            return Err(Error::protocol(format!(
-                "cannot force-unlock {name:?}: permit {:?} has an unsupported ID format, so only \
-                 the client that acquired it can release it",
-                other.id.as_str()
-            )));
-        }
-        for held in holds {
-            let (keys, hold) = (Keys::new(name.clone()), held.id);
-            core.ask(&permit::Release { keys, hold }).await?;
-            out = out.saturating_sub(held.count);
-        }
-        let rest = core.ask(&any::Inspect::at(name)).await?;
-        holds = rest.map_or_else(Vec::new, |rest| rest.holds);
-    }
-    Ok(true)
 }
 
 /// What stands under the name of a handle, which means one of these kinds.
 pub(super) async fn status(handle: &Handle, kinds: &[LockKind]) -> Result<Option<Status>> {
-    let mut found = look(&handle.core, &handle.name).await?;
+    let mut found = look(&handle.engine, &handle.name).await?;
     let other = |status: &&Status| !kinds.contains(&status.kind);
     if let Some(Status { name, kind, .. }) = found.as_ref().filter(other) {
         return Err(Error::protocol(format!(
@@ -220,13 +159,13 @@ pub(super) async fn status(handle: &Handle, kinds: &[LockKind]) -> Result<Option
              name for each kind"
         )));
     }
-    identify(&handle.core, found.iter_mut().flat_map(Status::people)).await?;
+    identify(&handle.engine, found.iter_mut().flat_map(Status::people)).await?;
     Ok(found)
 }
 
-async fn look(core: &Core, name: &str) -> Result<Option<Status>> {
-    let key = core.name(name)?;
-    let seen = core.ask(&any::Inspect::at(&key)).await?;
+async fn look(engine: &Engine, name: &str) -> Result<Option<Status>> {
+    let key = engine.name(name)?;
+    let seen = admin::inspect(engine, &key).await?;
     Ok(seen.map(|seen| Status::read_any(name, seen)))
 }
 

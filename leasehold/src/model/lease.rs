@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Timestamp, Ttl};
+use crate::error::Error;
 
 /// The state of a lock's lease, as known to the client that acquired it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,9 +26,9 @@ pub enum LeaseState {
 /// Whether a lease is renewed, and how long it lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeaseTerm {
-    /// Ends by itself.
+    /// Expires after the TTL.
     Fixed(Ttl),
-    /// Renewed every third of the TTL, for at most the given time.
+    /// Is renewed every third of the TTL, for at most `max_hold`.
     Renewed {
         ttl: Ttl,
         max_hold: Option<Duration>,
@@ -35,17 +36,14 @@ pub(crate) enum LeaseTerm {
 }
 
 impl LeaseTerm {
-    /// The term of a lease that was entered under both: nobody who entered is cut short.
-    ///
-    /// Renewed if one of them is, and then until the end: who entered for a fixed time inside a
-    /// renewed lease relies on no end.
-    pub(crate) fn joined(self, other: Self) -> Self {
+    /// Combines the terms of two reentrant acquisitions, so that neither is cut short.
+    fn merge(self, other: Self) -> Self {
         match (self, other) {
-            (Self::Fixed(one), Self::Fixed(two)) => Self::Fixed(one.max(two)),
-            (Self::Renewed { ttl, max_hold }, Self::Fixed(_))
-            | (Self::Fixed(_), Self::Renewed { ttl, max_hold }) => Self::Renewed { ttl, max_hold },
-            (Self::Renewed { ttl: one, max_hold }, Self::Renewed { ttl: two, .. }) => {
-                let ttl = one.max(two);
+            (Self::Fixed(a), Self::Fixed(b)) => Self::Fixed(a.max(b)),
+            (renewed @ Self::Renewed { .. }, Self::Fixed(_))
+            | (Self::Fixed(_), renewed @ Self::Renewed { .. }) => renewed,
+            (Self::Renewed { ttl: a, max_hold }, Self::Renewed { ttl: b, .. }) => {
+                let ttl = a.max(b);
                 Self::Renewed { ttl, max_hold }
             }
         }
@@ -58,45 +56,55 @@ impl LeaseTerm {
     }
 }
 
-/// The loss reason when the store no longer has a hold.
-pub(crate) const NOT_IN_STORE: &str = "it is no longer in the store (typical causes: a \
-    force-unlock, a deleted or evicted key, or a server restart or failover)";
-/// Like [`NOT_IN_STORE`], when the watchdog detects the loss.
-pub(crate) const MISSING_AT_RENEWAL: &str = "the watchdog found it missing from the store \
-    (typical causes: a force-unlock, a deleted or evicted key, or a server restart or failover)";
-/// The loss reason when a lease expires.
-pub(crate) const RAN_OUT: &str = "the lease expired (typical causes: the work outlasted a \
-    fixed lease or the maximum hold time, or a server outage, blocked runtime or paused process \
-    prevented renewal)";
-/// The loss reason when the client is closed.
-pub(crate) const CLIENT_CLOSED: &str = "the client was closed";
+/// Why a hold was lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LossReason {
+    Expired,
+    /// A caller's request found that the store no longer has the hold.
+    NotInStore,
+    /// The watchdog found that the store no longer has the hold.
+    MissingAtRenewal,
+    /// Too few servers of a RedLock still have the hold.
+    NoMajority,
+    ClientClosed,
+}
 
-/// What a client knows of one lease. Pure: the caller tells the time.
-#[derive(Clone, Debug)]
-pub(crate) struct Tracker {
-    term: LeaseTerm,
-    taken: Timestamp,
-    deadline: Timestamp,
-    /// When the store was last asked and said held.
-    confirmed: Timestamp,
-    /// When its state was last put in doubt, if no answer to a later question has come since.
-    doubted: Option<Timestamp>,
-    /// How it ended; the first end stays.
-    ended: Option<End>,
+impl LossReason {
+    pub(crate) const fn message(self) -> &'static str {
+        match self {
+            Self::Expired => {
+                "the lease expired (typical causes: the work outlasted a fixed lease or the maximum \
+                 hold time, or a server outage, blocked runtime or paused process prevented renewal)"
+            }
+            Self::NotInStore => {
+                "it is no longer in the store (typical causes: a force-unlock, a deleted or evicted \
+                 key, or a server restart or failover)"
+            }
+            Self::MissingAtRenewal => {
+                "the watchdog found it missing from the store (typical causes: a force-unlock, a \
+                 deleted or evicted key, or a server restart or failover)"
+            }
+            Self::NoMajority => "no longer held on a majority of the servers",
+            Self::ClientClosed => "the client was closed",
+        }
+    }
+}
+
+impl From<LossReason> for Error {
+    fn from(reason: LossReason) -> Self {
+        Self::Lost(reason.message())
+    }
 }
 
 /// How a hold ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum End {
-    /// No longer provably held, for the reason given.
-    Lost(&'static str),
-    /// Given back.
+    Lost(LossReason),
     Released,
 }
 
 impl End {
-    /// Why it was lost, if it was.
-    pub(crate) fn loss(self) -> Option<&'static str> {
+    pub(crate) fn loss(self) -> Option<LossReason> {
         match self {
             Self::Lost(reason) => Some(reason),
             Self::Released => None,
@@ -104,60 +112,78 @@ impl End {
     }
 }
 
+impl From<End> for Error {
+    fn from(end: End) -> Self {
+        end.loss()
+            .map_or(Self::Lost("it was already released"), Self::from)
+    }
+}
+
+/// What a client knows of one lease. It reads no clock: the caller passes the time.
+#[derive(Clone, Debug)]
+pub(crate) struct Tracker {
+    term: LeaseTerm,
+    acquired_at: Timestamp,
+    deadline: Timestamp,
+    /// When the latest request that confirmed the hold was sent.
+    confirmed_at: Timestamp,
+    /// When the lease became uncertain, unless a later request has confirmed it.
+    uncertain_since: Option<Timestamp>,
+    /// Set once, and never changed.
+    end: Option<End>,
+}
+
 impl Tracker {
-    /// A lease that the store granted; `asked` is the moment before the request was made.
-    pub(crate) fn granted(term: LeaseTerm, asked: Timestamp) -> Self {
+    /// Tracks a lease that the store granted to a request sent at `sent_at`.
+    pub(crate) fn granted(term: LeaseTerm, sent_at: Timestamp) -> Self {
         Self {
             term,
-            taken: asked,
-            deadline: asked.after(term.ttl().validity()),
-            confirmed: asked,
-            doubted: None,
-            ended: None,
+            acquired_at: sent_at,
+            deadline: sent_at.after(term.ttl().validity()),
+            confirmed_at: sent_at,
+            uncertain_since: None,
+            end: None,
         }
     }
 
-    /// How the hold ended, if it did by `now`. Latches the loss of a lease that ran out.
-    pub(crate) fn ended(&mut self, now: Timestamp) -> Option<End> {
-        if self.ended.is_none() && now >= self.deadline {
-            self.ended = Some(End::Lost(RAN_OUT));
+    /// Returns how the hold ended, if it has by `now`. Records an expiry, which is final.
+    pub(crate) fn end(&mut self, now: Timestamp) -> Option<End> {
+        if self.end.is_none() && now >= self.deadline {
+            self.end = Some(End::Lost(LossReason::Expired));
         }
-        self.ended
+        self.end
     }
 
-    /// The state at `now`.
     pub(crate) fn state(&mut self, now: Timestamp) -> LeaseState {
-        match self.ended(now) {
+        let overdue_at = self.confirmed_at.after(self.check_interval() * 3 / 2);
+        match self.end(now) {
             Some(End::Lost(_)) => LeaseState::Lost,
             Some(End::Released) => LeaseState::Released,
-            None if self.is_doubted() || now > self.overdue() => LeaseState::Uncertain,
+            None if self.is_uncertain() || now > overdue_at => LeaseState::Uncertain,
             None => LeaseState::Held,
         }
     }
 
-    /// The store said held, and set the TTL to `ttl` from a request made at `asked`.
+    /// Records that a request sent at `sent_at` found the hold, and set `ttl` if there is one.
     ///
-    /// An answer that comes after the deadline revives nothing.
-    pub(crate) fn renewed(&mut self, asked: Timestamp, ttl: Ttl, now: Timestamp) {
-        if self.ended(now).is_none() {
-            self.deadline = self.deadline.max(asked.after(ttl.validity()));
-            self.held(asked, now);
+    /// A reply that arrives after the deadline has no effect.
+    pub(crate) fn confirm(&mut self, sent_at: Timestamp, ttl: Option<Ttl>, now: Timestamp) {
+        if self.end(now).is_some() {
+            return;
         }
+        if let Some(ttl) = ttl {
+            self.deadline = self.deadline.max(sent_at.after(ttl.validity()));
+        }
+        self.confirmed_at = self.confirmed_at.max(sent_at);
+        // The reply to an earlier request may come from a server that has since been replaced.
+        self.uncertain_since = self.uncertain_since.filter(|&since| sent_at < since);
     }
 
-    /// The store said held; the TTL is as it was.
-    pub(crate) fn held(&mut self, asked: Timestamp, now: Timestamp) {
-        if self.ended(now).is_none() {
-            self.confirmed = self.confirmed.max(asked);
-            self.doubted = self.doubted.filter(|&doubted| asked < doubted);
-        }
-    }
-
-    /// Somebody entered again under `term`.
-    pub(crate) fn entered(&mut self, term: LeaseTerm, asked: Timestamp, now: Timestamp) {
-        if self.ended(now).is_none() {
-            self.term = self.term.joined(term);
-            self.renewed(asked, term.ttl(), now);
+    /// Records that the store granted a reentrant acquisition with `term`.
+    pub(crate) fn reenter(&mut self, term: LeaseTerm, sent_at: Timestamp, now: Timestamp) {
+        if self.end(now).is_none() {
+            self.term = self.term.merge(term);
+            self.confirm(sent_at, Some(term.ttl()), now);
         }
     }
 
@@ -165,56 +191,46 @@ impl Tracker {
         self.term
     }
 
-    /// An answer is missing, or what answered may have forgotten.
-    ///
-    /// An answer to what was asked before `now` may be the old one's, and ends no doubt.
-    pub(crate) fn doubt(&mut self, now: Timestamp) {
-        self.doubted = Some(now);
+    /// Records that a reply is missing, or that the server may have lost its data.
+    pub(crate) fn mark_uncertain(&mut self, now: Timestamp) {
+        self.uncertain_since = Some(now);
     }
 
-    pub(crate) fn is_doubted(&self) -> bool {
-        self.doubted.is_some()
+    pub(crate) fn is_uncertain(&self) -> bool {
+        self.uncertain_since.is_some()
     }
 
-    /// The hold is over. That it is gone after it was given back is no loss.
-    pub(crate) fn end(&mut self, end: End, now: Timestamp) {
-        if self.ended(now).is_none() {
-            self.ended = Some(end);
-        }
+    /// Ends the hold, unless it has already ended.
+    pub(crate) fn finish(&mut self, end: End, now: Timestamp) {
+        self.end = self.end(now).or(Some(end));
     }
 
     pub(crate) fn deadline(&self) -> Timestamp {
         self.deadline
     }
 
-    /// Whether the lease is still to be renewed at `now`.
-    pub(crate) fn renews(&self, now: Timestamp) -> bool {
+    /// Returns the TTL that a renewal at `now` must set, or `None` if the lease is not renewed.
+    pub(crate) fn renewal_ttl(&self, now: Timestamp) -> Option<Ttl> {
+        let LeaseTerm::Renewed { ttl, max_hold } = self.term else {
+            return None;
+        };
+        let within_limit = max_hold.is_none_or(|limit| now < self.acquired_at.after(limit));
+        within_limit.then_some(ttl)
+    }
+
+    /// Returns when the next renewal or check is due, at most `max_interval` after the last one.
+    pub(crate) fn due(&self, max_interval: Duration) -> Timestamp {
+        self.confirmed_at
+            .after(self.check_interval().min(max_interval))
+    }
+
+    fn check_interval(&self) -> Duration {
         match self.term {
-            LeaseTerm::Fixed(_) => false,
-            LeaseTerm::Renewed { max_hold, .. } => {
-                max_hold.is_none_or(|most| now < self.taken.after(most))
+            // The check only detects a loss, so it need not scale with the lease.
+            LeaseTerm::Fixed(ttl) => {
+                (ttl.period()).clamp(Duration::from_millis(100), Duration::from_secs(10))
             }
-        }
-    }
-
-    /// When the store is to be asked next: a third of the TTL after the last definite answer, or
-    /// `rest` if that is less.
-    pub(crate) fn due(&self, rest: Duration) -> Timestamp {
-        self.confirmed.after(self.check_period().min(rest))
-    }
-
-    fn overdue(&self) -> Timestamp {
-        self.confirmed.after(self.check_period() * 3 / 2)
-    }
-
-    /// A fixed lease is only looked at, so a long one is looked at every ten seconds.
-    fn check_period(&self) -> Duration {
-        let third = self.term.ttl().period();
-        match self.term {
-            LeaseTerm::Fixed(_) => third
-                .max(Duration::from_millis(100))
-                .min(Duration::from_secs(10)),
-            LeaseTerm::Renewed { .. } => third,
+            LeaseTerm::Renewed { ttl, .. } => ttl.period(),
         }
     }
 }
@@ -241,83 +257,83 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_lost_at_its_deadline_and_stays_so() {
+    fn a_lease_is_lost_permanently_at_its_deadline() {
         let mut lease = renewed();
         assert_eq!(lease.state(at(109)), LeaseState::Held);
         assert_eq!(lease.state(at(129)), LeaseState::Uncertain);
         assert_eq!(lease.state(at(130)), LeaseState::Lost);
-        lease.renewed(at(129), Ttl::DEFAULT, at(130));
+        lease.confirm(at(129), Some(Ttl::DEFAULT), at(130));
         assert_eq!(lease.state(at(130)), LeaseState::Lost);
     }
 
     #[test]
-    fn only_a_definite_answer_moves_the_deadline() {
+    fn only_a_confirmed_renewal_moves_the_deadline() {
         let mut lease = renewed();
         let before = lease.deadline();
-        lease.doubt(at(101));
+        lease.mark_uncertain(at(101));
         assert_eq!(lease.state(at(101)), LeaseState::Uncertain);
         assert_eq!(lease.deadline(), before);
-        lease.held(at(102), at(103));
+        lease.confirm(at(102), None, at(103));
         assert_eq!(
             (lease.state(at(103)), lease.deadline()),
             (LeaseState::Held, before)
         );
-        lease.renewed(at(110), Ttl::DEFAULT, at(111));
+        lease.confirm(at(110), Some(Ttl::DEFAULT), at(111));
         assert_eq!(lease.deadline(), at(110).after(Ttl::DEFAULT.validity()));
     }
 
     #[test]
-    fn an_answer_to_an_earlier_question_ends_no_doubt() {
+    fn a_reply_to_an_earlier_request_leaves_the_lease_uncertain() {
         let mut lease = renewed();
-        lease.doubt(at(105));
-        lease.renewed(at(104), Ttl::DEFAULT, at(106));
+        lease.mark_uncertain(at(105));
+        lease.confirm(at(104), Some(Ttl::DEFAULT), at(106));
         assert_eq!(lease.state(at(106)), LeaseState::Uncertain);
         assert_eq!(lease.deadline(), at(104).after(Ttl::DEFAULT.validity()));
-        lease.held(at(106), at(107));
+        lease.confirm(at(106), None, at(107));
         assert_eq!(lease.state(at(107)), LeaseState::Held);
     }
 
     #[test]
-    fn what_is_missing_after_it_was_given_back_is_no_loss() {
+    fn a_missing_key_after_a_release_is_not_a_loss() {
         let mut lease = renewed();
-        lease.end(End::Released, at(101));
-        lease.end(End::Lost("gone"), at(102));
+        lease.finish(End::Released, at(101));
+        lease.finish(End::Lost(LossReason::NotInStore), at(102));
         assert_eq!(lease.state(at(200)), LeaseState::Released);
     }
 
     #[test]
-    fn entering_again_shortens_nothing_and_starts_the_renewal() {
+    fn reentering_never_shortens_the_lease_and_starts_renewal() {
         let fixed = |seconds| LeaseTerm::Fixed(Ttl::fixed(SECOND * seconds).unwrap());
         let mut lease = renewed();
         let before = lease.deadline();
-        lease.entered(fixed(1), at(101), at(101));
+        lease.reenter(fixed(1), at(101), at(101));
         assert_eq!(lease.deadline(), before);
-        assert!(lease.renews(at(102)));
+        assert!(lease.renewal_ttl(at(102)).is_some());
 
         let mut lease = Tracker::granted(fixed(60), at(100));
         let before = lease.deadline();
-        assert!(!lease.renews(at(101)));
-        lease.entered(renewed().term(), at(101), at(101));
+        assert!(lease.renewal_ttl(at(101)).is_none());
+        lease.reenter(renewed().term(), at(101), at(101));
         assert_eq!(lease.deadline(), before);
-        assert!(lease.renews(at(102)));
+        assert!(lease.renewal_ttl(at(102)).is_some());
         assert_eq!(
             lease.due(Duration::MAX),
             at(101).after(Ttl::DEFAULT.period())
         );
-        lease.entered(fixed(90), at(102), at(102));
+        lease.reenter(fixed(90), at(102), at(102));
         assert!(lease.deadline() > before);
         assert_eq!(lease.term(), renewed().term());
     }
 
     #[test]
-    fn renewal_stops_at_the_longest_hold() {
+    fn the_tracker_stops_renewal_at_max_hold() {
         let ttl = Ttl::DEFAULT;
         let term = LeaseTerm::Renewed {
             ttl,
             max_hold: Some(SECOND * 60),
         };
         let lease = Tracker::granted(term, at(100));
-        assert!(lease.renews(at(159)));
-        assert!(!lease.renews(at(160)));
+        assert!(lease.renewal_ttl(at(159)).is_some());
+        assert!(lease.renewal_ttl(at(160)).is_none());
     }
 }

@@ -20,7 +20,7 @@ pub(crate) use kind::LockKind;
 pub(crate) use lease::LeaseTerm;
 pub(crate) use name::Name;
 pub(crate) use owner::{Identity, Owner, Who};
-pub(crate) use quorum::{ServerEpoch, Tally, fewest, majority, reached, tally};
+pub(crate) use quorum::{ServerEpoch, Tally, majority, tally};
 pub(crate) use time::{Now, Timestamp};
 pub(crate) use token::Token;
 pub(crate) use ttl::Ttl;

@@ -14,11 +14,6 @@ pub(crate) fn majority(size: usize) -> usize {
     }
 }
 
-/// Returns the fewest replies that can decide a vote, either way.
-pub(crate) fn fewest(size: usize) -> usize {
-    majority(size).min(size - majority(size) + 1)
-}
-
 /// The state of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tally {

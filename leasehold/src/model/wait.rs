@@ -19,10 +19,10 @@ pub enum Wait {
 
 impl Wait {
     /// Returns the backoff, if this strategy polls.
-    pub(crate) fn polls(&self) -> Option<Box<Backoff>> {
+    pub(crate) fn backoff(&self) -> Option<Backoff> {
         match self {
             Self::Notify => None,
-            Self::Poll(backoff) => Some(Box::new(backoff.clone())),
+            Self::Poll(backoff) => Some(backoff.clone()),
         }
     }
 }
@@ -89,8 +89,16 @@ impl Backoff {
         self.most
     }
 
-    /// Returns the delay before the zero-based `attempt`, with jitter taken from `random`.
-    pub(crate) fn pause(&self, attempt: u32, random: u64) -> Duration {
+    /// The delays between retries of a failed request or connection.
+    pub(crate) const RETRY: Self =
+        Self::exponential(Duration::from_millis(20), Duration::from_millis(500), 2);
+
+    /// Returns the delay before the zero-based `attempt`, with random jitter.
+    pub(crate) fn delay(&self, attempt: u32) -> Duration {
+        self.jittered_delay(attempt, fastrand::u64(..))
+    }
+
+    fn jittered_delay(&self, attempt: u32, random: u64) -> Duration {
         let grown = self
             .first
             .saturating_mul(self.factor.saturating_pow(attempt));
@@ -120,7 +128,7 @@ mod tests {
         let backoff = Backoff::default();
         for attempt in (0..200).chain([u32::MAX]) {
             for random in [0, 1, u64::MAX / 2, u64::MAX] {
-                let pause = backoff.pause(attempt, random);
+                let pause = backoff.jittered_delay(attempt, random);
                 let full = Duration::from_millis(1 << attempt.min(7));
                 assert!(
                     pause >= full / 2 && pause <= full,
@@ -130,7 +138,7 @@ mod tests {
         }
         assert_eq!(
             Backoff::constant(Duration::from_millis(64))
-                .pause(9, 5)
+                .jittered_delay(9, 5)
                 .as_millis(),
             64
         );

@@ -1,59 +1,54 @@
-//! What a client says of itself, shared by whoever writes it.
+//! The client record, shared between the store and the engine.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::model::Ttl;
 use crate::op::record::WriteRecord;
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::Mutex;
 
-/// The record of this client, as it would be written now. The store writes it with the handshake
-/// of every connection, the engine lets it live on.
+/// The record that tells operators who this client is. The store writes it in the handshake of
+/// every connection, and the engine refreshes it.
 #[derive(Debug)]
 pub(crate) struct SharedClientInfo {
     record: Mutex<Option<WriteRecord>>,
-    /// Whether somebody has asked for it, to write it.
-    asked: AtomicBool,
+    was_requested: AtomicBool,
 }
 
 impl SharedClientInfo {
     pub(crate) fn new(record: WriteRecord) -> Self {
         Self {
             record: Mutex::new(Some(record)),
-            asked: AtomicBool::new(false),
+            was_requested: AtomicBool::new(false),
         }
     }
 
-    /// The record; none once it was withdrawn.
+    /// Returns the request that writes the record, or `None` after [`withdraw`](Self::withdraw).
     pub(crate) fn record(&self) -> Option<WriteRecord> {
-        self.asked.store(true, Ordering::Relaxed);
-        self.lock().clone()
+        self.was_requested.store(true, Ordering::Relaxed);
+        self.record.lock().clone()
     }
 
-    /// Whether a store may have it.
-    pub(crate) fn may_be_there(&self) -> bool {
-        self.asked.load(Ordering::Relaxed)
+    /// Returns `true` if the store may have the record.
+    pub(crate) fn may_be_stored(&self) -> bool {
+        self.was_requested.load(Ordering::Relaxed)
     }
 
-    /// From now on it is written with this TTL.
-    pub(crate) fn lasts(&self, ttl: Ttl) {
-        if let Some(record) = &mut *self.lock() {
+    /// Sets the TTL of later writes.
+    pub(crate) fn set_ttl(&self, ttl: Ttl) {
+        if let Some(record) = &mut *self.record.lock() {
             record.ttl = ttl;
         }
     }
 
-    /// The store said since when this client is there: that stays, whatever it forgets.
+    /// Keeps the start time that the first write returned, so that it survives a server restart.
     pub(crate) fn written(&self, since: Option<u64>) {
-        if let Some(record) = &mut *self.lock() {
+        if let Some(record) = &mut *self.record.lock() {
             record.since = record.since.or(since);
         }
     }
 
-    /// From now on it is not written any more. Its last state.
+    /// Stops further writes, and returns the last state of the record.
     pub(crate) fn withdraw(&self) -> Option<WriteRecord> {
-        self.lock().take()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<WriteRecord>> {
-        self.record.lock()
+        self.record.lock().take()
     }
 }

@@ -23,7 +23,7 @@ impl<T> Closable<T> {
     pub(super) fn close(&self) {
         let mut slot = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let store = slot.take();
-        // Unlock first: dropping the store drops queued requests, which may call `get`.
+        // Unlock first, so that no destructor runs under the lock.
         drop(slot);
         drop(store);
     }

@@ -1,16 +1,21 @@
-//! The memory store: one mutex around a [`Keyspace`]. The executable specification of the others.
+//! The memory store: a [`Keyspace`] behind a mutex.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, FutureExt};
+
 use super::clock::time_of_day;
-use super::{Clock, Event, EventHandler, Outcome, SharedClientInfo};
+use super::{Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, glob};
 use crate::model::Now;
 use crate::op::keyspace::Notification;
 use crate::op::{Keyspace, Operation};
 use crate::planted::{Fault, planted};
-use crate::sync::{Mutex, MutexGuard, task};
+use crate::sync::{self, Mutex, task};
+
+/// The connection ID of every request: the keyspace's mutex orders them all.
+const CONNECTION: u64 = 1;
 
 /// An in-memory store, shared by all clients that are created from it or its clones.
 ///
@@ -18,85 +23,70 @@ use crate::sync::{Mutex, MutexGuard, task};
 #[doc(alias = "InMemory", alias = "mock")]
 #[derive(Clone, Debug)]
 pub struct Memory {
-    shared: Arc<Shared>,
+    inner: Arc<Inner>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct Inner {
     clock: Clock,
-    /// The time of day when the clock began. It goes on with that clock, paused or not.
-    born: Duration,
-    state: Mutex<Keyspace>,
-    listeners: Mutex<HashMap<String, Vec<Listener>>>,
-}
-
-#[derive(Debug)]
-struct Listener {
-    client: usize,
-    events: Weak<dyn EventHandler>,
+    /// The Unix time at the clock's origin. Deriving the time of day from it follows a paused clock.
+    created_at: Duration,
+    keyspace: Mutex<Keyspace>,
+    subscribers: Mutex<HashMap<String, Vec<Weak<dyn EventHandler>>>>,
 }
 
 impl Memory {
     /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
-        let (state, listeners) = (Mutex::default(), Mutex::default());
         Self {
-            shared: Arc::new(Shared {
+            inner: Arc::new(Inner {
                 clock: Clock::tokio(),
-                born: time_of_day(),
-                state,
-                listeners,
+                created_at: time_of_day(),
+                keyspace: Mutex::default(),
+                subscribers: Mutex::default(),
             }),
         }
     }
 
     fn now(&self) -> Now {
-        let now = self.shared.clock.now();
-        Now::new(now, self.shared.born + now.since_origin())
+        let now = self.inner.clock.now();
+        Now::new(now, self.inner.created_at + now.since_origin())
     }
 
-    /// Runs `change` on the state, then tells the listeners what it announced.
+    /// Runs `change` on the keyspace, then delivers the notifications that it published.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Keyspace, Now) -> T) -> T {
         let now = self.now();
-        let (result, outbox) = {
-            let mut state = self.shared.state.lock();
-            state.expire(now.mono_ms);
-            let result = change(&mut state, now);
-            (result, state.take_notifications())
+        let (result, notifications) = {
+            let mut keyspace = self.inner.keyspace.lock();
+            keyspace.expire(now.mono_ms);
+            (change(&mut keyspace, now), keyspace.take_notifications())
         };
         if !planted(Fault::PublishBeforeDelete) {
-            outbox
-                .iter()
-                .for_each(|notification| self.deliver(notification));
+            self.deliver(&notifications);
         }
         result
     }
 
-    /// The planted fault: tells what the operation would announce. Whether it was anything.
-    fn preannounce<O: Operation>(&self, op: &O) -> bool {
-        let mut preview = self.with(|state, _| state.clone());
-        let _ = op.apply(&mut preview, self.now());
-        let outbox = preview.take_notifications();
-        outbox
-            .iter()
-            .for_each(|notification| self.deliver(notification));
-        !outbox.is_empty()
+    fn deliver(&self, notifications: &[Notification]) {
+        for Notification { channel, .. } in notifications {
+            let subscribers = self.inner.subscribers.lock().get(channel).cloned();
+            for handler in subscribers.iter().flatten().filter_map(Weak::upgrade) {
+                handler.on_event(Event::Message(channel));
+            }
+        }
     }
 
-    fn deliver(&self, notification: &Notification) {
-        let listeners: Vec<_> = {
-            let all = self.shared.listeners.lock();
-            let here = all
-                .get(&notification.channel)
-                .map_or(&[][..], Vec::as_slice);
-            here.iter()
-                .filter_map(|listener| listener.events.upgrade())
-                .collect()
-        };
-        for events in listeners {
-            events.on_event(Event::Message(&notification.channel));
+    /// Implements [`Fault::PublishBeforeDelete`]: lets the waiters run before `op` takes effect.
+    async fn publish_then_apply<O: Operation>(self, op: O) -> Outcome<O::Reply> {
+        let mut preview = self.with(|keyspace, _| keyspace.clone());
+        let _ = op.apply(&mut preview, self.now());
+        let notifications = preview.take_notifications();
+        self.deliver(&notifications);
+        for _ in 0..16 * notifications.len() {
+            task::yield_now().await;
         }
+        self.with(|keyspace, now| op.apply(keyspace, now)).into()
     }
 }
 
@@ -110,136 +100,117 @@ impl Default for Memory {
 pub(crate) struct MemoryStore {
     memory: Memory,
     events: Arc<dyn EventHandler>,
-    /// Subscriptions that a test holds back, as a slow server would; none while none are.
-    held_back: Mutex<Option<Vec<String>>>,
-    /// What a test lets happen between the next operation and its reply.
+    /// The subscriptions that a test is delaying, as a slow server would.
+    delayed: Mutex<Option<Vec<String>>>,
+    /// A test's callback, which runs between the next operation and its reply.
     #[cfg(feature = "test-util")]
-    meanwhile: Mutex<Option<Meanwhile>>,
+    before_reply: Mutex<Option<Callback>>,
 }
 
 #[cfg(feature = "test-util")]
-type Meanwhile = Box<dyn FnOnce() + Send>;
+type Callback = Box<dyn FnOnce() + Send>;
 
 impl MemoryStore {
     pub(crate) fn new(memory: &Memory, events: Arc<dyn EventHandler>) -> Self {
         Self {
             memory: memory.clone(),
             events,
-            held_back: Mutex::default(),
+            delayed: Mutex::default(),
             #[cfg(feature = "test-util")]
-            meanwhile: Mutex::default(),
+            before_reply: Mutex::default(),
         }
     }
 
-    pub(crate) fn clock(&self) -> Clock {
-        self.memory.shared.clock
+    pub(super) fn clock(&self) -> Clock {
+        self.memory.inner.clock
     }
 
-    #[cfg(feature = "test-util")]
-    pub(crate) fn memory(&self) -> &Memory {
-        &self.memory
-    }
-
-    pub(crate) async fn run<O: Operation>(&self, op: &O) -> Outcome<O::Reply> {
-        if planted(Fault::PublishBeforeDelete) && self.memory.preannounce(op) {
-            for _ in 0..16 {
-                task::yield_now().await;
-            }
+    /// Executes `op` at once. As on Redis, the request is in flight until the caller reads the reply.
+    pub(super) fn submit<O: Operation>(
+        &self,
+        op: O,
+        options: RequestOptions,
+    ) -> BoxFuture<'static, Outcome<O::Reply>> {
+        if planted(Fault::PublishBeforeDelete) {
+            return self.memory.clone().publish_then_apply(op).boxed();
         }
-        let applied = self.memory.with(|state, now| op.apply(state, now));
+        options.in_flight.sent(CONNECTION);
+        let result = self.memory.with(|keyspace, now| op.apply(keyspace, now));
         #[cfg(feature = "test-util")]
-        self.happen();
-        match applied {
-            Ok(reply) => Outcome::Done(reply),
-            Err(error) => Outcome::NotExecuted(error),
+        if let Some(callback) = { self.before_reply.lock().take() } {
+            callback();
+        }
+        Box::pin(async move {
+            sync::reply_latency().await;
+            options.in_flight.completed(CONNECTION);
+            result.into()
+        })
+    }
+
+    pub(crate) fn write_client_record(&self, info: &SharedClientInfo) {
+        if let Some(record) = info.record() {
+            let since = self
+                .memory
+                .with(|keyspace, now| record.apply(keyspace, now));
+            info.written(since.unwrap_or_default());
         }
     }
 
-    /// Writes the record of the client.
-    pub(crate) fn introduce(&self, introduction: &SharedClientInfo) {
-        if let Some(record) = introduction.record() {
-            let written = self.memory.with(|state, now| record.apply(state, now));
-            introduction.written(written.unwrap_or_default());
-        }
-    }
-
-    /// Lets something happen between the next operation and its reply.
-    #[cfg(feature = "test-util")]
-    pub(crate) fn meanwhile(&self, event: Meanwhile) {
-        *self.meanwhile.lock() = Some(event);
-    }
-
-    #[cfg(feature = "test-util")]
-    fn happen(&self) {
-        let event = self.meanwhile.lock().take();
-        if let Some(event) = event {
-            event();
-        }
-    }
-
-    pub(crate) fn subscribe(&self, channel: &str) {
-        if let Some(held_back) = &mut *self.held_back() {
-            held_back.push(channel.to_owned());
+    pub(super) fn subscribe(&self, channel: &str) {
+        if let Some(delayed) = &mut *self.delayed.lock() {
+            delayed.push(channel.to_owned());
             return;
         }
-        self.add_subscriber(channel);
-    }
-
-    /// Holds subscriptions back, or lets go those that were.
-    #[cfg(feature = "test-util")]
-    pub(crate) fn hold_back(&self, hold: bool) {
-        let before = std::mem::replace(&mut *self.held_back(), hold.then(Vec::new));
-        before
-            .unwrap_or_default()
-            .iter()
-            .for_each(|channel| self.add_subscriber(channel));
-    }
-
-    fn held_back(&self) -> MutexGuard<'_, Option<Vec<String>>> {
-        self.held_back.lock()
-    }
-
-    fn add_subscriber(&self, channel: &str) {
-        let listener = Listener {
-            client: self.identity(),
-            events: Arc::downgrade(&self.events),
-        };
-        self.listeners(|all| all.entry(channel.to_owned()).or_default().push(listener));
+        let mut subscribers = self.memory.inner.subscribers.lock();
+        let handlers = subscribers.entry(channel.to_owned()).or_default();
+        handlers.push(Arc::downgrade(&self.events));
+        drop(subscribers);
         self.events.on_event(Event::Subscribed(channel));
     }
 
-    pub(crate) fn unsubscribe(&self, channel: &str) {
-        if let Some(held_back) = &mut *self.held_back() {
-            held_back.retain(|waiting| waiting != channel);
+    pub(super) fn unsubscribe(&self, channel: &str) {
+        if let Some(delayed) = &mut *self.delayed.lock() {
+            delayed.retain(|other| other != channel);
         }
-        self.listeners(|all| {
-            if let Some(here) = all.get_mut(channel) {
-                here.retain(|listener| listener.client != self.identity());
-                if here.is_empty() {
-                    all.remove(channel);
-                }
+        let mut subscribers = self.memory.inner.subscribers.lock();
+        if let Some(handlers) = subscribers.get_mut(channel) {
+            handlers.retain(|handler| !handler.ptr_eq(&Arc::downgrade(&self.events)));
+            if handlers.is_empty() {
+                subscribers.remove(channel);
             }
-        });
+        }
     }
 
-    pub(crate) fn names(&self, pattern: &str) -> Vec<String> {
-        self.memory.with(|state, _| {
-            let names = state.names().filter(|name| super::glob(pattern, name));
+    pub(super) fn names(&self, pattern: &str) -> Vec<String> {
+        self.memory.with(|keyspace, _| {
+            let names = keyspace.names().filter(|name| glob(pattern, name));
             names.map(str::to_owned).collect()
         })
     }
 
-    /// What tells this memory from others of this process.
-    pub(crate) fn number(&self) -> u64 {
-        Arc::as_ptr(&self.memory.shared).addr() as u64
+    /// Returns a number that distinguishes this [`Memory`] from the others in the process.
+    pub(super) fn id(&self) -> u64 {
+        Arc::as_ptr(&self.memory.inner).addr() as u64
+    }
+}
+
+#[cfg(feature = "test-util")]
+impl MemoryStore {
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.memory
     }
 
-    fn identity(&self) -> usize {
-        Arc::as_ptr(&self.events).cast::<()>().addr()
+    pub(crate) fn run_before_next_reply(&self, callback: Callback) {
+        *self.before_reply.lock() = Some(callback);
     }
 
-    fn listeners<T>(&self, change: impl FnOnce(&mut HashMap<String, Vec<Listener>>) -> T) -> T {
-        change(&mut self.memory.shared.listeners.lock())
+    /// Starts delaying new subscriptions, or activates those that were delayed.
+    pub(crate) fn delay_subscriptions(&self, delay: bool) {
+        let delayed = self.delayed.lock().take();
+        for channel in delayed.unwrap_or_default() {
+            self.subscribe(&channel);
+        }
+        *self.delayed.lock() = delay.then(Vec::new);
     }
 }
 

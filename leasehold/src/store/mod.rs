@@ -1,26 +1,26 @@
-//! Where operations run: memory, this machine, or a server.
+//! The back ends that execute operations: memory, the local file system, or Redis.
 //!
-//! A store has three verbs. [`Store::run`] runs one operation and says what came of it, never more
-//! than it knows. [`Store::send`] takes one over, and tells an [`Errand`] what is certain.
-//! [`Store::listen`] asks for the announcements of a channel; they arrive at the [`EventHandler`] that
-//! the store was made with.
+//! [`Store::submit`] is the only way to send a request. Pipelining, redirects, script loading and
+//! replication are handled below it. [`Store::subscribe`] delivers notifications to the store's
+//! [`EventHandler`].
 
 mod client_info;
 pub(crate) mod clock;
 pub(crate) mod closable;
-pub(crate) mod errand;
+mod event;
+mod glob;
 #[cfg_attr(windows, path = "no_local.rs")]
 pub(crate) mod local;
 pub(crate) mod memory;
-pub(crate) mod observe;
 pub(crate) mod redis;
+mod request;
 pub(crate) mod url;
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::error::{Error, Result};
+use futures_util::future::FutureExt;
+
+use crate::error::Result;
 use crate::model::{
     Examined, Finding, HoldId, LeaseTerm, Name, ServerEpoch, Severity, Timestamp, Topic,
 };
@@ -29,163 +29,45 @@ use crate::op::Operation;
 pub(crate) use client_info::SharedClientInfo;
 pub(crate) use clock::Clock;
 use closable::Closable;
-use errand::Errand;
+pub(crate) use event::{Event, EventHandler};
+pub(crate) use glob::glob;
+pub(crate) use local::HoldFile;
+pub(crate) use request::{InFlight, Outcome, ReplyUse, RequestOptions, Response};
 
-/// A future whose type is not known to whoever waits for it.
-pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
-/// What became of a request.
-#[derive(Debug)]
-pub(crate) enum Outcome<T> {
-    /// It ran, and this is the reply.
-    Done(T),
-    /// It did not run, and will not.
-    NotExecuted(Error),
-    /// It may have run, may run yet, or may never run.
-    Unknown(Error),
-}
-
-impl<T> Outcome<T> {
-    /// The same outcome with another reply.
-    pub(crate) fn map<U>(self, read: impl FnOnce(T) -> U) -> Outcome<U> {
-        match self {
-            Self::Done(reply) => Outcome::Done(read(reply)),
-            Self::NotExecuted(error) => Outcome::NotExecuted(error),
-            Self::Unknown(error) => Outcome::Unknown(error),
-        }
-    }
-}
-
-/// What a store tells without being asked.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Event<'a> {
-    /// From now on no announcement of the channel is missed.
-    Subscribed(&'a str),
-    /// Something was announced on the channel.
-    Message(&'a str),
-    /// Announcements of the channel may have been missed, and more may be until it is live.
-    Interrupted(&'a str),
-    /// One may have been missed, and the next ones are heard.
-    Lagged(&'a str),
-    /// The store was replaced or reconnected: it may have forgotten, so holds are in doubt.
-    Reconnected,
-}
-
-/// Who hears what a store tells. Called from the store's tasks: it must not block.
-pub(crate) trait EventHandler: Send + Sync + 'static {
-    fn on_event(&self, event: Event<'_>);
-}
-
-/// Which requests of one hold are still without an answer.
-///
-/// A request that was sent over one connection may be run after requests that were sent later
-/// over another. So the oldest line with a request unanswered is kept: a release that was
-/// answered on that same line came after it, one on another line may have come before it.
-#[derive(Debug, Default)]
-pub(crate) struct InFlight {
-    unanswered: AtomicU64,
-}
-
-impl InFlight {
-    /// A request is about to leave on `line` (1 or more).
-    pub(crate) fn sent(&self, line: u64) {
-        let _ = self
-            .unanswered
-            .compare_exchange(0, line, Ordering::SeqCst, Ordering::SeqCst);
-    }
-
-    /// The requests sent so far on `line` have been answered, or never left.
-    pub(crate) fn answered(&self, line: u64) {
-        let _ = self
-            .unanswered
-            .compare_exchange(line, 0, Ordering::SeqCst, Ordering::SeqCst);
-    }
-
-    /// Whatever was sent has been answered.
-    pub(crate) fn settle(&self) {
-        self.unanswered.store(0, Ordering::SeqCst);
-    }
-
-    /// The line with a request unanswered, if there is one.
-    pub(crate) fn unanswered(&self) -> Option<u64> {
-        Some(self.unanswered.load(Ordering::SeqCst)).filter(|&line| line > 0)
-    }
-}
-
-/// A back-end. An enum, so that no type parameter reaches the user.
+/// A back end. It is an enum so that no type parameter reaches the public API.
 #[derive(Debug)]
 pub(crate) enum Store {
     Memory(memory::MemoryStore),
-    Local(local::LocalStore),
+    Local(Arc<local::LocalStore>),
     Redis(Closable<redis::RedisStore>),
 }
 
 impl Store {
-    /// Runs one operation, waiting no longer than `until`.
+    /// Submits a request. Never blocks, and needs no runtime.
     ///
-    /// Dropping the future leaves the operation unsent, or run: `flight` tells which is possible.
-    pub(crate) async fn run<O: Operation>(
-        &self,
-        op: &O,
-        in_flight: &InFlight,
-        deadline: Timestamp,
-    ) -> Outcome<O::Reply> {
-        match self {
-            Self::Memory(store) => store.run(op).await,
-            // Boxed, so that a call to a server has no room for what is done with files.
-            Self::Local(store) => Box::pin(store.run(op, in_flight, deadline)).await,
-            Self::Redis(store) => match store.get() {
-                Ok(store) => store.run(op, in_flight, deadline).await,
-                Err(closed) => Outcome::NotExecuted(closed),
-            },
-        }
-    }
-
-    /// Whether operations can be handed over to it, to be [sent](Self::send) in the background.
-    pub(crate) fn takes_errands(&self) -> bool {
-        match self {
-            Self::Memory(_) | Self::Local(_) => false,
-            Self::Redis(store) => store.get().is_ok_and(|store| store.takes_errands()),
-        }
-    }
-
-    /// Hands over an operation to be sent together with others, and waits for nothing. Needs no
-    /// runtime. What cannot be sent, or is not answered by `until` or soon after, stays unheard.
-    pub(crate) fn send<O: Operation>(
+    /// A connected Redis store and the memory store accept the request before this returns, so they
+    /// execute requests in the order of submission. Otherwise the request waits for a connection or
+    /// a file lock, which requires polling the response.
+    pub(crate) fn submit<O: Operation>(
         &self,
         op: O,
-        in_flight: Arc<InFlight>,
-        deadline: Timestamp,
-        errand: impl Errand<O::Reply>,
-    ) {
-        match self {
-            Self::Memory(_) | Self::Local(_) => {}
-            Self::Redis(store) => {
-                if let Ok(store) = store.get() {
-                    store.send(op, in_flight, deadline, errand);
-                }
+        options: RequestOptions,
+    ) -> Response<O::Reply> {
+        let outcome = match self {
+            Self::Memory(store) => store.submit(op, options),
+            Self::Local(store) => {
+                let store = Arc::clone(store);
+                async move { store.run(&op, &options.in_flight, options.deadline).await }.boxed()
             }
-        }
+            Self::Redis(store) => match store.get() {
+                Ok(store) => store.submit(op, options),
+                Err(closed) => std::future::ready(Outcome::NotExecuted(closed)).boxed(),
+            },
+        };
+        Response::new(outcome, O::IDEMPOTENT)
     }
 
-    /// Whether it has had that connection all the while, and so has forgotten nothing.
-    pub(crate) fn has(&self, line: u64) -> bool {
-        match self {
-            Self::Memory(_) | Self::Local(_) => true,
-            Self::Redis(store) => store.get().is_ok_and(|store| store.has(line)),
-        }
-    }
-
-    /// Lets the store know who the client is, where its handshake did not. Best effort.
-    pub(crate) async fn introduce(&self, introduction: &SharedClientInfo) {
-        match self {
-            Self::Memory(store) => store.introduce(introduction),
-            Self::Local(store) => store.introduce(introduction).await,
-            Self::Redis(_) => {}
-        }
-    }
-
-    /// Asks for the announcements of a channel, until [`Store::unsubscribe`].
+    /// Delivers the notifications on `channel` until [`Store::unsubscribe`].
     pub(crate) fn subscribe(&self, name: &Name, channel: &str) {
         match self {
             Self::Memory(store) => store.subscribe(channel),
@@ -210,8 +92,8 @@ impl Store {
         }
     }
 
-    /// What kind of store it is, in a word.
-    pub(crate) fn word(&self) -> &'static str {
+    /// Returns the value of the `store` label in telemetry.
+    pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::Memory(_) => "memory",
             Self::Local(_) => "local",
@@ -226,7 +108,7 @@ impl Store {
         }
     }
 
-    /// Keys of equal slot may go in one operation.
+    /// Returns the slot of `name`. One operation may only use keys of one slot.
     pub(crate) fn slot(&self, name: &Name) -> u64 {
         match self {
             Self::Memory(_) => 0,
@@ -235,42 +117,35 @@ impl Store {
         }
     }
 
-    /// Whether it can be asked at this moment, as far as is known.
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         match self {
             Self::Memory(_) | Self::Local(_) => true,
-            Self::Redis(store) => store.get().is_ok_and(|store| store.is_there()),
+            Self::Redis(store) => store.get().is_ok_and(|store| store.is_connected()),
         }
     }
 
-    /// The same as [`origin`](Self::origin), if there is one server and it is known already.
-    pub(crate) fn known_epoch(&self) -> Option<ServerEpoch> {
+    /// Returns the identity of the server that owns `name`, and when it may last have lost data.
+    pub(crate) async fn epoch(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
+        let (since, store) = match self {
+            Self::Memory(store) => (None, Some(store.id())),
+            Self::Local(store) => (None, Some(store.number())),
+            Self::Redis(store) => match store.get() {
+                Ok(store) => return store.epoch(name, deadline).await,
+                Err(_) => (Some(Clock::Boot.now()), None),
+            },
+        };
+        ServerEpoch { since, store }
+    }
+
+    /// Returns the [epoch](Self::epoch) of a single Redis master, if it is cached.
+    pub(crate) fn cached_epoch(&self) -> Option<ServerEpoch> {
         match self {
             Self::Memory(_) | Self::Local(_) => None,
-            Self::Redis(store) => store.get().ok()?.known_epoch(),
+            Self::Redis(store) => store.get().ok()?.cached_epoch(),
         }
     }
 
-    /// Where the memory begins of who has the key of that name.
-    pub(crate) async fn origin(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
-        let lasting = |store: u64| {
-            let store = Some(store);
-            ServerEpoch { since: None, store }
-        };
-        match self {
-            Self::Memory(store) => lasting(store.number()),
-            Self::Local(store) => lasting(store.number()),
-            Self::Redis(store) => match store.get() {
-                Ok(store) => store.origin(name, deadline).await,
-                Err(_) => ServerEpoch {
-                    since: Some(Clock::Boot.now()),
-                    store: None,
-                },
-            },
-        }
-    }
-
-    /// Names of keys that may be locks, those that match the glob `pattern`.
+    /// Returns the keys that match the [`glob`] `pattern` and may be locks.
     pub(crate) async fn names(&self, pattern: &str, deadline: Timestamp) -> Result<Vec<String>> {
         match self {
             Self::Memory(store) => Ok(store.names(pattern)),
@@ -279,32 +154,36 @@ impl Store {
         }
     }
 
-    /// Looks whether the store is safe for locks whose names begin with `prefix`.
+    /// Checks whether the store is safe for locks whose names start with `prefix`.
     pub(crate) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
-        let alone = |name: &str, what: String, why: &str| {
-            let finding = Finding::new(Severity::Note, Topic::Reach, format!("{name} only"), why);
-            let finding = finding.cured_by("use a redis:// URL to share locks through a server");
-            Ok(vec![Examined::new(name.to_owned(), what, vec![finding])])
-        };
-        match self {
-            Self::Memory(_) => alone(
+        let (scope, description, impact) = match self {
+            Self::Memory(_) => (
                 "this process",
                 "memory".to_owned(),
                 "in-memory locks are not shared with other processes",
             ),
-            Self::Local(store) => {
-                let what = store.directory().display().to_string();
-                alone(
-                    "this machine",
-                    what,
-                    "local locks are not shared with other hosts or users",
-                )
-            }
-            Self::Redis(store) => store.get()?.examine(prefix).await,
-        }
+            Self::Local(store) => (
+                "this machine",
+                store.directory().display().to_string(),
+                "local locks are not shared with other hosts or users",
+            ),
+            Self::Redis(store) => return store.get()?.examine(prefix).await,
+        };
+        let finding = Finding::new(
+            Severity::Note,
+            Topic::Reach,
+            format!("{scope} only"),
+            impact,
+        )
+        .cured_by("use a redis:// URL to share locks through a server");
+        Ok(vec![Examined::new(
+            scope.to_owned(),
+            description,
+            vec![finding],
+        )])
     }
 
-    /// Closes the connections to a server and stops reconnecting. Later requests are refused.
+    /// Closes the connections to a server and stops reconnecting. Later requests are rejected.
     pub(crate) fn disconnect(&self) {
         match self {
             Self::Memory(_) | Self::Local(_) => {}
@@ -312,19 +191,11 @@ impl Store {
         }
     }
 
-    /// Ties a hold that is about to be taken to the life of this process, where that can be done.
-    pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<Option<Binding>> {
+    /// Creates the file that ties a future hold to this process, if the store is local.
+    pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<Option<Arc<HoldFile>>> {
         match self {
             Self::Memory(_) | Self::Redis(_) => Ok(None),
             Self::Local(store) => store.bind(hold, term).map(Some),
         }
     }
-}
-
-/// What ties a hold to the life of a process: on this machine, a file with an OS lock.
-pub(crate) type Binding = Arc<local::HoldFile>;
-
-/// Whether `text` matches `pattern`, in which `*` stands for any text and `?` for one character.
-pub(crate) fn glob(pattern: &str, text: &str) -> bool {
-    wildmatch::WildMatch::new(pattern).matches(text)
 }

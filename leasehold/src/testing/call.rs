@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::engine::introspect;
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Token, Ttl};
 use crate::op::reply::{Acquired, Released};
 use crate::op::{Operation, renew};
-use crate::store::{InFlight, Outcome};
+use crate::store::Outcome;
 
 /// A raw store operation, including the arguments that the client normally chooses.
 #[derive(Clone, Debug)]
@@ -277,13 +278,7 @@ pub(super) async fn run<O: Operation>(
     op: &O,
     read: impl FnOnce(&O::Reply) -> Reply,
 ) -> Result<Reply> {
-    let core = client.core();
-    match core
-        .shared
-        .store
-        .run(op, &InFlight::default(), core.call_limit())
-        .await
-    {
+    match introspect::submit(client.engine(), op.clone()).await {
         Outcome::Done(reply) => Ok(read(&reply)),
         Outcome::NotExecuted(Error::Protocol(message)) => Ok(Reply {
             text: "Protocol".to_owned(),

@@ -1,12 +1,12 @@
 //! Inspects and configures a client's internals.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::client::Client;
-use crate::engine::Kind;
+use crate::engine::{Kind, introspect};
 use crate::lock::Lease;
 use crate::model::Wire;
+use crate::telemetry::WakeCause;
 
 /// A snapshot of a client's internal counters and resource usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,20 +48,20 @@ impl Stats {
 /// Returns a snapshot of the client's internal counters.
 #[must_use]
 pub fn stats(client: &Client) -> Stats {
-    let core = client.core();
-    let counts = &core.shared.counts;
+    let engine = client.engine();
+    let usage = introspect::usage(engine);
     Stats {
-        woken_by_message: counts.woken_by_message.load(Ordering::Relaxed),
-        woken_by_gap: counts.woken_by_gap.load(Ordering::Relaxed),
-        woken_by_timer: counts.woken_by_timer.load(Ordering::Relaxed),
-        woken_to_look: counts.woken_to_look.load(Ordering::Relaxed),
-        renewal_batches: counts.renewal_batches.load(Ordering::Relaxed),
-        watched: core.shared.watchdog.len(),
-        listening: core.shared.hub.listening(),
-        live: core.shared.hub.live(),
-        lines: core.queue.len() + core.shared.attendance.len(),
-        owners: core.tenures.len(),
-        owed: core.debts.tally().owed,
+        woken_by_message: introspect::wakeups(engine, WakeCause::Message),
+        woken_by_gap: introspect::wakeups(engine, WakeCause::Gap),
+        woken_by_timer: introspect::wakeups(engine, WakeCause::Timer),
+        woken_to_look: introspect::wakeups(engine, WakeCause::Poll),
+        renewal_batches: introspect::renewal_batches(engine),
+        watched: usage.watched_holds,
+        listening: usage.channels,
+        live: usage.active_channels,
+        lines: usage.queues,
+        owners: usage.owners,
+        owed: usage.pending_releases,
     }
 }
 
@@ -79,17 +79,17 @@ pub fn deadline(lease: &Lease) -> Duration {
 /// Settings on a handle take precedence. Only the first call to this function, [`make_fair`] or
 /// [`make_side`] has an effect.
 pub fn flavour(client: &Client, wire: Wire, fenced: bool) {
-    let _ = client.core().flavour.set((Kind::of_mutex(wire), fenced));
+    introspect::set_mutex_defaults(client.engine(), Kind::of_mutex(wire), fenced);
 }
 
 /// Makes this client's mutexes fair by default. See [`flavour`].
 pub fn make_fair(client: &Client) {
-    let _ = client.core().flavour.set((Kind::Fair, false));
+    introspect::set_mutex_defaults(client.engine(), Kind::Fair, false);
 }
 
 /// Makes this client's mutexes act as write locks if `writes` is `true`, or as read locks
 /// otherwise. See [`flavour`].
 pub fn make_side(client: &Client, writes: bool) {
     let kind = if writes { Kind::Write } else { Kind::Read };
-    let _ = client.core().flavour.set((kind, false));
+    introspect::set_mutex_defaults(client.engine(), kind, false);
 }

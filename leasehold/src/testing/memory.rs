@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::engine::introspect;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, Name};
 use crate::op::keyspace::Value;
@@ -152,7 +153,7 @@ pub fn age(client: &Client, time: Duration) -> Result<()> {
 ///
 /// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn hold_back_subscriptions(client: &Client, hold: bool) -> Result<()> {
-    memory_store(client)?.hold_back(hold);
+    memory_store(client)?.delay_subscriptions(hold);
     Ok(())
 }
 
@@ -162,7 +163,7 @@ pub fn hold_back_subscriptions(client: &Client, hold: bool) -> Result<()> {
 ///
 /// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn meanwhile(client: &Client, event: impl FnOnce() + Send + 'static) -> Result<()> {
-    memory_store(client)?.meanwhile(Box::new(event));
+    memory_store(client)?.run_before_next_reply(Box::new(event));
     Ok(())
 }
 
@@ -185,7 +186,7 @@ fn memory(client: &Client) -> Result<&Memory> {
 }
 
 fn memory_store(client: &Client) -> Result<&MemoryStore> {
-    match &client.core().shared.store {
+    match introspect::store(client.engine()) {
         Store::Memory(store) => Ok(store),
         Store::Local(_) | Store::Redis(_) => Err(Error::config(
             "this test utility requires the in-memory store",

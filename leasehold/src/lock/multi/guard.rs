@@ -2,15 +2,11 @@
 
 use std::fmt;
 use std::fs::File;
-use std::sync::Arc;
-
-use futures_util::future::join_all;
 
 use super::super::Lease;
-use super::Held;
-use crate::engine::Quorum;
-use crate::engine::bond::Bond;
-use crate::error::{Error, Result};
+use crate::engine::OwnedHold;
+use crate::engine::multi::MultiHolds;
+use crate::error::Result;
 use crate::model::{HoldId, Token};
 
 /// A guard that holds every lock of a [`MultiLock`](super::MultiLock) and releases them when
@@ -22,7 +18,7 @@ use crate::model::{HoldId, Token};
 #[must_use = "the locks are released when the guard is dropped"]
 #[clippy::has_significant_drop]
 pub struct MultiGuard {
-    bond: Bond<Vec<Held>>,
+    owned: MultiHolds,
     lease: Lease,
     holds: Vec<MultiHold>,
 }
@@ -40,19 +36,20 @@ pub struct MultiHold {
 }
 
 impl MultiGuard {
-    pub(super) fn new(mut guards: Vec<Held>) -> Self {
-        guards.sort_by(|one, two| one.name().cmp(two.name()));
-        let hold = |guard: &Held| MultiHold {
-            name: guard.name().to_owned(),
-            hold: guard.hold_id().clone(),
-            token: guard.token(),
+    pub(super) fn new(owned: Vec<OwnedHold>) -> Self {
+        let describe = |owned: &OwnedHold| MultiHold {
+            name: owned.name().to_owned(),
+            hold: owned.hold().id().clone(),
+            token: owned.hold().token(),
         };
-        let holds = guards.iter().map(hold).collect();
-        let held = guards.iter().map(|guard| Arc::clone(guard.hold()));
-        let lease = Lease::of_several(&Arc::new(Quorum::all(held.collect())));
-        let watched = lease.clone();
-        let bond = Bond::new(guards, async move { watched.lost().await });
-        Self { bond, lease, holds }
+        let holds = owned.iter().map(describe).collect();
+        let owned = MultiHolds::new(owned);
+        let lease = Lease::of_several(owned.leases());
+        Self {
+            owned,
+            lease,
+            holds,
+        }
     }
 
     /// Releases all locks. Returns `Ok` only if all of them were held until the release.
@@ -62,7 +59,7 @@ impl MultiGuard {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Lost`] if any lock had already been lost. Otherwise returns the first
+    /// Returns [`Error::Lost`](crate::Error::Lost) if any lock had already been lost. Otherwise returns the first
     /// release error, in order of lock name.
     ///
     /// # Cancel safety
@@ -70,26 +67,7 @@ impl MultiGuard {
     /// If the future is dropped, the clients complete the release in the background.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        let release = async |guard: Held| guard.release().await.map(|()| false);
-        self.end(release).await.map(drop)
-    }
-
-    /// Ends each hold in this way. Whether that leaves one.
-    async fn end<F: Future<Output = Result<bool>>>(self, end: impl Fn(Held) -> F) -> Result<bool> {
-        let guards = self.bond.take().unwrap_or_default();
-        // In the order in which others wait for them, backwards: who gets the first finds the rest.
-        let results = join_all(guards.into_iter().rev().map(end)).await;
-        let unseen = results.iter().find_map(|result| match result {
-            Err(Error::Lost(reason)) => Some(*reason),
-            _ => None,
-        });
-        match self.lease.loss().or(unseen) {
-            Some(reason) => Err(Error::Lost(reason)),
-            None => results
-                .into_iter()
-                .rev()
-                .try_fold(false, |stays, one| Ok(one? || stays)),
-        }
+        self.owned.release().await
     }
 
     /// Returns `true` if the leases of all locks are still valid.
@@ -131,9 +109,7 @@ impl MultiGuard {
     /// have already been released.
     #[must_use]
     pub fn forget(self) -> Vec<MultiHold> {
-        for guard in self.bond.take().unwrap_or_default() {
-            let _ = guard.forget();
-        }
+        self.owned.forget();
         self.holds
     }
 
@@ -147,11 +123,7 @@ impl MultiGuard {
     ///
     /// Returns [`Error::Unavailable`] if a descriptor cannot be duplicated.
     pub fn hold_files(&self) -> Result<Vec<File>> {
-        let files = self.bond.look(|guards| {
-            let files = guards.iter().map(Held::hold_file);
-            files.filter_map(Result::transpose).collect()
-        });
-        files.unwrap_or_else(|| Ok(vec![]))
+        self.owned.hold_files()
     }
 
     /// Releases all locks except those whose [hold file](Self::hold_files) is open in another
@@ -166,7 +138,7 @@ impl MultiGuard {
     /// See [`release`](Self::release).
     #[doc(alias = "transfer")]
     pub async fn hand_over(self) -> Result<bool> {
-        self.end(Held::hand_over).await
+        self.owned.transfer().await
     }
 
     /// Returns the name, hold ID and fencing token of each lock, sorted by name.

@@ -1,8 +1,10 @@
 //! The lock types that a `MultiLock` can combine.
 
+use std::time::Duration;
+
 use super::super::handle::Handle;
 use super::super::{FairMutex, Mutex, RwLock};
-use crate::engine::{Kind, Request};
+use crate::engine::{Kind, WaitLimit, multi};
 use crate::error::Result;
 
 /// One of the locks in a [`MultiLock`](super::MultiLock).
@@ -72,18 +74,24 @@ impl Member {
         }
     }
 
-    /// Checks every setting; of who waits without a limit also that it does not wait for itself.
-    pub(super) fn request(&self, for_ever: bool) -> Result<Request> {
-        match self {
-            Self::Mutex(mutex) => mutex.request(),
-            Self::Fair(mutex) => mutex.request(),
-            Self::Read(lock) => lock.handle.request(Kind::Read),
+    /// Validates the settings for a call that waits up to `wait`, or without limit.
+    pub(super) fn validate(&self, wait: Option<Duration>) -> Result<multi::Member<'_>> {
+        let handle = self.handle();
+        let request = match self {
+            Self::Mutex(mutex) => mutex.request()?,
+            Self::Fair(mutex) => mutex.request()?,
+            Self::Read(_) => handle.request(Kind::Read)?,
             Self::Write(lock) => {
-                if for_ever {
+                if wait.is_none() {
                     lock.check_upgrade()?;
                 }
-                lock.handle.request(Kind::Write)
+                handle.request(Kind::Write)?
             }
-        }
+        };
+        Ok(multi::Member {
+            engine: &handle.engine,
+            request,
+            limit: wait.map_or_else(|| handle.unbounded_wait(), WaitLimit::timeout),
+        })
     }
 }

@@ -2,25 +2,19 @@
 
 mod guard;
 mod member;
-mod taking;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::guard::{Any, Guard};
 use super::handle::{Handle, Length};
 use super::{Lease, Mutex};
-use crate::engine::Core;
+use crate::engine::{Engine, multi};
 use crate::error::{Error, Result};
 use crate::model::Wait;
 
 pub use guard::{MultiGuard, MultiHold};
 pub use member::Member;
-use taking::Taking;
-
-/// The hold of a member of whatever kind.
-type Held = Guard<Any>;
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
 ///
@@ -90,8 +84,8 @@ pub struct MultiLock {
 }
 
 impl MultiLock {
-    pub(crate) fn new(core: &Arc<Core>, names: impl Iterator<Item: AsRef<str>>) -> Self {
-        Self::of(names.map(|name| Mutex::new(Arc::clone(core), name.as_ref())))
+    pub(crate) fn new(engine: &Arc<Engine>, names: impl Iterator<Item: AsRef<str>>) -> Self {
+        Self::of(names.map(|name| Mutex::new(Arc::clone(engine), name.as_ref())))
     }
 
     /// Creates a `MultiLock` from existing handles, each of which keeps its settings.
@@ -157,7 +151,7 @@ impl MultiLock {
     /// See [`Mutex::wait`].
     #[must_use]
     pub fn wait(self, wait: Wait) -> Self {
-        self.each(|handle| handle.polls = wait.polls())
+        self.each(|handle| handle.polling = wait.backoff())
     }
 
     fn each(mut self, set: impl Fn(&mut Handle)) -> Self {
@@ -230,17 +224,13 @@ impl MultiLock {
     /// Dropping the future cancels `work` and releases the locks.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock().await?;
-        let lease = guard.lease();
-        let done = lease.while_held(work(lease.clone())).await?;
-        match guard.release().await {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
-        }
+        guard.lease().scope(work, guard.release()).await
     }
 
     async fn take(&self, wait: Option<Duration>) -> Result<Option<MultiGuard>> {
-        let taken = Taking::new(&self.members, wait)?.run().await?;
-        Ok(taken.map(MultiGuard::new))
+        let members = self.members.iter().map(|member| member.validate(wait));
+        let holds = multi::acquire(members.collect::<Result<_>>()?).await?;
+        Ok(holds.map(MultiGuard::new))
     }
 }
 

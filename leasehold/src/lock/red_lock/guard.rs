@@ -4,22 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
-
 use super::super::Lease;
-use super::super::guard::extend;
-use super::check_longest;
-use super::keeping::Keeping;
-use super::returning::Returns;
-use crate::engine::Held;
-use crate::engine::several::background;
+use crate::engine::redlock::{self, QuorumHold};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Token, majority};
-
-/// The loss reason when fewer than a majority of the servers confirm the hold.
-const GONE: &str = "no longer held on a majority of the servers";
-/// How long to wait for the last answers when others can have the lock already.
-const GRACE: Duration = Duration::from_millis(50);
+use crate::model::{HoldId, Token};
 
 /// A guard that holds a [`RedLock`](super::RedLock) and releases it when dropped.
 ///
@@ -32,16 +20,16 @@ pub struct RedLockGuard {
     name: Arc<str>,
     longest: Duration,
     lease: Lease,
-    kept: Arc<Keeping>,
+    hold: Arc<QuorumHold>,
 }
 
 impl RedLockGuard {
-    pub(super) fn new(name: &Arc<str>, longest: Duration, kept: Arc<Keeping>) -> Self {
+    pub(super) fn new(name: &Arc<str>, longest: Duration, hold: Arc<QuorumHold>) -> Self {
         Self {
             name: Arc::clone(name),
             longest,
-            lease: Lease::of_several(&kept.quorum),
-            kept,
+            lease: Lease::of_several(hold.leases()),
+            hold,
         }
     }
 
@@ -61,56 +49,23 @@ impl RedLockGuard {
     /// If the future is dropped, the clients complete the release in the background.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<()> {
-        let loss = self.lease.loss();
-        // When all but so many are free, others can have the lock.
-        let (clock, need) = (self.kept.clock, majority(self.kept.size()));
-        let spare = self.kept.size() - need;
-        let holds = self.kept.end();
-        let enough = holds.len().saturating_sub(spare);
-        let mut releases = Returns::of(holds, enough);
-        if let Some(reason) = loss {
-            return Err(Error::Lost(reason));
-        }
-        let (mut freed, mut had, mut left) = (0, releases.len(), releases.len());
-        // The clients say sooner what went wrong, unless nobody runs them any more.
-        let (begun, last) = (clock.now(), releases.until().after(GRACE));
-        let (mut end, mut failed) = (last, None);
-        while let Some(Some(released)) = clock.timeout_at(end, releases.next()).await {
-            match released {
-                Ok(()) => (freed, left) = (freed + 1, left - 1),
-                Err(Error::Lost(_)) => (had, left) = (had - 1, left - 1),
-                Err(error) => failed = Some(error),
-            }
-            if freed == need || had < need {
-                break;
-            }
-            if end == last && left <= spare {
-                end = clock.now().after(GRACE);
-            }
-        }
-        releases.go_on();
-        match failed {
-            _ if had < need => Err(Error::Lost(GONE)),
-            _ if left <= spare => Ok(()),
-            Some(error) => Err(error),
-            None => Err(Error::Timeout(clock.now().since(begun))),
-        }
+        redlock::release(&self.hold).await
     }
 
     /// Consumes the guard without releasing the lock.
     ///
     /// Renewal stops, and the lock remains on each server until its TTL expires.
     pub fn forget(self) {
-        for held in self.kept.end() {
-            let (core, hold) = held.take();
-            core.forget(&hold);
-        }
+        self.hold.take_holds().iter().for_each(|held| held.forget());
     }
 
     /// Returns one hold ID for each server on which the lock is currently held.
     #[must_use]
     pub fn hold_ids(&self) -> Vec<HoldId> {
-        self.kept.look(|held| held.hold().claim.id.clone())
+        let mut ids = vec![];
+        self.hold
+            .for_each_hold(|held| ids.push(held.hold().id().clone()));
+        ids
     }
 
     /// Extends a fixed lease to `lease` from now, on every server on which the lock is held.
@@ -129,36 +84,7 @@ impl RedLockGuard {
     /// If the future is dropped, the lease may be extended on some, all or none of the servers.
     pub async fn extend(&self, lease: Duration) -> Result<()> {
         check_longest(lease, self.longest)?;
-        let (mut extending, mut tried) = (FuturesUnordered::new(), vec![]);
-        let (mut done, mut failed) = (0, None);
-        let parts = |held: &Held| (Arc::clone(held.core()), Arc::clone(held.hold()));
-        loop {
-            let joined = self.kept.quorum.joined();
-            // One that joins late is to last as long as the others.
-            for (core, hold) in self.kept.look(parts) {
-                if !tried.contains(&hold.claim.id) {
-                    tried.push(hold.claim.id.clone());
-                    extending.push(async move { extend(&core, &hold, lease).await });
-                }
-            }
-            let extended = tokio::select! {
-                extended = extending.next() => extended,
-                () = joined => continue,
-            };
-            match extended {
-                Some(Ok(())) => done += 1,
-                Some(Err(error)) => failed = Some(error),
-                None => break,
-            }
-            if done == majority(self.kept.size()) {
-                background(extending);
-                return Ok(());
-            }
-        }
-        match (self.lease.loss(), failed) {
-            (Some(reason), _) => Err(Error::Lost(reason)),
-            (None, failed) => Err(failed.unwrap_or(Error::Lost(GONE))),
-        }
+        redlock::extend(&self.hold, lease).await
     }
 
     /// Returns the name passed to [`RedLock::new`](super::RedLock::new).
@@ -204,13 +130,13 @@ impl RedLockGuard {
     #[doc(alias = "fencing_token")]
     #[must_use]
     pub fn token(&self) -> Option<Token> {
-        self.kept.token
+        self.hold.token()
     }
 }
 
 impl Drop for RedLockGuard {
     fn drop(&mut self) {
-        drop(self.kept.end());
+        drop(self.hold.take_holds());
     }
 }
 
@@ -221,4 +147,15 @@ impl fmt::Debug for RedLockGuard {
             .field("remaining", &self.lease.remaining())
             .finish()
     }
+}
+
+/// Rejects a lease that could outlast the quarantine of a restarted server.
+pub(super) fn check_longest(lease: Duration, longest: Duration) -> Result<()> {
+    if lease > longest {
+        return Err(Error::config(format!(
+            "lease of {lease:?} exceeds `longest_lease` ({longest:?}); use a shorter lease, or \
+             raise the limit in every process that uses this lock"
+        )));
+    }
+    Ok(())
 }

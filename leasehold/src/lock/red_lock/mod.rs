@@ -1,38 +1,24 @@
 //! The Redlock algorithm: one lock held on a majority of independent servers.
 
-mod asking;
-mod distinct;
 mod guard;
-mod keeping;
-mod node;
-mod returning;
-mod taking;
 
 use std::borrow::Borrow;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
-
 use super::{Lease, Mutex};
 use crate::client::Client;
-use crate::engine::several::background;
-use crate::error::{Answer, Error, Result};
-use crate::model::{LeaseTerm, Timestamp, Wire, majority};
+use crate::engine::WaitLimit;
+use crate::engine::redlock::{self, Node, Nodes};
+use crate::error::{Error, Result};
+use crate::model::{Ttl, Wire, majority};
 
-use distinct::DistinctServers;
 pub use guard::RedLockGuard;
-use keeping::Keeping;
-use node::Node;
-use taking::Taking;
+use guard::check_longest;
 
-/// More servers cost more than they add.
-const MOST: usize = 9;
-/// How long to wait for the last answer, when the others have decided.
-const GRACE: Duration = Duration::from_millis(50);
-/// The longest lease of all who use the lock, unless they say another.
-const LONGEST: Duration = Duration::from_secs(30);
+const MAX_SERVERS: usize = 9;
+const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 
 /// A lock that is held on a majority of independent servers and tolerates failure of the rest.
 ///
@@ -106,30 +92,22 @@ pub struct RedLock {
     name: Arc<str>,
     members: Vec<Mutex>,
     longest: Duration,
-    answer: Option<Duration>,
-    distinct: Arc<DistinctServers>,
-    /// Made when first needed. A setter begins anew.
-    nodes: Nodes,
+    node_timeout: Option<Duration>,
+    /// The validated members, cached until a setter changes them.
+    nodes: Arc<OnceLock<Arc<Nodes>>>,
 }
-
-/// The servers as they are asked for the lock.
-type Nodes = Arc<OnceLock<Arc<[Arc<Node>]>>>;
 
 impl RedLock {
     /// Creates a handle to the lock `name`, given one client for each server.
     #[doc(alias = "getRedLock")]
     #[must_use]
     pub fn new<C: Borrow<Client>>(clients: impl IntoIterator<Item = C>, name: &str) -> Self {
-        let clients: Vec<Client> = clients
-            .into_iter()
-            .map(|client| client.borrow().clone())
-            .collect();
+        let member = |client: C| client.borrow().mutex(name);
         Self {
             name: name.into(),
-            members: clients.iter().map(|client| client.mutex(name)).collect(),
-            longest: LONGEST,
-            answer: None,
-            distinct: Arc::new(DistinctServers::new(clients)),
+            members: clients.into_iter().map(member).collect(),
+            longest: DEFAULT_MAX_TTL,
+            node_timeout: None,
             nodes: Arc::default(),
         }
     }
@@ -214,7 +192,7 @@ impl RedLock {
     #[doc(alias = "node_timeout")]
     #[must_use]
     pub fn answer_timeout(mut self, longest: Duration) -> Self {
-        self.answer = Some(longest);
+        self.node_timeout = Some(longest);
         self
     }
 
@@ -248,8 +226,8 @@ impl RedLock {
     /// on any server that granted it.
     #[doc(alias = "acquire")]
     pub async fn lock(&self) -> Result<RedLockGuard> {
-        let taken = self.take(None).await?;
-        taken.ok_or(Error::Closed("the wait ended before the lock was acquired"))
+        let guard = self.acquire(None).await?;
+        guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
     }
 
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
@@ -267,7 +245,7 @@ impl RedLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
-        self.take(Some(Duration::ZERO)).await
+        self.acquire(Some(Duration::ZERO)).await
     }
 
     /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
@@ -282,7 +260,7 @@ impl RedLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "lock_timeout")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
-        self.take(Some(wait)).await
+        self.acquire(Some(wait)).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock.
@@ -299,12 +277,7 @@ impl RedLock {
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock().await?;
-        let lease = guard.lease();
-        let done = lease.while_held(work(lease.clone())).await?;
-        match guard.release().await {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(done),
-        }
+        guard.lease().scope(work, guard.release()).await
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.
@@ -320,8 +293,8 @@ impl RedLock {
     /// This method is cancel safe.
     #[doc(alias = "isLocked")]
     pub async fn is_locked(&self) -> Result<bool> {
-        let said = self.ask(|member| async move { member.is_locked().await });
-        let free = said.await?.iter().filter(|held| !**held).count();
+        let replies = self.query(|member| async move { member.is_locked().await });
+        let free = replies.await?.iter().filter(|held| !**held).count();
         Ok(free < majority(self.members.len()))
     }
 
@@ -341,102 +314,64 @@ impl RedLock {
     /// If the future is dropped, the lock may be removed from some, all or none of the servers.
     #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
-        let said = self.ask(|member| async move { member.force_unlock().await });
-        Ok(said.await?.contains(&true))
+        let replies = self.query(|member| async move { member.force_unlock().await });
+        Ok(replies.await?.contains(&true))
     }
 
-    /// Asks all servers. What those have said that answered, if they are most.
-    async fn ask<F>(&self, ask: impl Fn(Mutex) -> F) -> Result<Vec<bool>>
+    async fn query<F>(&self, request: impl Fn(Mutex) -> F) -> Result<Vec<bool>>
     where
         F: Future<Output = Result<bool>> + Send + 'static,
     {
-        let size = self.members.len();
-        let member = self.members.first().ok_or_else(|| server_count_error(0))?;
-        let (clock, mut end) = (member.handle.core.shared.clock, Timestamp::NEVER);
-        let question = |(at, member): (usize, &Mutex)| {
-            let asked = ask(member.clone());
-            async move { (at, asked.await) }
-        };
-        let members = self.members.iter().enumerate();
-        let mut asked = members.map(question).collect::<FuturesUnordered<_>>();
-        let (mut said, mut answers) = (vec![], vec![Answer::Silent; size]);
-        while let Some(Some((at, answer))) = clock.timeout_at(end, asked.next()).await {
-            answers[at] = match answer {
-                Ok(held) => {
-                    said.push(held);
-                    if held { Answer::Busy } else { Answer::Free }
-                }
-                Err(error) => Answer::Failed(error),
-            };
-            if said.len() == majority(size) {
-                end = clock.now().after(GRACE);
-            }
-        }
-        background(asked);
-        match said.len() >= majority(size) {
-            true => Ok(said),
-            false => Err(Error::NoQuorum(answers.into())),
-        }
+        let first = self.members.first().ok_or_else(|| server_count_error(0))?;
+        let requests = self.members.iter().cloned().map(request).collect();
+        redlock::query(&first.handle.engine, requests).await
     }
 
-    async fn take(&self, wait: Option<Duration>) -> Result<Option<RedLockGuard>> {
+    async fn acquire(&self, wait: Option<Duration>) -> Result<Option<RedLockGuard>> {
         let nodes = self.nodes()?;
-        let first = match (self.members.first(), nodes.first()) {
-            (Some(member), Some(node)) if nodes.len() <= MOST => (member, node.term()),
-            _ => return Err(server_count_error(nodes.len())),
-        };
-        let (member, term) = first;
-        let answer = self.check(term)?;
-        let clock = member.handle.core.shared.clock;
-        let limits = (answer, member.handle.outage);
-        self.distinct.check_before_round(&nodes, clock).await?;
-        let taking = Taking::new(Arc::clone(&nodes), clock, limits, wait);
-        let Some(taken) = taking.run(&self.distinct).await? else {
-            return Ok(None);
-        };
-        let kept = Keeping::start(nodes, clock, taken);
-        Ok(Some(RedLockGuard::new(&self.name, self.longest, kept)))
-    }
-
-    fn nodes(&self) -> Result<Arc<[Arc<Node>]>> {
-        if let Some(nodes) = self.nodes.get() {
-            return Ok(Arc::clone(nodes));
-        }
-        let members = self.members.iter().enumerate();
-        let nodes = members.map(|(number, member)| Node::new(member, self.longest, number));
-        let nodes = nodes.collect::<Result<Vec<_>>>()?;
-        Ok(Arc::clone(self.nodes.get_or_init(|| nodes.into())))
-    }
-
-    /// How long a server has for its answer.
-    fn check(&self, term: LeaseTerm) -> Result<Duration> {
-        let ttl = term.ttl();
+        let ttl = nodes.term().ttl();
         check_longest(ttl.as_duration(), self.longest)?;
-        let (least, most) = (Duration::from_millis(50), Duration::from_secs(1));
-        let usual = (ttl.as_duration() / 20).clamp(least, most);
-        let answer = self.answer.unwrap_or(usual).min(ttl.validity());
-        match answer.is_zero() {
-            true => Err(Error::config("`answer_timeout` must be greater than zero")),
-            false => Ok(answer),
+        let unbounded = || self.members[0].handle.unbounded_wait();
+        let limit = wait.map_or_else(unbounded, WaitLimit::timeout);
+        let hold = redlock::acquire(nodes, self.node_timeout(ttl)?, limit).await?;
+        Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.longest, hold)))
+    }
+
+    /// Validates the members.
+    fn nodes(&self) -> Result<&Arc<Nodes>> {
+        if let Some(nodes) = self.nodes.get() {
+            return Ok(nodes);
         }
+        let mut nodes = vec![];
+        for (index, member) in self.members.iter().enumerate() {
+            nodes.push(Node::new(
+                index,
+                &member.handle.engine,
+                member.request()?,
+                self.longest,
+            ));
+        }
+        if !(1..=MAX_SERVERS).contains(&nodes.len()) {
+            return Err(server_count_error(nodes.len()));
+        }
+        Ok(self.nodes.get_or_init(|| Arc::new(Nodes::new(nodes))))
+    }
+
+    fn node_timeout(&self, ttl: Ttl) -> Result<Duration> {
+        let (min, max) = (Duration::from_millis(50), Duration::from_secs(1));
+        let default = (ttl.as_duration() / 20).clamp(min, max);
+        let timeout = self.node_timeout.unwrap_or(default).min(ttl.validity());
+        if timeout.is_zero() {
+            return Err(Error::config("`answer_timeout` must be greater than zero"));
+        }
+        Ok(timeout)
     }
 }
 
 fn server_count_error(count: usize) -> Error {
     Error::config(format!(
-        "a RedLock requires 1 to {MOST} servers, got {count}"
+        "a RedLock requires 1 to {MAX_SERVERS} servers, got {count}"
     ))
-}
-
-/// No lease may last longer than servers that have forgotten it are kept out.
-fn check_longest(lease: Duration, longest: Duration) -> Result<()> {
-    match lease > longest {
-        true => Err(Error::config(format!(
-            "lease of {lease:?} exceeds `longest_lease` ({longest:?}); use a shorter lease, or \
-             raise the limit in every process that uses this lock"
-        ))),
-        false => Ok(()),
-    }
 }
 
 impl fmt::Debug for RedLock {

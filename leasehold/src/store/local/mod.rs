@@ -204,11 +204,11 @@ impl LocalStore {
             return locked.abort(error);
         }
         let exists = !record.state.is_empty();
-        let had_unanswered = in_flight.unanswered().is_some();
+        let had_unanswered = in_flight.oldest().is_some();
         in_flight.sent(CONNECTION_ID);
         match self.shared.commit(locked, record, &dead) {
             Ok(_) => {
-                in_flight.answered(CONNECTION_ID);
+                in_flight.completed(CONNECTION_ID);
                 if existed && !exists {
                     self.sweeper.count_removed();
                 } else if (added_token || (exists && !existed)) && self.sweeper.count_added() {
@@ -220,7 +220,7 @@ impl LocalStore {
             Err(CommitError::NotWritten(error)) => {
                 // This failure does not resolve an earlier request whose outcome is unknown.
                 if !had_unanswered {
-                    in_flight.answered(CONNECTION_ID);
+                    in_flight.completed(CONNECTION_ID);
                 }
                 Outcome::NotExecuted(error)
             }

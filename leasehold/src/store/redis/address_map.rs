@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::dial::Address;
+use super::address::Address;
 use crate::error::{Error, Result};
 
 /// Pairs of an advertised address and its replacement.

@@ -13,12 +13,13 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use super::connection::Connection;
-use super::dial::{Address, Endpoint};
+use super::address::Address;
+use super::dial::Endpoint;
 use super::error::{self, Redirect};
 use super::node::Node;
-use super::pubsub::{Kind, PubSub};
+use super::pubsub::{PubSub, PubSubMode};
 use super::reply::text;
+use super::session::Session;
 use super::slots::{Slots, preferred_endpoints, slot_of};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -49,7 +50,7 @@ struct Shared {
     /// The runtime for connection tasks. A request may come from a shorter-lived runtime.
     runtime: Handle,
     /// The pub/sub mode of release notifications.
-    kind: Kind,
+    kind: PubSubMode,
     events: Arc<dyn EventHandler>,
     routes: watch::Sender<Arc<Routes>>,
     /// The master that each channel is subscribed on, or `None` while its slot has no owner.
@@ -72,7 +73,7 @@ impl Routes {
 
     fn is_connected_to(&self, node: &Endpoint) -> bool {
         let server = node.address().and_then(|at| self.servers.get(&at));
-        server.is_some_and(|server| server.node.up().is_some())
+        server.is_some_and(|server| server.node.try_session().is_some())
     }
 }
 
@@ -87,7 +88,7 @@ impl Cluster {
     /// unless `kind` is given.
     pub(super) async fn connect(
         seeds: Vec<Endpoint>,
-        kind: Option<Kind>,
+        kind: Option<PubSubMode>,
         timeout: Duration,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
@@ -110,7 +111,7 @@ impl Cluster {
         let routes = Arc::clone(&shared.routes.borrow());
         let all = async {
             for server in routes.servers.values() {
-                server.node.tried().await;
+                server.node.first_attempt().await;
             }
         };
         // An unresponsive master must not block startup.
@@ -125,18 +126,18 @@ impl Cluster {
         })
     }
 
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn pubsub_mode(&self) -> PubSubMode {
         self.shared.kind
     }
 
     /// Returns the connection to the slot's master, if it is connected.
-    pub(super) fn up(&self, slot: u16) -> Option<Arc<Connection>> {
-        self.shared.up(slot)
+    pub(super) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
+        self.shared.try_session(slot)
     }
 
     /// Waits until `deadline` for a connection to the slot's master.
-    pub(super) async fn line(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Connection>> {
-        if let Some(connection) = self.shared.up(slot) {
+    pub(super) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
+        if let Some(connection) = self.shared.try_session(slot) {
             return Ok(connection);
         }
         let mut routes = self.shared.routes.subscribe();
@@ -148,7 +149,7 @@ impl Cluster {
             let now = Clock::Boot.now();
             let retry_at = now.after(MIN_REFRESH_DELAY).min(deadline);
             let error = match server {
-                Some(server) => match server.node.line(retry_at).await {
+                Some(server) => match server.node.session(retry_at).await {
                     Ok(connection) => return Ok(connection),
                     Err(error) => error,
                 },
@@ -163,33 +164,33 @@ impl Cluster {
     }
 
     /// Waits until `deadline` for a connection to every master.
-    pub(super) async fn lines(&self, deadline: Timestamp) -> Result<Vec<Arc<Connection>>> {
+    pub(super) async fn sessions(&self, deadline: Timestamp) -> Result<Vec<Arc<Session>>> {
         let slots = self.shared.routes.borrow().slots.one_per_master();
         let mut connections = vec![];
         for slot in slots {
             // Look up by slot, not by address, to follow a failover during the wait.
-            connections.push(self.line(slot, deadline).await?);
+            connections.push(self.session(slot, deadline).await?);
         }
         Ok(connections)
     }
 
     /// Returns the connections to the masters that are currently connected.
-    pub(super) fn present(&self) -> Vec<Arc<Connection>> {
+    pub(super) fn open_sessions(&self) -> Vec<Arc<Session>> {
         let routes = self.shared.routes.borrow();
         routes
             .servers
             .values()
-            .filter_map(|server| server.node.up())
+            .filter_map(|server| server.node.try_session())
             .collect()
     }
 
     /// Follows a redirect received on `source`, and returns the connection to its target.
     pub(super) async fn redirect(
         &self,
-        source: &Connection,
+        source: &Session,
         redirect: &Redirect,
         deadline: Timestamp,
-    ) -> Result<Arc<Connection>> {
+    ) -> Result<Arc<Session>> {
         self.shared.stale.notify_one();
         let (Redirect::Moved(slot, address) | Redirect::Ask(slot, address)) = redirect;
         let address = self.shared.resolve_host(address, source);
@@ -205,10 +206,10 @@ impl Cluster {
         slot: u16,
         to: &Address,
         deadline: Timestamp,
-    ) -> Result<Arc<Connection>> {
+    ) -> Result<Arc<Session>> {
         self.shared
             .update_slots(|slots| slots.apply_moved(slot, to), Some(to))?;
-        self.line(slot, deadline).await
+        self.session(slot, deadline).await
     }
 
     /// Marks the slot as migrating and returns the connection to the importing node.
@@ -217,7 +218,7 @@ impl Cluster {
         slot: u16,
         at: &Address,
         deadline: Timestamp,
-    ) -> Result<Arc<Connection>> {
+    ) -> Result<Arc<Session>> {
         let mut is_new = false;
         let mark_migrating = |slots: &mut Slots| is_new = slots.migrating.insert(slot);
         self.shared.update_slots(mark_migrating, Some(at))?;
@@ -228,13 +229,13 @@ impl Cluster {
         }
         let routes = Arc::clone(&self.shared.routes.borrow());
         match routes.servers.get(at) {
-            Some(server) => server.node.line(deadline).await,
+            Some(server) => server.node.session(deadline).await,
             None => Err(Error::unavailable("the cluster topology is changing")),
         }
     }
 
     /// Requests a refresh of the slot map, after a failure that may indicate a failover.
-    pub(super) fn doubt(&self) {
+    pub(super) fn mark_stale(&self) {
         self.shared.stale.notify_one();
     }
 
@@ -262,8 +263,8 @@ impl Shared {
     }
 
     /// Returns the connection to the slot's master, if it is connected.
-    fn up(&self, slot: u16) -> Option<Arc<Connection>> {
-        self.routes.borrow().server(slot)?.node.up()
+    fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
+        self.routes.borrow().server(slot)?.node.try_session()
     }
 
     /// Makes the waiters on migrating slots poll. They are still subscribed on the old master, so
@@ -280,13 +281,13 @@ impl Shared {
     }
 
     /// Fills in an empty host, which means the host of the node that sent the redirect.
-    fn resolve_host(&self, address: &Address, source: &Connection) -> Address {
+    fn resolve_host(&self, address: &Address, source: &Session) -> Address {
         let mut address = address.clone();
         if address.host.is_empty() {
             let routes = self.routes.borrow();
             let is_source = |server: &Master| {
-                let connection = server.node.up();
-                connection.is_some_and(|connection| connection.number == source.number)
+                let session = server.node.try_session();
+                session.is_some_and(|session| session.connection.id == source.connection.id)
             };
             let mut servers = routes.servers.iter();
             let found = servers.find(|(_, server)| is_source(server));
@@ -310,7 +311,7 @@ impl Shared {
                 && routes
                     .servers
                     .values()
-                    .all(|server| server.node.up().is_some());
+                    .all(|server| server.node.try_session().is_some());
             let next = if is_stable {
                 REFRESH_INTERVAL
             } else {
@@ -339,12 +340,13 @@ impl Shared {
         let routes = Arc::clone(&self.routes.borrow());
         let mut requests = JoinSet::new();
         for (address, server) in &routes.servers {
-            if let Some(connection) = server.node.up() {
+            if let Some(session) = server.node.try_session() {
                 let (address, timeout) = (address.clone(), self.timeout);
                 requests.spawn(async move {
                     let deadline = Clock::Boot.now().after(timeout);
-                    let replies = connection
-                        .send_pipeline(&slot_map_request(), deadline, timeout)
+                    let replies = session
+                        .connection
+                        .send_pipeline(slot_map_request(), deadline)
                         .await
                         .ok()?;
                     Some((Source::Connected, parse_slot_map(&replies, &address).ok()?))
@@ -432,7 +434,7 @@ impl Shared {
         let node = Node::lazy(endpoint, masters, events, stale);
         let events = Arc::clone(&self.events);
         let stale = Arc::clone(&self.stale);
-        let pubsub = PubSub::start(node.server(), self.timeout, events, (self.kind, stale));
+        let pubsub = PubSub::start(node.endpoint(), self.timeout, events, (self.kind, stale));
         Ok(Master { node, pubsub })
     }
 }
@@ -484,7 +486,7 @@ fn slot_map_request() -> Pipeline {
 fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
     match replies {
         [Value::ServerError(rejection), ..] => {
-            if error::words(rejection).contains("cluster support disabled") {
+            if error::server_message(rejection).contains("cluster support disabled") {
                 return Err(Error::config(format!(
                     "{}:{} is not in cluster mode; use a redis:// URL",
                     source.host, source.port
@@ -503,7 +505,10 @@ fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
 
 /// Queries `servers` concurrently, and returns the first valid slot map and the supported pub/sub
 /// mode.
-pub(super) async fn discover(servers: Vec<Endpoint>, timeout: Duration) -> Result<(Slots, Kind)> {
+pub(super) async fn discover(
+    servers: Vec<Endpoint>,
+    timeout: Duration,
+) -> Result<(Slots, PubSubMode)> {
     let mut requests = JoinSet::new();
     for server in servers {
         requests.spawn(async move {
@@ -515,8 +520,8 @@ pub(super) async fn discover(servers: Vec<Endpoint>, timeout: Duration) -> Resul
             let replies = reply.await.ok_or_else(timed_out)??;
             let source = server.address().ok_or_else(timed_out)?;
             let kind = match replies.last() {
-                Some(Value::ServerError(_)) | None => Kind::Global,
-                Some(_) => Kind::Sharded,
+                Some(Value::ServerError(_)) | None => PubSubMode::Global,
+                Some(_) => PubSubMode::Sharded,
             };
             Ok((parse_slot_map(&replies, &source)?, kind))
         });

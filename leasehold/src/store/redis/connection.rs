@@ -1,221 +1,153 @@
-//! One connection for commands, and what is sent over it.
+//! One command connection: sends requests, enforces their timeouts and detects a stalled server.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use redis::aio::MultiplexedConnection;
-use redis::{RedisError, Value};
-use tokio::sync::{Notify, OnceCell, mpsc};
-use tokio::task::{AbortHandle, JoinSet};
+use redis::{Cmd, Pipeline, Value};
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
 
-use super::courier::Parcel;
-use super::peers::Peers;
-use super::replicas::Pending;
-use super::{error, origin};
+use super::error;
+use super::pipeline::{PendingReply, RequestQueue};
 use crate::error::{Error, Result};
-use crate::model::{ServerEpoch, Timestamp};
-use crate::store::{Clock, observe};
-use crate::sync::{Mutex, MutexGuard};
+use crate::model::Timestamp;
+use crate::store::Clock;
+use crate::sync::Mutex;
+use crate::telemetry;
 
-/// So many silences in a row, and the connection is replaced.
-const SILENCES: u32 = 2;
-/// An answer that takes longer may never come: others may know of another master.
-const LATE: Duration = Duration::from_millis(250);
+/// A connection is closed after this many response timeouts without any reply.
+const MAX_TIMEOUTS: u32 = 2;
+/// A reply that takes longer than this may never come, because the server may have failed.
+const SLOW_REPLY: Duration = Duration::from_millis(250);
 
-/// One connection for commands. Later lines have higher numbers.
+/// The next connection ID. IDs are unique in the process, and higher for later connections.
+static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+
+/// A connection that is shared by all callers. It never reconnects or resends.
 #[derive(Debug)]
 pub(super) struct Connection {
-    pub(super) number: u64,
+    pub(super) id: u64,
     pub(super) server: Arc<str>,
-    handle: MultiplexedConnection,
+    pub(super) opened_at: Timestamp,
+    response_timeout: Duration,
+    queue: RequestQueue,
     driver: AbortHandle,
-    ended: AtomicBool,
-    silences: Mutex<Silences>,
-    /// Hears when an answer is late, and again while it is.
-    doubt: Arc<Notify>,
-    /// Shared with the earlier connections to the same node.
-    pub(super) peers: Arc<Peers>,
-    /// The queue of the task that sends `WAIT`.
-    pub(super) replication: mpsc::UnboundedSender<Pending>,
-    made: Timestamp,
-    origin: OnceCell<ServerEpoch>,
-    /// What the connection's courier takes along.
-    parcels: mpsc::UnboundedSender<Parcel>,
+    closed: AtomicBool,
+    stall: Mutex<StallTracker>,
+    /// Notified periodically while a reply is slow, so that a cluster client looks for a failover.
+    on_slow_reply: Arc<Notify>,
 }
 
-/// Commands that stayed without an answer since the last answer.
+/// Measures how long requests have gone unanswered since the last reply.
 #[derive(Debug)]
-struct Silences {
-    /// How long requests were out without an answer, all together.
-    time: Duration,
-    /// Until when that is counted: no time counts twice.
-    last: Timestamp,
+struct StallTracker {
+    total: Duration,
+    /// The end of the last measured interval, so that concurrent timeouts count once.
+    counted_until: Timestamp,
 }
 
 impl Connection {
     pub(super) fn new(
-        number: u64,
         server: &str,
-        handle: MultiplexedConnection,
+        response_timeout: Duration,
+        queue: RequestQueue,
         driver: AbortHandle,
-        doubt: Arc<Notify>,
-        peers: Arc<Peers>,
-        (parcels, replication): (
-            mpsc::UnboundedSender<Parcel>,
-            mpsc::UnboundedSender<Pending>,
-        ),
+        on_slow_reply: Arc<Notify>,
     ) -> Self {
-        let made = Clock::Boot.now();
+        let now = Clock::Boot.now();
         Self {
-            number,
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             server: server.into(),
-            handle,
+            opened_at: now,
+            response_timeout,
+            queue,
             driver,
-            ended: AtomicBool::new(false),
-            silences: Mutex::new(Silences {
-                time: Duration::ZERO,
-                last: made,
+            closed: AtomicBool::new(false),
+            stall: Mutex::new(StallTracker {
+                total: Duration::ZERO,
+                counted_until: now,
             }),
-            peers,
-            doubt,
-            replication,
-            made,
-            origin: OnceCell::new(),
-            parcels,
+            on_slow_reply,
         }
     }
 
-    pub(super) fn is_usable(&self) -> bool {
-        !self.ended.load(Ordering::Acquire) && !self.driver.is_finished()
+    pub(super) fn response_timeout(&self) -> Duration {
+        self.response_timeout
     }
 
-    /// Ends the connection: commands in flight fail, and the supervisor dials again.
-    pub(super) fn end(&self) {
-        self.ended.store(true, Ordering::Release);
+    pub(super) fn is_open(&self) -> bool {
+        !self.closed.load(Ordering::Acquire) && !self.driver.is_finished()
+    }
+
+    /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
+    pub(super) fn close(&self) {
+        self.closed.store(true, Ordering::Release);
         self.driver.abort();
     }
 
-    /// Sends one command. An error of the server is a reply here.
-    pub(super) async fn send(
-        &self,
-        command: &redis::Cmd,
-        deadline: Timestamp,
-        limit: Duration,
-    ) -> Result<Value> {
-        let mut handle = self.handle.clone();
-        let sent = pin!(handle.send_packed_command(command));
-        self.exchange(sent, deadline, limit).await
+    /// Queues a command before returning. Pass the result to [`Connection::receive`].
+    pub(super) fn submit(&self, command: Arc<Cmd>) -> PendingReply<Value> {
+        self.queue.submit(command)
     }
 
-    /// Sends several commands in one piece.
+    /// Sends a command and waits for its reply, which may be a server error.
+    pub(super) async fn send(&self, command: Cmd, deadline: Timestamp) -> Result<Value> {
+        self.receive(self.submit(Arc::new(command)), deadline).await
+    }
+
+    /// Sends commands that no other request may separate, and waits for their replies.
     pub(super) async fn send_pipeline(
         &self,
-        commands: &redis::Pipeline,
+        commands: Pipeline,
         deadline: Timestamp,
-        limit: Duration,
     ) -> Result<Vec<Value>> {
-        let mut handle = self.handle.clone();
-        // Boxed, so that a call which is sent alone has no room for it.
-        let sent = Box::pin(handle.send_packed_commands(commands, 0, commands.len()));
-        self.exchange(sent, deadline, limit).await
+        let replies = self.queue.submit_pipeline(commands);
+        self.receive(replies, deadline).await
     }
 
-    /// Hands over what is sent as soon as that can be done, and not waited for.
-    pub(super) fn post(&self, parcel: Parcel) {
-        // What comes when the connection has ended stays unheard.
-        let _ = self.parcels.send(parcel);
-    }
-
-    /// The same as [`origin`](Self::origin), if the server has said it.
-    pub(super) fn known_epoch(&self) -> Option<ServerEpoch> {
-        self.origin.get().copied()
-    }
-
-    /// Where the memory of the server begins, by what it says itself. A server that restarts ends
-    /// the connection, so it is asked once.
-    pub(super) async fn origin(
-        self: Arc<Self>,
-        deadline: Timestamp,
-        limit: Duration,
-    ) -> ServerEpoch {
-        if let Some(origin) = self.known_epoch() {
-            return origin;
-        }
-        // In a task, because other callers wait for the cell even if this one is no longer polled.
-        let mut task = JoinSet::new();
-        task.spawn(async move {
-            let ask = || origin::ask(&self, self.made, deadline, limit);
-            self.origin.get_or_try_init(ask).await.copied()
-        });
-        match task.join_next().await {
-            Some(Ok(Ok(origin))) => origin,
-            _ => origin::unknown(),
-        }
-    }
-
-    /// Waits for a reply until `until`, but no longer than `limit`. After an error the command
-    /// may have run.
-    async fn exchange<T>(
+    /// Waits for a reply until `deadline`, but no longer than the response timeout. After an error,
+    /// the server may have executed the request.
+    ///
+    /// The timer runs on the caller's runtime, so a call times out even if the client's is blocked.
+    pub(super) async fn receive<T>(
         &self,
-        sent: impl Future<Output = Result<T, RedisError>>,
+        mut reply: PendingReply<T>,
         deadline: Timestamp,
-        limit: Duration,
     ) -> Result<T> {
-        let begun = Clock::Boot.now();
-        let end = begun.after(limit).min(deadline);
-        let answer = self.answer(sent, begun, end).await;
-        let Some(sent) = answer else {
-            self.silent_since(begun, limit);
-            return Err(Error::Timeout(end.since(begun)));
+        let started = Clock::Boot.now();
+        let deadline = deadline.min(started.after(self.response_timeout));
+        let mut next_check = started;
+        let reply = loop {
+            next_check = next_check.after(SLOW_REPLY).min(deadline);
+            match Clock::Boot.timeout_at(next_check, &mut reply).await {
+                Some(reply) => break reply,
+                None if next_check < deadline => self.on_slow_reply.notify_one(),
+                None => {
+                    self.record_timeout(started);
+                    return Err(Error::Timeout(deadline.since(started)));
+                }
+            }
         };
-        let reply = sent.map_err(|cause| {
-            self.end();
-            error::broken(&self.server, cause)
+        let reply = reply.map_err(|cause| {
+            self.close();
+            error::connection_lost(&self.server, cause)
         })?;
-        self.silences().time = Duration::ZERO;
+        self.stall.lock().total = Duration::ZERO;
         Ok(reply)
     }
 
-    /// Waits until `end`, and says whenever that takes long.
-    async fn answer<T>(
-        &self,
-        sent: impl Future<Output = T>,
-        now: Timestamp,
-        end: Timestamp,
-    ) -> Option<T> {
-        let mut sent = pin!(sent);
-        let mut late = now.after(LATE);
-        loop {
-            tokio::select! {
-                biased;
-                sent = &mut sent => return Some(sent),
-                () = Clock::Boot.sleep_until(late.min(end)) => {}
-            }
-            if late >= end {
-                return None;
-            }
-            self.doubt.notify_one();
-            late = late.after(LATE);
-        }
-    }
-
-    fn silent_since(&self, begun: Timestamp, limit: Duration) {
+    fn record_timeout(&self, started: Timestamp) {
         let now = Clock::Boot.now();
-        let mut silences = self.silences();
-        let counted = silences.last;
-        // At most one limit, for a process that stood still itself.
-        silences.time += now.since(begun.max(counted)).min(limit);
-        silences.last = now;
-        if silences.time >= limit * SILENCES {
-            drop(silences);
-            observe::silent(&self.server);
-            self.end();
+        let mut stall = self.stall.lock();
+        // If this process was paused, the wait exceeds the timeout through no fault of the server.
+        let waited = now.since(started.max(stall.counted_until));
+        stall.total += waited.min(self.response_timeout);
+        stall.counted_until = now;
+        if stall.total >= self.response_timeout * MAX_TIMEOUTS {
+            drop(stall);
+            telemetry::unresponsive(&self.server);
+            self.close();
         }
-    }
-
-    fn silences(&self) -> MutexGuard<'_, Silences> {
-        self.silences.lock()
     }
 }

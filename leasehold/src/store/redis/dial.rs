@@ -1,4 +1,4 @@
-//! From an address to a connection: look-up, connect, socket options, TLS, log-in, under one limit.
+//! Opens a connection: DNS, TCP, TLS and authentication, all within the connect timeout.
 
 use std::fmt;
 use std::io;
@@ -15,10 +15,12 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::cork::Corked;
-use super::detour::AddressMap;
+use super::address::Address;
+use super::address_map::AddressMap;
+use super::error;
+use super::pipeline::RequestQueue;
+use super::settings::Settings;
 use super::tls::{self, Tls};
-use super::{Settings, error};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::platform;
@@ -27,34 +29,26 @@ use crate::store::{Clock, SharedClientInfo};
 
 /// The capacity of the request queue: in effect unbounded. A full queue reserves each freed slot
 /// for the next waiting sender, so futures that are no longer polled would block all renewals.
-const QUEUE: usize = tokio::sync::Semaphore::MAX_PERMITS;
+const QUEUE_CAPACITY: usize = tokio::sync::Semaphore::MAX_PERMITS;
 
-/// Where a server is and how to log in. Shows no password.
+/// A server's address, and the settings for connecting to it. `Debug` omits the password.
 #[derive(Clone)]
 pub(super) struct Endpoint {
-    place: Place,
+    transport: Transport,
     login: RedisConnectionInfo,
-    limit: Duration,
-    /// Where others are that are named by servers, not by the URL.
-    detours: AddressMap,
-    /// What operators see in the server's list of clients.
+    pub(super) connect_timeout: Duration,
+    pub(super) response_timeout: Duration,
+    /// Translates the addresses that sentinels and cluster nodes announce.
+    address_map: AddressMap,
+    /// The name for `CLIENT SETNAME`.
     pub(super) name: String,
-    /// What is said of this client on a connection for commands.
-    pub(super) introduction: Arc<SharedClientInfo>,
+    pub(super) client_info: Arc<SharedClientInfo>,
     /// Set once the client has selected it as the only master of its host list.
     pub(super) was_selected: Arc<AtomicBool>,
 }
 
-/// A host and a port. A server of a cluster may also be known by another name.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) struct Address {
-    pub(super) host: String,
-    pub(super) port: u16,
-}
-
-/// Where a server listens.
 #[derive(Clone)]
-enum Place {
+enum Transport {
     Tcp {
         host: String,
         port: u16,
@@ -63,48 +57,52 @@ enum Place {
     Unix(PathBuf),
 }
 
-/// One connection. Its task ends with the connection; dropping the task ends the connection.
+/// An authenticated connection.
 #[derive(Debug)]
 pub(super) struct RawConnection {
+    /// For handshakes and control connections, whose requests are written at once.
     pub(super) handle: MultiplexedConnection,
+    /// For the requests of concurrent callers.
+    pub(super) queue: RequestQueue,
+    /// The I/O task. It ends with the connection, and dropping it closes the connection.
     pub(super) driver: JoinSet<()>,
-    /// Ends the task.
     pub(super) abort: AbortHandle,
 }
 
 impl Endpoint {
     pub(super) fn tcp(host: &Host, url: &StoreUrl, settings: &Settings) -> Result<Self> {
-        let tls = (url.options.tls == Some(true)).then(|| Tls::new(&host.name, &settings.trust));
-        let place = Place::Tcp {
+        let tls = (url.options.tls == Some(true)).then(|| Tls::new(&host.name, &settings.tls));
+        let transport = Transport::Tcp {
             host: host.name.clone(),
             port: host.port,
             tls: tls.transpose()?,
         };
-        Self::new(place, url, settings)
+        Self::new(transport, url, settings)
     }
 
     pub(super) fn unix(path: &Path, url: &StoreUrl, settings: &Settings) -> Result<Self> {
-        Self::new(Place::Unix(path.to_owned()), url, settings)
+        Self::new(Transport::Unix(path.to_owned()), url, settings)
     }
 
-    fn new(place: Place, url: &StoreUrl, settings: &Settings) -> Result<Self> {
-        if url.options.tls != Some(true) && settings.trust.is_set() {
+    fn new(transport: Transport, url: &StoreUrl, settings: &Settings) -> Result<Self> {
+        if url.options.tls != Some(true) && settings.tls.is_set() {
             return Err(Error::config(
                 "a TLS certificate is configured, but the URL does not enable TLS; use rediss://",
             ));
         }
         Ok(Self {
-            place,
+            transport,
             login: login(&url.options.credentials).set_db(url.database()),
-            limit: settings.connect_timeout,
-            detours: AddressMap::parse(&settings.addresses)?,
-            name: settings.name.clone(),
-            introduction: Arc::clone(&settings.introduction),
+            connect_timeout: settings.connect_timeout,
+            response_timeout: settings.response_timeout,
+            address_map: AddressMap::parse(&settings.address_map)?,
+            name: settings.connection_name.clone(),
+            client_info: Arc::clone(&settings.client_info),
             was_selected: Arc::default(),
         })
     }
 
-    /// The same address with other credentials and no database.
+    /// Returns the same address with a sentinel's credentials and no database.
     pub(super) fn to_sentinel(&self, credentials: &Credentials) -> Self {
         Self {
             login: login(credentials),
@@ -112,67 +110,63 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn connect_timeout(&self) -> Duration {
-        self.limit
-    }
-
-    /// Another server, which is said to be there, to be used in the same way.
+    /// Returns an endpoint with the same settings for an address that a server has announced.
     pub(super) fn at(&self, address: &Address) -> Result<Self> {
-        let Address { host, port } = self.detours.of(address);
-        let tls = match &self.place {
-            Place::Tcp { tls: Some(tls), .. } => Some(tls.of(&host)?),
-            Place::Tcp { tls: None, .. } | Place::Unix(_) => None,
+        let Address { host, port } = self.address_map.of(address);
+        let tls = match &self.transport {
+            Transport::Tcp { tls: Some(tls), .. } => Some(tls.of(&host)?),
+            Transport::Tcp { tls: None, .. } | Transport::Unix(_) => None,
         };
         Ok(Self {
-            place: Place::Tcp { host, port, tls },
+            transport: Transport::Tcp { host, port, tls },
             ..self.clone()
         })
     }
 
-    /// Its host and port; none for a socket.
+    /// Returns the host and port, or `None` for a Unix socket.
     pub(super) fn address(&self) -> Option<Address> {
-        match &self.place {
-            Place::Unix(_) => None,
-            Place::Tcp { host, port, .. } => Some(Address {
+        match &self.transport {
+            Transport::Unix(_) => None,
+            Transport::Tcp { host, port, .. } => Some(Address {
                 host: host.clone(),
                 port: *port,
             }),
         }
     }
 
-    /// Whether both are the same server, as far as their addresses tell.
+    /// Returns `true` if both endpoints have the same address.
     pub(super) fn is_at(&self, other: &Self) -> bool {
-        match (&self.place, &other.place) {
-            (Place::Unix(one), Place::Unix(other)) => one == other,
+        match (&self.transport, &other.transport) {
+            (Transport::Unix(one), Transport::Unix(other)) => one == other,
             _ => self.address() == other.address(),
         }
     }
 
-    /// Connects and logs in, then lets `greet` say whatever else has to be said first.
+    /// Connects and authenticates, then runs `handshake` within the same timeout.
     pub(super) async fn dial<T>(
         &self,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
-        greet: impl AsyncFnOnce(&Self, &mut MultiplexedConnection) -> Result<T>,
+        handshake: impl AsyncFnOnce(&Self, &mut MultiplexedConnection) -> Result<T>,
     ) -> Result<(RawConnection, T)> {
-        let end = Clock::Boot.now().after(self.limit);
-        let shaking = AtomicBool::new(false);
-        let set_up = async {
-            let mut connection = self.open(pushes, end, &shaking).await?;
-            let greeting = greet(self, &mut connection.handle).await?;
-            Ok((connection, greeting))
+        let deadline = Clock::Boot.now().after(self.connect_timeout);
+        let in_tls_handshake = AtomicBool::new(false);
+        let setup = async {
+            let mut connection = self.open(pushes, deadline, &in_tls_handshake).await?;
+            let reply = handshake(self, &mut connection.handle).await?;
+            Ok((connection, reply))
         };
         Clock::Boot
-            .timeout_at(end, set_up)
+            .timeout_at(deadline, setup)
             .await
             .unwrap_or_else(|| {
-                let hint = if shaking.load(Ordering::Relaxed) {
+                let hint = if in_tls_handshake.load(Ordering::Relaxed) {
                     ": the TLS handshake did not complete; check that this port has TLS enabled"
                 } else {
                     ""
                 };
                 Err(Error::unavailable(format!(
                     "cannot connect to {self} within {:?}{hint}",
-                    self.limit
+                    self.connect_timeout
                 )))
             })
     }
@@ -180,74 +174,75 @@ impl Endpoint {
     async fn open(
         &self,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
-        end: Timestamp,
-        shaking: &AtomicBool,
+        deadline: Timestamp,
+        in_tls_handshake: &AtomicBool,
     ) -> Result<RawConnection> {
         let unreachable = |cause| error::unreachable(&self.to_string(), cause);
-        let (host, port, tls) = match &self.place {
-            Place::Tcp { host, port, tls } => (host.as_str(), *port, tls),
-            Place::Unix(path) => {
+        let (host, port, tls) = match &self.transport {
+            Transport::Tcp { host, port, tls } => (host.as_str(), *port, tls),
+            Transport::Unix(path) => {
                 let stream = platform::connect_unix(path).await.map_err(unreachable)?;
-                return self.log_in(stream, pushes).await;
+                return self.authenticate(stream, pushes).await;
             }
         };
         let found = tokio::net::lookup_host((host, port)).await;
         let addresses: Vec<_> = found.map_err(unreachable)?.collect();
-        let stream = connect(&addresses, end).await.map_err(unreachable)?;
+        let stream = connect(&addresses, deadline).await.map_err(unreachable)?;
         platform::configure_tcp(&stream).map_err(unreachable)?;
         let Some(tls) = tls else {
-            return self.log_in(stream, pushes).await;
+            return self.authenticate(stream, pushes).await;
         };
-        shaking.store(true, Ordering::Relaxed);
+        in_tls_handshake.store(true, Ordering::Relaxed);
         let stream = tls.wrap(stream, &self.to_string()).await?;
-        shaking.store(false, Ordering::Relaxed);
-        self.log_in(stream, pushes).await
+        in_tls_handshake.store(false, Ordering::Relaxed);
+        self.authenticate(stream, pushes).await
     }
 
-    async fn log_in(
+    async fn authenticate(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
     ) -> Result<RawConnection> {
-        // Every command has a limit of its own, on a clock that counts suspend.
+        // Each request has its own timeout, on a clock that counts suspend.
         let mut config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
-            .set_pipeline_buffer_size(QUEUE);
+            .set_pipeline_buffer_size(QUEUE_CAPACITY);
         if let Some(pushes) = pushes {
             config = config.set_push_sender(pushes);
         }
-        let stream = Corked::new(stream);
         let (handle, task) = MultiplexedConnection::new_with_config(&self.login, stream, config)
             .await
-            .map_err(|refused| {
-                // A server may look at the client's certificate after the handshake only.
+            .map_err(|cause| {
+                // With TLS 1.3, the server rejects a client certificate after the TLS handshake.
                 let server = self.to_string();
-                let plain = matches!(self.place, Place::Tcp { tls: None, .. });
-                tls::refusal(&refused, &server)
-                    .unwrap_or_else(|| error::refused_connection(refused, &server, plain))
+                let plain = matches!(self.transport, Transport::Tcp { tls: None, .. });
+                tls::classify(&cause, &server)
+                    .unwrap_or_else(|| error::handshake_failed(cause, &server, plain))
             })?;
+        let (queue, task) = RequestQueue::new(handle.clone(), task);
         let mut driver = JoinSet::new();
         let abort = driver.spawn(task);
         Ok(RawConnection {
             handle,
+            queue,
             driver,
             abort,
         })
     }
 }
 
-/// Tries the addresses of a host in turn, each for its share of the time until `end`: one that
-/// never answers, as IPv6 behind many a firewall, must not hide the others.
-async fn connect(addresses: &[SocketAddr], end: Timestamp) -> io::Result<TcpStream> {
+/// Tries each address for its share of the time until `deadline`. An address that drops packets,
+/// such as IPv6 behind a firewall, then leaves time for the others.
+async fn connect(addresses: &[SocketAddr], deadline: Timestamp) -> io::Result<TcpStream> {
     let mut last = io::Error::new(
         io::ErrorKind::NotFound,
         "the host name resolves to no address",
     );
     for (address, left) in addresses.iter().zip((1..=addresses.len()).rev()) {
         let now = Clock::Boot.now();
-        let share = end.since(now) / u32::try_from(left).unwrap_or(u32::MAX);
-        let tried = Clock::Boot.timeout_at(now.after(share), TcpStream::connect(address));
-        match tried.await {
+        let share = deadline.since(now) / u32::try_from(left).unwrap_or(u32::MAX);
+        let attempt = Clock::Boot.timeout_at(now.after(share), TcpStream::connect(address));
+        match attempt.await {
             Some(Ok(stream)) => return Ok(stream),
             Some(Err(error)) => last = error,
             None => last = io::ErrorKind::TimedOut.into(),
@@ -272,10 +267,10 @@ fn login(credentials: &Credentials) -> RedisConnectionInfo {
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.place {
-            Place::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
-            Place::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
-            Place::Unix(path) => write!(f, "{}", path.display()),
+        match &self.transport {
+            Transport::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Transport::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
+            Transport::Unix(path) => write!(f, "{}", path.display()),
         }
     }
 }
@@ -294,23 +289,23 @@ mod tests {
     use crate::store::redis::url::Servers;
 
     fn parse(url: &str) -> Result<Endpoint> {
-        let card = ClientInfo {
+        let info = ClientInfo {
             host: "here".to_owned(),
             pid: 1,
             program: "test".to_owned(),
             label: String::new(),
         };
-        let record = WriteRecord::new(ClientId::random(), card, Ttl::DEFAULT);
+        let record = WriteRecord::new(ClientId::random(), info, Ttl::DEFAULT);
         let settings = Settings {
             connect_timeout: Duration::from_secs(1),
             response_timeout: Duration::from_secs(1),
             replicas: 0,
-            trust: tls::TlsConfig::default(),
-            addresses: vec![],
-            sharded: None,
+            tls: tls::TlsConfig::default(),
+            address_map: vec![],
+            sharded_pubsub: None,
             lazy: false,
-            name: "test".to_owned(),
-            introduction: Arc::new(SharedClientInfo::new(record)),
+            connection_name: "test".to_owned(),
+            client_info: Arc::new(SharedClientInfo::new(record)),
         };
         match Servers::new(&url.parse()?, &settings)? {
             Servers::Listed(mut endpoints) => Ok(endpoints.remove(0)),
@@ -319,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_gives_server_user_password_and_database() {
+    fn a_url_sets_the_server_user_password_and_database() {
         let endpoint = parse("redis://ann:s%40cret@[::1]:7000/3").unwrap();
         assert_eq!(endpoint.to_string(), "[::1]:7000");
         assert_eq!(endpoint.login.username(), Some("ann"));
@@ -329,13 +324,13 @@ mod tests {
     }
 
     #[test]
-    fn valkey_has_names_of_its_own_for_the_same() {
+    fn valkey_schemes_are_aliases() {
         let endpoint = parse("valkey://ann:s%40cret@host/3").unwrap();
         assert_eq!(endpoint.to_string(), "host:6379");
         assert_eq!(endpoint.login.db(), 3);
-        let secure = |url| match parse(url).unwrap().place {
-            Place::Tcp { tls, .. } => tls.is_some(),
-            Place::Unix(_) => false,
+        let secure = |url| match parse(url).unwrap().transport {
+            Transport::Tcp { tls, .. } => tls.is_some(),
+            Transport::Unix(_) => false,
         };
         assert!(!secure("valkey://host") && !secure("redis://host"));
         #[cfg(feature = "tls")]
@@ -343,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_is_named_by_its_path_and_what_follows_it() {
+    fn a_unix_url_sets_the_path_and_options() {
         let endpoint = parse("unix:///run/a%20b.sock?db=3&user=ann&pass=s%26%40cret").unwrap();
         assert_eq!(endpoint.to_string(), "/run/a b.sock");
         assert_eq!(endpoint.login.username(), Some("ann"));
@@ -352,8 +347,8 @@ mod tests {
         assert!(!format!("{endpoint:?}").contains("cret"));
     }
 
-    /// A listener that takes no more connections, nor refuses them.
-    fn mute() -> (socket2::Socket, Vec<std::net::TcpStream>) {
+    /// Returns a listener with a full backlog, which neither accepts nor refuses connections.
+    fn unresponsive() -> (socket2::Socket, Vec<std::net::TcpStream>) {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         let socket = socket.unwrap();
         let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
@@ -367,24 +362,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_never_answers_does_not_hide_the_next() {
-        let (mute, _queued) = mute();
-        let mute = mute.local_addr().unwrap().as_socket().unwrap();
+    async fn an_unresponsive_address_leaves_time_for_the_next() {
+        let (unresponsive, _queued) = unresponsive();
+        let unresponsive = unresponsive.local_addr().unwrap().as_socket().unwrap();
         let good = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let good = good.local_addr().unwrap();
         let soon = || Clock::Boot.now().after(Duration::from_millis(400));
         // The first address uses up half of the timeout. The rest must outlast a scheduling stall.
         let deadline = Clock::Boot.now().after(Duration::from_secs(3));
-        let stream = connect(&[mute, good], deadline).await.unwrap();
+        let stream = connect(&[unresponsive, good], deadline).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
-        let error = connect(&[mute], soon()).await.unwrap_err();
+        let error = connect(&[unresponsive], soon()).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         let none = connect(&[], soon()).await.unwrap_err();
         assert_eq!(none.kind(), io::ErrorKind::NotFound);
     }
 
     #[test]
-    fn a_bad_url_is_not_repeated() {
+    fn an_invalid_url_is_not_quoted() {
         for bad in [
             "redis://ann:hunter2@host:port/",
             "redis://ann:hunter2@host/hunter2",

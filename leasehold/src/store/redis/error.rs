@@ -7,7 +7,7 @@ use redis::{ErrorKind, RedisError, ServerError};
 use crate::error::{Error, Refusal};
 use crate::op;
 
-use super::dial::Address;
+use super::address::Address;
 
 /// The meaning of an error reply to one command.
 #[derive(Debug)]
@@ -16,11 +16,11 @@ pub(super) struct ErrorClass {
     /// The command certainly changed nothing.
     pub(super) no_effect: bool,
     /// The connection must be replaced, to find the new master or to authenticate again.
-    pub(super) redial: bool,
+    pub(super) reconnect: bool,
     /// The node to retry on.
     pub(super) redirect: Option<Redirect>,
     /// The keys span several slots, so each slot needs its own request.
-    pub(super) apart: bool,
+    pub(super) cross_slot: bool,
 }
 
 /// A cluster redirect, with the slot and the target node.
@@ -55,15 +55,15 @@ impl ErrorClass {
         Self {
             error,
             no_effect: true,
-            redial: false,
+            reconnect: false,
             redirect: None,
-            apart: false,
+            cross_slot: false,
         }
     }
 
-    fn redial(error: Error) -> Self {
+    fn reconnect(error: Error) -> Self {
         Self {
-            redial: true,
+            reconnect: true,
             ..Self::no_effect(error)
         }
     }
@@ -95,7 +95,7 @@ const SCRIPT_ERROR_CODES: [&str; 12] = [
 
 /// Classifies an error reply to a command on `key`.
 pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
-    let message = words(error);
+    let message = server_message(error);
     let lower = message.to_ascii_lowercase();
     if lower.contains("unknown command") && lower.contains("sentinel") {
         let cause = "the server is not a sentinel; list the sentinels in the URL (default port \
@@ -121,15 +121,15 @@ pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
         return ErrorClass::no_effect(Error::unavailable(message));
     }
     match error_code(error.code(), &message) {
-        "NOAUTH" | "WRONGPASS" => ErrorClass::redial(Error::Refused(Refusal::Auth(message))),
+        "NOAUTH" | "WRONGPASS" => ErrorClass::reconnect(Error::Refused(Refusal::Auth(message))),
         "NOPERM" | "DENIED" => ErrorClass::no_effect(Error::Refused(Refusal::Permission(message))),
-        "READONLY" => ErrorClass::redial(Error::Refused(Refusal::ReadOnly(message))),
+        "READONLY" => ErrorClass::reconnect(Error::Refused(Refusal::ReadOnly(message))),
         "OOM" => ErrorClass::no_effect(Error::Refused(Refusal::OutOfMemory(message))),
         "WRONGTYPE" => ErrorClass::no_effect(op::wrong_type(key)),
         "DAMAGED" => ErrorClass::no_effect(Error::protocol(message)),
         "MOVED" | "ASK" | "CROSSSLOT" => ErrorClass {
             redirect: Redirect::parse(&message),
-            apart: message.starts_with("CROSSSLOT"),
+            cross_slot: message.starts_with("CROSSSLOT"),
             ..ErrorClass::no_effect(Error::config(
                 "the server is in cluster mode; use a redis-cluster:// URL",
             ))
@@ -154,7 +154,7 @@ fn error_code<'a>(code: &'a str, message: &'a str) -> &'a str {
 }
 
 /// Returns the server's message without the echoed command arguments, which may contain secrets.
-pub(super) fn words(error: &ServerError) -> String {
+pub(super) fn server_message(error: &ServerError) -> String {
     let details = error.details().unwrap_or_default();
     let details = details
         .split(", with args beginning with")
@@ -165,7 +165,7 @@ pub(super) fn words(error: &ServerError) -> String {
 
 /// Converts a handshake failure. `server` is the address, and `is_plaintext` is `true` for TCP
 /// without TLS.
-pub(super) fn refused_connection(error: RedisError, server: &str, is_plaintext: bool) -> Error {
+pub(super) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bool) -> Error {
     if let Ok(error) = ServerError::try_from(error.clone()) {
         return match classify(&error, "").error {
             // The server's message describes `HELLO`, which would not help the user.
@@ -226,7 +226,7 @@ pub(super) fn unreachable(
 }
 
 /// Builds the error for a connection that was lost while a command may have been executing.
-pub(super) fn broken(server: &str, cause: RedisError) -> Error {
+pub(super) fn connection_lost(server: &str, cause: RedisError) -> Error {
     Error::Unavailable {
         message: format!("the connection to {server} was lost: {cause}"),
         source: Some(Arc::new(cause)),
@@ -300,7 +300,7 @@ mod tests {
     fn credentials_echoed_by_the_server_are_removed() {
         let quoting = "ERR unknown command 'HELLO', with args beginning with: 'AUTH' 'u' 'hunter2'";
         let value = redis::parse_redis_value(format!("-{quoting}\r\n").as_bytes()).unwrap();
-        let error = refused_connection(value.extract_error().unwrap_err(), "host:1", true);
+        let error = handshake_failed(value.extract_error().unwrap_err(), "host:1", true);
         assert!(matches!(error, Error::Protocol(_)), "{error:?}");
         assert!(!format!("{error} {error:?}").contains("hunter2"));
     }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::connection::Connection;
 use super::dial::{Endpoint, RawConnection};
 use super::peers::Peer;
-use super::pubsub::Kind;
+use super::pubsub::PubSubMode;
 use super::reply::{info_fields, text};
 use super::{error, script};
 use crate::error::{Error, Refusal, Result};
@@ -24,8 +24,6 @@ use crate::store::{Clock, SharedClientInfo};
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How often the master of a host list is polled with `ROLE`.
 const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout for that poll.
-const ROLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection that has completed the handshake.
 pub(super) struct Dialled {
@@ -59,7 +57,7 @@ pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
             Ok(dialled) if is_reconnect => return Ok(dialled),
             Ok(dialled) => {
                 failed.retain(|(other, _)| !Arc::ptr_eq(other, &dialled.endpoint));
-                let wait = dialled.endpoint.connect_timeout() / 3;
+                let wait = dialled.endpoint.connect_timeout / 3;
                 deadline = deadline.min(Clock::Boot.now().after(wait));
                 candidates.push(dialled);
             }
@@ -108,23 +106,29 @@ async fn dial_after(
 
 /// Completes once the server reports that it is a replica. A demotion does not always close client
 /// connections.
-pub(super) async fn demoted(connection: Option<Arc<Connection>>) {
-    let Some(connection) = connection else {
-        return std::future::pending().await;
-    };
+pub(super) async fn wait_for_demotion(connection: &Connection) {
     loop {
-        let next = Clock::Boot.now().after(ROLE_POLL_INTERVAL);
-        Clock::Boot.sleep_until(next).await;
-        let deadline = next.after(ROLE_TIMEOUT);
-        let role = connection
-            .send(&redis::cmd("ROLE"), deadline, ROLE_TIMEOUT)
+        Clock::Boot
+            .sleep_until(Clock::Boot.now().after(ROLE_POLL_INTERVAL))
             .await;
-        if let Ok(role) = role
-            && is_replica(&role)
-        {
+        let role = connection.send(redis::cmd("ROLE"), Timestamp::NEVER).await;
+        if role.is_ok_and(|role| is_replica(&role)) {
             return;
         }
     }
+}
+
+/// Checks that the server is still a master, and closes the connection if it is not. A writable
+/// replica executes scripts too, but a key that it lacks may exist on the master.
+pub(super) async fn verify(connection: &Connection, deadline: Timestamp) -> Result<()> {
+    if is_replica(&connection.send(redis::cmd("ROLE"), deadline).await?) {
+        connection.close();
+        return Err(Error::unavailable(format!(
+            "{} was demoted to a replica during the request",
+            connection.server
+        )));
+    }
+    Ok(())
 }
 
 /// Runs the handshake of a command connection as one pipeline.
@@ -138,9 +142,9 @@ async fn handshake(
     pipeline.cmd("CLIENT").arg("SETNAME").arg(&endpoint.name);
     // If `SCRIPT LOAD` is rejected, the first script call reports the error.
     script::load_all(&mut pipeline);
-    let record = endpoint.introduction.record();
+    let record = endpoint.client_info.record();
     if let Some(record) = &record {
-        pipeline.add_command(script::call(record, Kind::Global)?);
+        pipeline.add_command(script::call(record, PubSubMode::Global)?);
     }
     let replies = handle
         .send_packed_commands(&pipeline, 0, pipeline.len())
@@ -152,7 +156,7 @@ async fn handshake(
         })?;
     check_role(replies.first())?;
     if let (Some(_), Some(reply)) = (record, replies.last()) {
-        on_record_reply(&endpoint.introduction, reply.clone());
+        on_record_reply(&endpoint.client_info, reply.clone());
     }
     Ok(replies.get(1).and_then(parse_peer))
 }
@@ -167,7 +171,7 @@ fn on_record_reply(client_info: &SharedClientInfo, reply: Value) {
 }
 
 /// Returns `true` if a reply to `ROLE` comes from a replica.
-pub(super) fn is_replica(reply: &Value) -> bool {
+fn is_replica(reply: &Value) -> bool {
     matches!(
         check_role(Some(reply)),
         Err(Error::Refused(Refusal::ReadOnly(_)))
@@ -291,7 +295,7 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
 
 /// Returns `None` if the connection fails or times out.
 async fn send_probe(dialled: &mut Dialled, pipeline: &Pipeline) -> Option<Vec<Value>> {
-    let deadline = Clock::Boot.now().after(dialled.endpoint.connect_timeout());
+    let deadline = Clock::Boot.now().after(dialled.endpoint.connect_timeout);
     let handle = &mut dialled.connection.handle;
     let replies = handle.send_packed_commands(pipeline, 0, pipeline.len());
     Clock::Boot.timeout_at(deadline, replies).await?.ok()

@@ -43,6 +43,6 @@ impl Tls {
     }
 }
 
-pub(super) fn refusal(_cause: &(dyn StdError + 'static), _server: &str) -> Option<Error> {
+pub(super) fn classify(_cause: &(dyn StdError + 'static), _server: &str) -> Option<Error> {
     None
 }

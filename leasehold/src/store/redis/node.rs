@@ -1,277 +1,263 @@
-//! The supervisor of one server: keeps one connection for commands up, and says when it is not.
+//! The supervisor of one master, which keeps a command connection open.
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use super::backoff::Backoff;
+use super::backoff::ReconnectBackoff;
 use super::connection::Connection;
-use super::dial::{Endpoint, RawConnection};
-use super::master::{Dialled, demoted, dial};
+use super::dial::Endpoint;
+use super::master::{Dialled, dial, wait_for_demotion};
 use super::peers::Peers;
-use super::{Masters, courier, replicas};
+use super::session::Session;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
-use crate::store::{Clock, Event, EventHandler, observe};
+use crate::store::{Clock, Event, EventHandler};
+use crate::telemetry::ConnectionKind;
 
-/// A master and the connection to it. Dropping it ends both.
+/// The servers of which one is believed to be the master. Sentinels update it on a failover.
+pub(super) type Candidates = watch::Receiver<Vec<Arc<Endpoint>>>;
+
+/// A master and its command connection. Dropping it closes the connection.
 #[derive(Debug)]
 pub(super) struct Node {
     state: watch::Receiver<State>,
-    server: watch::Receiver<Arc<Endpoint>>,
+    endpoint: watch::Receiver<Arc<Endpoint>>,
     _supervisor: JoinSet<()>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 enum State {
-    /// It was not tried yet.
+    /// The first attempt to connect has not finished.
     New,
-    Up(Arc<Connection>),
-    /// Why there is no connection.
+    Up(Arc<Session>),
     Down(Error),
 }
 
-impl State {
-    fn line(&self) -> Result<Arc<Connection>> {
-        match self {
-            Self::New => Err(Error::unavailable("not connected to the server yet")),
-            Self::Up(line) => Ok(Arc::clone(line)),
-            Self::Down(error) => Err(error.clone()),
-        }
-    }
-}
-
 impl Node {
-    /// Dials once; from then on the connection is kept up by a task.
+    /// Connects once, and then starts the supervisor.
     pub(super) async fn connect(
-        mut masters: Masters,
+        mut candidates: Candidates,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        let known = masters.borrow_and_update().clone();
+        let known = candidates.borrow_and_update().clone();
         let dialled = dial(&known).await?;
-        observe::ConnectionKind::Commands.connected(&dialled.endpoint);
+        ConnectionKind::Commands.connected(&dialled.endpoint);
         let endpoint = Arc::clone(&dialled.endpoint);
-        let told = (events, Arc::default());
-        Ok(Self::start(endpoint, masters, told, Some(dialled)))
+        let supervisor = Supervisor::new(endpoint, candidates, events, Arc::default());
+        let active = supervisor.open_session(dialled);
+        Ok(supervisor.start(Some(active)))
     }
 
-    /// Connects as soon as a master can be reached, of which `first` is one, as far as is known.
-    /// `doubt` is told whenever it is lost, and while it is slow to answer.
+    /// Starts the supervisor without a connection. It notifies `on_trouble` when the connection is
+    /// lost or slow.
     pub(super) fn lazy(
         first: Arc<Endpoint>,
-        masters: Masters,
+        candidates: Candidates,
         events: Arc<dyn EventHandler>,
-        doubt: Arc<Notify>,
+        on_trouble: Arc<Notify>,
     ) -> Self {
-        Self::start(first, masters, (events, doubt), None)
+        Supervisor::new(first, candidates, events, on_trouble).start(None)
     }
 
-    fn start(
-        endpoint: Arc<Endpoint>,
-        masters: Masters,
-        (events, doubt): (Arc<dyn EventHandler>, Arc<Notify>),
-        dialled: Option<Dialled>,
-    ) -> Self {
-        let (place, server) = watch::channel(endpoint);
-        let supervisor = Supervisor {
-            masters,
-            place,
-            events,
-            doubt,
-            peers: Arc::default(),
-        };
-        let line = dialled.map(|dialled| supervisor.line(dialled));
-        let (state, driver) = match line {
-            Some((line, driver)) => (State::Up(line), Some(driver)),
-            None => (State::New, None),
-        };
-        let (sender, state) = watch::channel(state);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(supervisor.run(driver, sender));
-        Self {
-            state,
-            server,
-            _supervisor: tasks,
-        }
-    }
-
-    /// Returns once the server was reached, or was tried in vain.
-    pub(super) async fn tried(&self) {
+    /// Waits until the first attempt to connect has succeeded or failed.
+    pub(super) async fn first_attempt(&self) {
         let mut state = self.state.clone();
         let _ = state.wait_for(|state| !matches!(state, State::New)).await;
     }
 
-    /// The connection, if there is one.
-    pub(super) fn up(&self) -> Option<Arc<Connection>> {
+    /// Returns a receiver that is updated with each new connection, even to the same server.
+    pub(super) fn endpoint(&self) -> watch::Receiver<Arc<Endpoint>> {
+        self.endpoint.clone()
+    }
+
+    pub(super) fn try_session(&self) -> Option<Arc<Session>> {
         match &*self.state.borrow() {
-            State::Up(line) if line.is_usable() => Some(Arc::clone(line)),
+            State::Up(session) if session.connection.is_open() => Some(Arc::clone(session)),
             _ => None,
         }
     }
 
-    /// Where the commands go. It changes with each new connection, also to the same server.
-    pub(super) fn server(&self) -> watch::Receiver<Arc<Endpoint>> {
-        self.server.clone()
-    }
-
-    /// The connection, waited for until `until` unless waiting cannot help.
-    pub(super) async fn line(&self, deadline: Timestamp) -> Result<Arc<Connection>> {
-        if let Some(line) = self.up() {
-            return Ok(line);
+    /// Waits for an open session until `deadline`, unless connecting has failed permanently.
+    pub(super) async fn session(&self, deadline: Timestamp) -> Result<Arc<Session>> {
+        if let Some(session) = self.try_session() {
+            return Ok(session);
         }
         let mut state = self.state.clone();
         let decided = state.wait_for(|state| match state {
-            State::Up(line) => line.is_usable(),
+            State::Up(session) => session.connection.is_open(),
             State::Down(error) => !error.is_retryable(),
             State::New => false,
         });
-        match Clock::Boot.timeout_at(deadline, decided).await {
-            Some(Ok(state)) => state.line(),
-            Some(Err(_)) => Err(Error::Closed("the runtime that created it has shut down")),
-            None => {
-                let state = self.state.borrow();
-                Err(match state.line() {
-                    Ok(line) => {
-                        Error::unavailable(format!("the connection to {} was lost", line.server))
-                    }
-                    Err(error) => error,
-                })
-            }
+        let (state, timed_out) = match Clock::Boot.timeout_at(deadline, decided).await {
+            Some(Ok(state)) => (state, false),
+            Some(Err(_)) => return Err(Error::Closed("the runtime that created it has shut down")),
+            None => (self.state.borrow(), true),
+        };
+        match &*state {
+            State::Up(session) if timed_out => Err(Error::unavailable(format!(
+                "the connection to {} was lost",
+                session.connection.server
+            ))),
+            State::Up(session) => Ok(Arc::clone(session)),
+            State::Down(error) => Err(error.clone()),
+            State::New => Err(Error::unavailable("not connected to the server yet")),
         }
     }
 }
 
-/// What the task that keeps the connection up knows.
+/// A session and the tasks that serve it. Dropping the tasks closes the connection.
+struct ActiveSession {
+    session: Arc<Session>,
+    tasks: JoinSet<()>,
+}
+
 struct Supervisor {
-    masters: Masters,
-    /// Where the connection is, or was last.
-    place: watch::Sender<Arc<Endpoint>>,
+    candidates: Candidates,
+    state: watch::Sender<State>,
+    /// The server of the current or last connection.
+    endpoint: watch::Sender<Arc<Endpoint>>,
     events: Arc<dyn EventHandler>,
-    /// Hears when another server may be the master by now.
-    doubt: Arc<Notify>,
+    on_trouble: Arc<Notify>,
     peers: Arc<Peers>,
 }
 
-/// The numbers of all lines of this process, so that those to several servers differ.
-static LINES: AtomicU64 = AtomicU64::new(1);
-
 impl Supervisor {
-    /// Keeps a connection up, from the one that `driver` drives on.
-    async fn run(mut self, mut driver: Option<JoinSet<()>>, state: watch::Sender<State>) {
-        let mut backoff = Backoff::default();
+    fn new(
+        endpoint: Arc<Endpoint>,
+        candidates: Candidates,
+        events: Arc<dyn EventHandler>,
+        on_trouble: Arc<Notify>,
+    ) -> Self {
+        Self {
+            candidates,
+            state: watch::Sender::new(State::New),
+            endpoint: watch::Sender::new(endpoint),
+            events,
+            on_trouble,
+            peers: Arc::default(),
+        }
+    }
+
+    fn start(self, active: Option<ActiveSession>) -> Node {
+        if let Some(active) = &active {
+            self.state
+                .send_replace(State::Up(Arc::clone(&active.session)));
+        }
+        let (state, endpoint) = (self.state.subscribe(), self.endpoint.subscribe());
+        let mut task = JoinSet::new();
+        task.spawn(self.run(active));
+        Node {
+            state,
+            endpoint,
+            _supervisor: task,
+        }
+    }
+
+    async fn run(mut self, mut active: Option<ActiveSession>) {
+        let mut backoff = ReconnectBackoff::default();
         loop {
-            let again = driver.is_some();
-            let server = Arc::clone(&self.place.borrow());
-            if let Some(mut driver) = driver.take() {
+            let is_reconnect = active.is_some();
+            let server = Arc::clone(&self.endpoint.borrow());
+            if let Some(mut active) = active.take() {
                 backoff.connected();
-                let line = state.borrow().line().ok();
-                let why = self.lost(&mut driver, line).await;
-                observe::ConnectionKind::Commands.disconnected(&server, why);
-                let words = format!("the connection to {server} was lost: {why}");
-                state.send_replace(State::Down(Error::unavailable(words)));
-                self.doubt.notify_one();
+                let reason = self.wait_for_loss(&mut active).await;
+                ConnectionKind::Commands.disconnected(&server, reason);
+                let error = format!("the connection to {server} was lost: {reason}");
+                self.state
+                    .send_replace(State::Down(Error::unavailable(error)));
+                self.on_trouble.notify_one();
             }
-            let mut told = false;
-            let dialled = loop {
-                if again || told {
-                    tokio::select! {
-                        () = backoff.pause() => {}
-                        // What one has refused does not count against the next.
-                        Ok(()) = self.masters.changed() => backoff = Backoff::default(),
-                    }
-                }
-                let masters = self.masters.borrow_and_update().clone();
-                let dialled = tokio::select! {
-                    dialled = dial(&masters) => dialled,
-                    // One that is no master any more may be silent for long.
-                    Ok(()) = self.masters.changed() => continue,
-                };
-                match dialled {
-                    Ok(dialled) => break dialled,
-                    Err(error) => {
-                        if !std::mem::replace(&mut told, true) {
-                            observe::ConnectionKind::Commands.unreachable(&server, &error);
-                        }
-                        state.send_replace(State::Down(error));
-                    }
-                }
-            };
+            let dialled = self.redial(&server, &mut backoff, is_reconnect).await;
             let server = Arc::clone(&dialled.endpoint);
-            self.place.send_replace(Arc::clone(&server));
-            let (line, drives) = self.line(dialled);
-            driver = Some(drives);
-            match again {
-                true => observe::ConnectionKind::Commands.reconnected(&server),
-                false => observe::ConnectionKind::Commands.connected(&server),
-            }
-            if !again {
-                // A new server of a cluster: it may be there because another one has failed.
+            self.endpoint.send_replace(Arc::clone(&server));
+            let session = &active.insert(self.open_session(dialled)).session;
+            let up = State::Up(Arc::clone(session));
+            if is_reconnect {
+                ConnectionKind::Commands.reconnected(&server);
+                self.state.send_replace(up);
                 self.events.on_event(Event::Reconnected);
-            }
-            state.send_replace(State::Up(line));
-            if again {
+            } else {
+                ConnectionKind::Commands.connected(&server);
+                // A new cluster node may have replaced a master that failed. Report that first, so
+                // that holds which are acquired on this connection do not become uncertain.
                 self.events.on_event(Event::Reconnected);
+                self.state.send_replace(up);
             }
         }
     }
 
-    /// Returns when the connection has ended, or is to end since another server is the master.
-    async fn lost(
+    /// Tries to connect to a master until it succeeds.
+    async fn redial(
         &mut self,
-        driver: &mut JoinSet<()>,
-        line: Option<Arc<Connection>>,
-    ) -> &'static str {
-        // Nobody tells when those of a list change their places.
-        let is_list = self.masters.borrow().len() > 1;
-        let demoted = demoted(line.filter(|_| is_list));
-        tokio::pin!(demoted);
+        last_server: &Endpoint,
+        backoff: &mut ReconnectBackoff,
+        is_reconnect: bool,
+    ) -> Dialled {
+        let mut has_failed = false;
         loop {
-            tokio::select! {
-                _ = driver.join_next() => return "the socket was closed",
-                () = &mut demoted => {
-                    driver.shutdown().await;
-                    return "the server was demoted to a replica";
+            if is_reconnect || has_failed {
+                tokio::select! {
+                    () = backoff.sleep() => {}
+                    // The failures of the old master do not count against the new one.
+                    Ok(()) = self.candidates.changed() => *backoff = ReconnectBackoff::default(),
                 }
-                Ok(()) = self.masters.changed() => {
-                    let masters = self.masters.borrow_and_update().clone();
-                    if !masters.iter().any(|master| master.is_at(&self.place.borrow())) {
-                        driver.shutdown().await;
-                        return "another server became the master";
+            }
+            let candidates = self.candidates.borrow_and_update().clone();
+            let error = tokio::select! {
+                dialled = dial(&candidates) => match dialled {
+                    Ok(dialled) => return dialled,
+                    Err(error) => error,
+                },
+                // A master that was replaced may not reply until the connect timeout.
+                Ok(()) = self.candidates.changed() => continue,
+            };
+            if !std::mem::replace(&mut has_failed, true) {
+                ConnectionKind::Commands.unreachable(last_server, &error);
+            }
+            self.state.send_replace(State::Down(error));
+        }
+    }
+
+    /// Waits until the connection ends, or closes it once another server is the master. Returns the
+    /// reason.
+    async fn wait_for_loss(&mut self, active: &mut ActiveSession) -> &'static str {
+        // A host list has no sentinels to announce a failover, so it polls the server's role.
+        let is_host_list = self.candidates.borrow().len() > 1;
+        let mut demoted = pin!(wait_for_demotion(&active.session.connection));
+        let reason = loop {
+            tokio::select! {
+                _ = active.tasks.join_next() => return "the socket was closed",
+                () = &mut demoted, if is_host_list => break "the server was demoted to a replica",
+                Ok(()) = self.candidates.changed() => {
+                    let candidates = self.candidates.borrow_and_update();
+                    if !candidates.iter().any(|other| other.is_at(&self.endpoint.borrow())) {
+                        break "another server became the master";
                     }
                 }
             }
-        }
+        };
+        active.tasks.shutdown().await;
+        reason
     }
 
-    fn line(&self, dialled: Dialled) -> (Arc<Connection>, JoinSet<()>) {
-        let RawConnection {
-            handle,
-            mut driver,
-            abort,
-        } = dialled.connection;
-        let number = LINES.fetch_add(1, Ordering::Relaxed);
-        if let Some(peer) = dialled.peer {
-            self.peers.remember(number, peer);
-        }
-        let server = dialled.endpoint.to_string();
-        let (sender, parcels) = mpsc::unbounded_channel();
-        let doubt = Arc::clone(&self.doubt);
-        let (replication, pending) = mpsc::unbounded_channel();
-        let peers = Arc::clone(&self.peers);
-        let line = Connection::new(
-            number,
-            &server,
-            handle,
-            abort,
-            doubt,
-            peers,
-            (sender, replication),
+    fn open_session(&self, dialled: Dialled) -> ActiveSession {
+        let (endpoint, raw) = (dialled.endpoint, dialled.connection);
+        let connection = Connection::new(
+            &endpoint.to_string(),
+            endpoint.response_timeout,
+            raw.queue,
+            raw.abort,
+            Arc::clone(&self.on_trouble),
         );
-        let line = Arc::new(line);
-        driver.spawn(replicas::run(Arc::clone(&line), pending));
-        driver.spawn(courier::run(Arc::clone(&line), parcels));
-        (line, driver)
+        if let Some(peer) = dialled.peer {
+            self.peers.insert(connection.id, peer);
+        }
+        let mut tasks = raw.driver;
+        let session = Session::new(connection, Arc::clone(&self.peers), &mut tasks);
+        let session = Arc::new(session);
+        ActiveSession { session, tasks }
     }
 }

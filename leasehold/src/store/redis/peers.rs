@@ -4,7 +4,6 @@
 //! could execute them long after their retry succeeded, and acquire a lock that nobody releases.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use redis::Value;
 
@@ -13,7 +12,7 @@ use crate::error::Result;
 use crate::model::Timestamp;
 use crate::sync::Mutex;
 
-/// The number of connections to track. The oldest is evicted first.
+/// The id of connections to track. The oldest is evicted first.
 const MAX_PEERS: usize = 256;
 
 /// A connection's identity at the server, from `CLIENT INFO`.
@@ -23,14 +22,14 @@ pub(super) struct Peer {
     pub(super) address: String,
 }
 
-/// The client id and address of each connection to one node, by connection number.
+/// The client id and address of each connection to one node, by connection ID.
 #[derive(Debug, Default)]
 pub(super) struct Peers(Mutex<BTreeMap<u64, Peer>>);
 
 impl Peers {
-    pub(super) fn remember(&self, number: u64, peer: Peer) {
+    pub(super) fn insert(&self, id: u64, peer: Peer) {
         let mut peers = self.0.lock();
-        peers.insert(number, peer);
+        peers.insert(id, peer);
         if peers.len() > MAX_PEERS {
             peers.pop_first();
         }
@@ -46,26 +45,25 @@ impl Peers {
         oldest: u64,
         connection: &Connection,
         deadline: Timestamp,
-        timeout: Duration,
     ) -> Result<()> {
-        let (mut kills, mut numbers) = (redis::pipe(), vec![]);
-        for (number, peer) in self
+        let (mut kills, mut ids) = (redis::pipe(), vec![]);
+        for (id, peer) in self
             .0
             .lock()
-            .range(oldest.min(connection.number)..connection.number)
+            .range(oldest.min(connection.id)..connection.id)
         {
             // A restarted server reuses client ids, so match the address too.
             let kill = kills.cmd("CLIENT").arg("KILL");
             kill.arg("ID").arg(&peer.id).arg("ADDR").arg(&peer.address);
-            numbers.push(*number);
+            ids.push(*id);
         }
-        if numbers.is_empty() {
+        if ids.is_empty() {
             return Ok(());
         }
-        let replies = connection.send_pipeline(&kills, deadline, timeout).await?;
-        for (number, reply) in numbers.iter().zip(replies) {
+        let replies = connection.send_pipeline(kills, deadline).await?;
+        for (id, reply) in ids.iter().zip(replies) {
             if matches!(reply, Value::Int(_)) {
-                self.0.lock().remove(number);
+                self.0.lock().remove(id);
             }
         }
         Ok(())

@@ -6,11 +6,12 @@
 //! `WAIT` blocks its connection, so all pending requests share one. A task of the connection sends
 //! it: no caller depends on another caller's future being polled.
 
+use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
 use redis::{Cmd, Value};
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use super::{error, script};
@@ -21,68 +22,83 @@ use crate::store::Clock;
 const SCRIPT: &str = include_str!("replicas.lua");
 static HASH: LazyLock<String> = LazyLock::new(|| redis::Script::new(SCRIPT).get_hash().to_owned());
 
-/// Builds the no-op write for a request with these keys.
-pub(super) fn noop_write(keys: &[&str]) -> Cmd {
-    let mut write = redis::cmd("EVALSHA");
-    write.arg(HASH.as_str()).arg(keys.len()).arg(keys);
-    write
+/// The queue of the task that sends `WAIT` on one connection.
+#[derive(Debug)]
+pub(super) struct Replication {
+    connection: Arc<Connection>,
+    waiters: mpsc::UnboundedSender<Waiter>,
 }
 
-/// What a caller waits for. `replicas` and `response_timeout` are the same for the whole client.
+/// A caller that waits for replicas.
 #[derive(Debug)]
-pub(super) struct Request {
-    pub(super) write: Cmd,
+struct Waiter {
+    write: Cmd,
     /// The node is importing the slot, so the write must follow `ASKING`.
-    pub(super) asking: bool,
-    pub(super) replicas: u32,
-    pub(super) response_timeout: Duration,
-    pub(super) deadline: Timestamp,
-}
-
-/// A request that the connection's task has taken over.
-#[derive(Debug)]
-pub(super) struct Pending {
-    request: Request,
-    written: bool,
+    is_asking: bool,
+    is_written: bool,
+    /// The same for all callers of a client.
+    replicas: u32,
+    deadline: Timestamp,
     /// The result of the latest `WAIT` after the write. Closed when the caller gives up.
     acknowledged: watch::Sender<Result<Option<u64>>>,
 }
 
-impl Request {
-    /// Returns once enough replicas have everything that the master did before this call.
-    pub(super) async fn confirm(self, line: &Connection) -> Result<()> {
-        let (wanted, deadline) = (u64::from(self.replicas), self.deadline);
+impl Replication {
+    pub(super) fn start(connection: &Arc<Connection>, tasks: &mut JoinSet<()>) -> Self {
+        let (waiters, receiver) = mpsc::unbounded_channel();
+        tasks.spawn(run(Arc::clone(connection), receiver));
+        let connection = Arc::clone(connection);
+        Self {
+            connection,
+            waiters,
+        }
+    }
+
+    /// Waits until `replicas` replicas have everything that the master did before this call.
+    pub(super) async fn wait(
+        &self,
+        keys: &[Cow<'_, str>],
+        is_asking: bool,
+        replicas: u32,
+        deadline: Timestamp,
+    ) -> Result<()> {
+        let mut write = redis::cmd("EVALSHA");
+        write.arg(HASH.as_str()).arg(keys.len()).arg(keys);
         let (acknowledged, mut progress) = watch::channel(Ok(None));
         // If the connection has ended, this drops the sender, which ends the loop below.
-        let _ = line.replication.send(Pending {
-            request: self,
-            written: false,
+        let _ = self.waiters.send(Waiter {
+            write,
+            is_asking,
+            is_written: false,
+            replicas,
+            deadline,
             acknowledged,
         });
         let finished = async { while progress.changed().await.is_ok() {} };
-        let _ = Clock::Boot.timeout_at(deadline, finished).await;
+        Clock::Boot.timeout_at(deadline, finished).await;
         let count = match progress.borrow().clone()? {
-            Some(count) if count >= wanted => return Ok(()),
-            Some(count) => format!("only {count} of {wanted}"),
-            None => format!("fewer than {wanted}"),
+            Some(count) if count >= u64::from(replicas) => return Ok(()),
+            Some(count) => format!("only {count} of {replicas}"),
+            None => format!("fewer than {replicas}"),
         };
-        let end = match line.is_usable() {
-            true => "in time; check that they are online, or raise `response_timeout` if they lag",
-            false => "before the connection was lost",
+        let when = if self.connection.is_open() {
+            "in time; check that they are online, or raise `response_timeout` if they lag"
+        } else {
+            "before the connection was lost"
         };
-        let server = &line.server;
+        let server = &self.connection.server;
         Err(Error::unavailable(format!(
-            "{count} replicas of {server} acknowledged the write {end}"
+            "{count} replicas of {server} acknowledged the write {when}"
         )))
     }
 }
 
-impl Pending {
-    fn is_active(&self) -> bool {
-        let wanted = Some(u64::from(self.request.replicas));
-        matches!(*self.acknowledged.borrow(), Ok(count) if count < wanted)
+impl Waiter {
+    fn is_waiting(&self) -> bool {
+        let required = Some(u64::from(self.replicas));
+        matches!(*self.acknowledged.borrow(), Ok(count) if count < required)
             && !self.acknowledged.is_closed()
-            && Clock::Boot.is_before(self.request.deadline)
+            && Clock::Boot.is_before(self.deadline)
     }
 
     fn report(&self, result: Result<u64>) {
@@ -90,85 +106,86 @@ impl Pending {
     }
 }
 
-/// Serves the requests of one connection for as long as it lasts.
-pub(super) async fn run(line: Arc<Connection>, mut requests: mpsc::UnboundedReceiver<Pending>) {
-    let (mut pending, mut loaded) = (vec![], false);
-    while let Some(first) = requests.recv().await {
-        pending.push(first);
-        while !pending.is_empty() {
+async fn run(connection: Arc<Connection>, mut receiver: mpsc::UnboundedReceiver<Waiter>) {
+    let (mut waiters, mut is_loaded) = (vec![], false);
+    while let Some(first) = receiver.recv().await {
+        waiters.push(first);
+        while !waiters.is_empty() {
             // Lets the callers whose replies arrived together share the next `WAIT`.
             tokio::task::yield_now().await;
-            pending.extend(std::iter::from_fn(|| requests.try_recv().ok()));
-            if let Err(error) = write_and_wait(&line, &mut pending, &mut loaded).await {
-                pending
-                    .iter()
-                    .for_each(|one| one.report(Err(error.clone())));
+            waiters.extend(std::iter::from_fn(|| receiver.try_recv().ok()));
+            if let Err(error) = write_and_wait(&connection, &mut waiters, &mut is_loaded).await {
+                for waiter in &waiters {
+                    waiter.report(Err(error.clone()));
+                }
             }
-            pending.retain(Pending::is_active);
+            waiters.retain(Waiter::is_waiting);
         }
     }
 }
 
 /// Sends the outstanding writes and one `WAIT` in a pipeline, and reports the results.
 async fn write_and_wait(
-    line: &Connection,
-    pending: &mut [Pending],
-    loaded: &mut bool,
+    connection: &Connection,
+    waiters: &mut [Waiter],
+    is_loaded: &mut bool,
 ) -> Result<()> {
-    let requests = pending.iter().map(|one| &one.request);
-    let Some(latest) = requests.max_by_key(|request| request.deadline) else {
+    let Some(latest) = waiters.iter().max_by_key(|waiter| waiter.deadline) else {
         return Ok(());
     };
     let mut pipeline = redis::pipe();
-    let was_loaded = std::mem::replace(loaded, true);
+    let was_loaded = std::mem::replace(is_loaded, true);
     if !was_loaded {
         pipeline.cmd("SCRIPT").arg("LOAD").arg(SCRIPT);
     }
     let mut positions = vec![];
-    for Pending { request, .. } in pending.iter().filter(|one| !one.written) {
-        if request.asking {
+    for waiter in waiters.iter().filter(|waiter| !waiter.is_written) {
+        if waiter.is_asking {
             pipeline.cmd("ASKING");
         }
         positions.push(pipeline.len());
-        pipeline.add_command(request.write.clone());
+        pipeline.add_command(waiter.write.clone());
     }
     // Other commands advance the offset that the next `WAIT` requires, so a single one must cover
     // the replicas' lag. The remaining quarter is for the requests that are queued behind it.
-    let limit = latest.response_timeout;
-    let timeout = latest.deadline.since(Clock::Boot.now()).min(limit / 4 * 3);
-    // A timeout of 0 would block for ever.
-    pipeline.add_command(wait(latest.replicas, timeout.as_millis() + 1));
-    let mut replies = line
-        .send_pipeline(&pipeline, Timestamp::NEVER, limit)
-        .await?;
-    let count = read(replies.pop().unwrap_or_default())?;
-    for (one, position) in pending.iter_mut().filter(|one| !one.written).zip(positions) {
+    let max_timeout = connection.response_timeout() / 4 * 3;
+    let timeout = latest.deadline.since(Clock::Boot.now()).min(max_timeout);
+    // A timeout of 0 would block forever.
+    pipeline.add_command(wait_command(latest.replicas, timeout.as_millis() + 1));
+    let mut replies = connection.send_pipeline(pipeline, Timestamp::NEVER).await?;
+    let count = parse_count(replies.pop().unwrap_or_default())?;
+    let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);
+    for (waiter, position) in unwritten.zip(positions) {
         match replies.get(position).unwrap_or(&Value::Nil) {
-            Value::Int(1) => one.written = true,
-            reply if was_loaded && script::is_missing(reply) => *loaded = false,
-            reply => one.report(Err(write_failed(line, reply))),
+            Value::Int(1) => waiter.is_written = true,
+            reply if was_loaded && script::is_missing(reply) => *is_loaded = false,
+            reply => waiter.report(Err(write_failed(connection, reply))),
         }
     }
-    for one in pending.iter().filter(|one| one.written) {
-        one.report(Ok(count));
+    for waiter in waiters.iter().filter(|waiter| waiter.is_written) {
+        waiter.report(Ok(count));
     }
     Ok(())
 }
 
-fn write_failed(line: &Connection, reply: &Value) -> Error {
+fn write_failed(connection: &Connection, reply: &Value) -> Error {
     let reason = match reply {
-        Value::ServerError(refused) => error::words(refused),
+        Value::ServerError(error) => error::server_message(error),
         _ => "the ACL user needs HSET and HDEL".to_owned(),
     };
     Error::unavailable(format!(
         "{} rejected the write that precedes WAIT: {reason}",
-        line.server
+        connection.server
     ))
 }
 
-/// Finds out whether a server can be asked for its replicas.
-pub(super) async fn probe(line: &Connection, deadline: Timestamp, limit: Duration) -> Result<()> {
-    match read(line.send(&wait(0, 0), deadline, limit).await?) {
+/// Checks that the server supports `WAIT`.
+pub(super) async fn probe(connection: &Connection) -> Result<()> {
+    match parse_count(
+        connection
+            .send(wait_command(0, 0), Timestamp::NEVER)
+            .await?,
+    ) {
         Ok(_) => Ok(()),
         Err(Error::Refused(Refusal::ScriptsDisabled(_))) => Err(Error::config(
             "`replicas` requires the WAIT command, which is disabled or unsupported on the server",
@@ -177,16 +194,16 @@ pub(super) async fn probe(line: &Connection, deadline: Timestamp, limit: Duratio
     }
 }
 
-fn wait(replicas: u32, millis: u128) -> Cmd {
+fn wait_command(replicas: u32, timeout_ms: u128) -> Cmd {
     let mut wait = redis::cmd("WAIT");
-    wait.arg(replicas).arg(millis.to_string());
+    wait.arg(replicas).arg(timeout_ms.to_string());
     wait
 }
 
-fn read(reply: Value) -> Result<u64> {
+fn parse_count(reply: Value) -> Result<u64> {
     match reply {
-        Value::Int(have) => Ok(have.unsigned_abs()),
-        Value::ServerError(refused) => Err(error::classify(&refused, "").error),
+        Value::Int(count) => Ok(count.unsigned_abs()),
+        Value::ServerError(error) => Err(error::classify(&error, "").error),
         other => Err(Error::protocol(format!("WAIT returned {other:?}"))),
     }
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use redis::{Cmd, Pipeline, ServerError, ServerErrorKind, Value};
 
 use super::error::{self, ErrorClass};
-use super::pubsub::Kind;
+use super::pubsub::PubSubMode;
 use crate::error::{Error, Refusal, Result};
 use crate::op::{Args, Operation, Raw, SCRIPTS, Script, check};
 use crate::planted::{Fault, planted};
@@ -77,11 +77,16 @@ pub(super) fn load_all(pipeline: &mut Pipeline) {
 }
 
 /// Builds the `EVALSHA` for an operation, whose script publishes as `kind` requires.
-pub(super) fn call<O: Operation>(op: &O, kind: Kind) -> Result<Cmd> {
+pub(super) fn call<O: Operation>(op: &O, kind: PubSubMode) -> Result<Cmd> {
     pack(O::SCRIPT, &op.keys(), &|args| op.args(args), kind)
 }
 
-fn pack(script: Script, keys: &[&str], add: &dyn Fn(&mut Args<'_>), kind: Kind) -> Result<Cmd> {
+fn pack(
+    script: Script,
+    keys: &[&str],
+    add: &dyn Fn(&mut Args<'_>),
+    kind: PubSubMode,
+) -> Result<Cmd> {
     let hash = HASHES
         .get(script.name)
         .ok_or_else(|| Error::protocol(format!("script {} is not registered", script.name)))?;
@@ -97,8 +102,8 @@ fn pack(script: Script, keys: &[&str], add: &dyn Fn(&mut Args<'_>), kind: Kind) 
     Ok(call)
 }
 
-/// Returns the keys of a call, for error messages.
-fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
+/// Returns the keys of a call.
+pub(super) fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
     // EVALSHA hash numkeys key...
     let mut words = call.args_iter().skip(2).map(|arg| match arg {
         redis::Arg::Simple(word) => String::from_utf8_lossy(word),
@@ -113,7 +118,7 @@ fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
 pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> ErrorClass {
     let keys = keys(call);
     let mut class = error::classify(error, keys.first().map_or("", |key| key));
-    if let Some(damaged) = check::parse_error(&error::words(error), &keys) {
+    if let Some(damaged) = check::parse_error(&error::server_message(error), &keys) {
         class.error = damaged;
     }
     if let Error::Refused(Refusal::Permission(words)) = &mut class.error {
@@ -171,15 +176,15 @@ pub(super) fn load_failed(reply: &Value) -> ErrorClass {
         return ErrorClass {
             error: Error::unavailable("the server replied NOSCRIPT right after SCRIPT LOAD"),
             no_effect: true,
-            redial: false,
+            reconnect: false,
             redirect: None,
-            apart: false,
+            cross_slot: false,
         };
     };
     let mut class = error::classify(error, "");
     class.no_effect = true;
     if matches!(class.error, Error::Protocol(_)) {
-        class.error = Error::Refused(Refusal::ScriptsDisabled(error::words(error)));
+        class.error = Error::Refused(Refusal::ScriptsDisabled(error::server_message(error)));
     }
     class
 }
@@ -217,7 +222,7 @@ mod tests {
     #[test]
     fn a_call_names_hash_keys_and_arguments() {
         let name = Name::new("a b").unwrap();
-        let packed = call(&Inspect { name }, Kind::Global)
+        let packed = call(&Inspect { name }, PubSubMode::Global)
             .unwrap()
             .get_packed_command();
         let packed = String::from_utf8(packed).unwrap();
@@ -229,7 +234,7 @@ mod tests {
     #[test]
     fn a_refusal_names_the_keys_or_the_commands_that_may_be_missing() {
         let name = Name::new("n").unwrap();
-        let call = call(&Inspect { name }, Kind::Global).unwrap();
+        let call = call(&Inspect { name }, PubSubMode::Global).unwrap();
         for (reply, expected) in [
             ("NOPERM No permissions to access a key", "a key: n"),
             (

@@ -13,14 +13,16 @@ use redis::{PushKind, RedisError, Value};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::backoff::Backoff;
-use super::dial::{Address, Endpoint};
+use super::address::Address;
+use super::backoff::ReconnectBackoff;
+use super::dial::Endpoint;
 use super::error;
 use super::reply::{pairs, text};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::store::{Clock, observe};
+use crate::store::Clock;
 use crate::sync::Mutex;
+use crate::telemetry;
 
 /// How often each sentinel is polled, in case a notification is missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,12 +45,12 @@ pub(super) struct Group {
 
 /// Monitors the sentinels until it is dropped.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct SentinelMonitor {
     pub(super) masters: watch::Receiver<Vec<Arc<Endpoint>>>,
     _tasks: JoinSet<()>,
 }
 
-impl Watch {
+impl SentinelMonitor {
     /// Starts monitoring, and waits until a sentinel has reported the master and the others have
     /// had time to reply. If all fail, returns the last error.
     pub(super) async fn start(group: Group, timeout: Duration) -> Result<Self> {
@@ -107,7 +109,7 @@ struct SentinelState {
 impl SentinelState {
     /// Monitors one sentinel, reconnecting after every failure.
     async fn monitor(self: Arc<Self>, mut logins: Vec<Endpoint>, startup: StartupSender) {
-        let (mut startup, mut backoff) = (Some(startup), Backoff::default());
+        let (mut startup, mut backoff) = (Some(startup), ReconnectBackoff::default());
         while let Some(sentinel) = logins.first().cloned() {
             let Err(error) = self
                 .run_connection(&sentinel, &mut startup, &mut backoff)
@@ -116,12 +118,12 @@ impl SentinelState {
                 logins.remove(0);
                 continue;
             }
-            observe::sentinel_lost(&sentinel, &error);
+            telemetry::sentinel_lost(&sentinel, &error);
             if let Some(startup) = startup.take() {
                 let _ = startup.send(Err(error));
             }
             self.discard_report(&sentinel);
-            backoff.pause().await;
+            backoff.sleep().await;
         }
     }
 
@@ -130,7 +132,7 @@ impl SentinelState {
         &self,
         sentinel: &Endpoint,
         startup: &mut Option<StartupSender>,
-        backoff: &mut Backoff,
+        backoff: &mut ReconnectBackoff,
     ) -> Result<Infallible> {
         let (sender, mut pushes) = mpsc::unbounded_channel();
         let (mut connection, ()) = sentinel.dial(Some(sender), async |_, _| Ok(())).await?;
@@ -208,7 +210,7 @@ impl SentinelState {
         let Value::ServerError(rejection) = reply else {
             return Ok(reply);
         };
-        if error::words(rejection).contains("No such master") {
+        if error::server_message(rejection).contains("No such master") {
             return Err(Error::config(format!(
                 "the sentinels do not monitor a master named {:?}; check the name in the URL",
                 self.service

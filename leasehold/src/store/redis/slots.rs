@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crc::{CRC_16_XMODEM, Crc};
 use redis::Value;
 
-use super::dial::Address;
+use super::address::Address;
 use super::reply::text;
 
 /// The number of hash slots in a cluster.

@@ -188,13 +188,13 @@ impl Tls {
     ) -> Result<TlsStream<TcpStream>> {
         let result = self.connector.connect(self.name.clone(), stream).await;
         result.map_err(|cause| {
-            refusal(&cause, server).unwrap_or_else(|| error::unreachable(server, cause))
+            classify(&cause, server).unwrap_or_else(|| error::unreachable(server, cause))
         })
     }
 }
 
 /// Converts `cause` into [`Refusal::Tls`] if it stems from a TLS error.
-pub(super) fn refusal(cause: &(dyn StdError + 'static), server: &str) -> Option<Error> {
+pub(super) fn classify(cause: &(dyn StdError + 'static), server: &str) -> Option<Error> {
     let reason = match find_tls_error(cause)? {
         TlsError::InvalidCertificate(error) => describe_certificate_error(error),
         TlsError::AlertReceived(alert) => describe_alert(*alert),

@@ -1,20 +1,19 @@
-//! What a client is connected to: one master at a time, or the masters of a cluster.
+//! Routes requests and subscriptions to a single master, or to the masters of a cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
-use super::Settings;
 use super::cluster::Cluster;
-use super::connection::Connection;
-use super::error::Redirect;
 use super::node::Node;
-use super::pubsub::{Kind, PubSub};
-use super::sentinel::Watch;
-use super::slots;
+use super::pubsub::{PubSub, PubSubMode};
+use super::sentinel::SentinelMonitor;
+use super::session::Session;
+use super::settings::Settings;
+use super::slots::slot_of;
 use super::url::Servers;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::store::EventHandler;
 use crate::store::url::StoreUrl;
@@ -22,14 +21,13 @@ use crate::store::url::StoreUrl;
 /// Dropping it closes all connections.
 #[derive(Debug)]
 pub(super) enum Topology {
-    Master {
+    /// One master at a time, which may be named by sentinels or found in a host list.
+    Single {
         node: Node,
         pubsub: PubSub,
-        /// Whether it is a cluster that looks like one server, and wants keys of each slot by
-        /// themselves.
-        apart: AtomicBool,
-        /// Who says which server is the master, if anybody does.
-        _sentinels: Option<Watch>,
+        /// The server has replied `CROSSSLOT`, so it is a cluster behind one endpoint.
+        enforces_slots: AtomicBool,
+        _sentinels: Option<SentinelMonitor>,
     },
     Cluster(Cluster),
 }
@@ -40,22 +38,25 @@ impl Topology {
         settings: &Settings,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        let limit = settings.response_timeout;
+        let timeout = settings.response_timeout;
         let (masters, sentinels) = match Servers::new(url, settings)? {
             Servers::Listed(servers) => {
                 let servers = servers.into_iter().map(Arc::new).collect();
                 (watch::channel(servers).1, None)
             }
-            Servers::Watched(group) => {
-                let watch = Watch::start(*group, limit).await?;
-                (watch.masters.clone(), Some(watch))
+            Servers::Sentinel(group) => {
+                let monitor = SentinelMonitor::start(*group, timeout).await?;
+                (monitor.masters.clone(), Some(monitor))
             }
             Servers::Cluster(seeds) => {
-                let kind = settings.sharded.map(|on| match on {
-                    true => Kind::Sharded,
-                    false => Kind::Global,
+                let mode = settings.sharded_pubsub.map(|sharded| {
+                    if sharded {
+                        PubSubMode::Sharded
+                    } else {
+                        PubSubMode::Global
+                    }
                 });
-                let cluster = Cluster::connect(seeds, kind, limit, events).await?;
+                let cluster = Cluster::connect(seeds, mode, timeout, events).await?;
                 return Ok(Self::Cluster(cluster));
             }
         };
@@ -64,119 +65,93 @@ impl Topology {
             Some(first) => Node::lazy(first, masters, Arc::clone(&events), Arc::default()),
             None => Node::connect(masters, Arc::clone(&events)).await?,
         };
-        // A single master has all channels, so nobody has to hear of any that moved.
-        let channels = (Kind::Global, Arc::new(Notify::new()));
-        let pubsub = PubSub::start(node.server(), limit, events, channels);
-        Ok(Self::Master {
+        let channels = (PubSubMode::Global, Arc::default());
+        Ok(Self::Single {
+            pubsub: PubSub::start(node.endpoint(), timeout, events, channels),
             node,
-            pubsub,
-            apart: AtomicBool::new(false),
+            enforces_slots: AtomicBool::new(false),
             _sentinels: sentinels,
         })
     }
 
-    /// The slot of a call's keys; all are alike where there are none.
-    pub(super) fn slot_of(&self, keys: &[&str]) -> u16 {
+    /// Returns the slot by which a request is routed. Only a cluster needs its `first_key`.
+    pub(super) fn route<K: AsRef<str>>(&self, first_key: impl FnOnce() -> Option<K>) -> u16 {
         match self {
-            Self::Master { .. } => 0,
-            Self::Cluster(_) => keys.first().map_or(0, |key| slots::slot_of(key)),
+            Self::Single { .. } => 0,
+            Self::Cluster(_) => first_key().map_or(0, |key| slot_of(key.as_ref())),
         }
     }
 
-    /// The slot of a lock.
-    pub(super) fn slot_of_name(&self, name: &Name) -> u16 {
+    /// Returns the session with the slot's master, if it is open.
+    pub(super) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
         match self {
-            Self::Master { .. } => 0,
-            Self::Cluster(_) => slots::slot_of(name.as_str()),
+            Self::Single { node, .. } => node.try_session(),
+            Self::Cluster(cluster) => cluster.try_session(slot),
         }
     }
 
-    /// The connection to the only master, if it is there.
-    pub(super) fn master(&self) -> Option<Arc<Connection>> {
+    /// Waits for a session with the slot's master.
+    pub(super) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
         match self {
-            Self::Master { node, .. } => node.up(),
-            Self::Cluster(_) => None,
+            Self::Single { node, .. } => node.session(deadline).await,
+            Self::Cluster(cluster) => cluster.session(slot, deadline).await,
         }
     }
 
-    /// The connection for calls on keys of that slot.
-    pub(super) async fn line(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Connection>> {
+    /// Waits for a session with every master.
+    pub(super) async fn sessions(&self, deadline: Timestamp) -> Result<Vec<Arc<Session>>> {
         match self {
-            Self::Master { node, .. } => node.line(deadline).await,
-            Self::Cluster(cluster) => cluster.line(slot, deadline).await,
+            Self::Single { node, .. } => Ok(vec![node.session(deadline).await?]),
+            Self::Cluster(cluster) => cluster.sessions(deadline).await,
         }
     }
 
-    /// The connections to all who have keys.
-    pub(super) async fn lines(&self, deadline: Timestamp) -> Result<Vec<Arc<Connection>>> {
+    pub(super) fn open_sessions(&self) -> Vec<Arc<Session>> {
         match self {
-            Self::Master { node, .. } => Ok(vec![node.line(deadline).await?]),
-            Self::Cluster(cluster) => cluster.lines(deadline).await,
+            Self::Single { node, .. } => node.try_session().into_iter().collect(),
+            Self::Cluster(cluster) => cluster.open_sessions(),
         }
     }
 
-    /// The same, but for those that are away.
-    pub(super) fn present(&self) -> Vec<Arc<Connection>> {
-        match self {
-            Self::Master { node, .. } => node.up().into_iter().collect(),
-            Self::Cluster(cluster) => cluster.present(),
-        }
-    }
-
-    /// The connection to whom a server sent us; the error is its word, where there is no other.
-    pub(super) async fn redirect(
-        &self,
-        by: &Connection,
-        word: &Redirect,
-        refused: Error,
-        deadline: Timestamp,
-    ) -> Result<Arc<Connection>> {
-        match self {
-            Self::Master { .. } => Err(refused),
-            Self::Cluster(cluster) => cluster.redirect(by, word, deadline).await,
-        }
-    }
-
-    /// A call had no answer: another server may be the master by now.
-    pub(super) fn doubt(&self) {
+    /// Makes a cluster client refresh its slot map, because a master may have failed.
+    pub(super) fn mark_stale(&self) {
         if let Self::Cluster(cluster) = self {
-            cluster.doubt();
+            cluster.mark_stale();
         }
     }
 
-    /// How releases are announced.
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn pubsub_mode(&self) -> PubSubMode {
         match self {
-            Self::Master { .. } => Kind::Global,
-            Self::Cluster(cluster) => cluster.kind(),
+            Self::Single { .. } => PubSubMode::Global,
+            Self::Cluster(cluster) => cluster.pubsub_mode(),
         }
     }
 
-    /// Keys of equal slot may go in one call.
+    /// Returns a number that is equal for names that can share a request.
     pub(super) fn slot(&self, name: &Name) -> u64 {
         match self {
-            Self::Master { apart, .. } if !apart.load(Ordering::Relaxed) => 0,
-            _ => slots::slot_of(name.as_str()).into(),
+            Self::Single { enforces_slots, .. } if !enforces_slots.load(Ordering::Relaxed) => 0,
+            _ => slot_of(name.as_str()).into(),
         }
     }
 
-    /// The server has refused keys of several slots in one call.
-    pub(super) fn keep_apart(&self) {
-        if let Self::Master { apart, .. } = self {
-            apart.store(true, Ordering::Relaxed);
+    /// Records that the server rejects requests whose keys span several slots.
+    pub(super) fn enforce_slots(&self) {
+        if let Self::Single { enforces_slots, .. } = self {
+            enforces_slots.store(true, Ordering::Relaxed);
         }
     }
 
     pub(super) fn subscribe(&self, channel: &str) {
         match self {
-            Self::Master { pubsub, .. } => pubsub.subscribe(channel),
+            Self::Single { pubsub, .. } => pubsub.subscribe(channel),
             Self::Cluster(cluster) => cluster.subscribe(channel),
         }
     }
 
     pub(super) fn unsubscribe(&self, channel: &str) {
         match self {
-            Self::Master { pubsub, .. } => pubsub.unsubscribe(channel),
+            Self::Single { pubsub, .. } => pubsub.unsubscribe(channel),
             Self::Cluster(cluster) => cluster.unsubscribe(channel),
         }
     }

@@ -1,8 +1,8 @@
 //! Converts a URL into the endpoints of a host list, a Sentinel deployment or a cluster.
 
-use super::Settings;
 use super::dial::Endpoint;
 use super::sentinel::Group;
+use super::settings::Settings;
 use crate::error::{Error, Result};
 use crate::store::url::{Host, StoreUrl, Target};
 
@@ -12,7 +12,7 @@ pub(super) enum Servers {
     /// A host list that contains the master.
     Listed(Vec<Endpoint>),
     /// Sentinels that report the master.
-    Watched(Box<Group>),
+    Sentinel(Box<Group>),
     /// The seed nodes of a cluster.
     Cluster(Vec<Endpoint>),
 }
@@ -32,7 +32,7 @@ impl Servers {
             Target::Cluster(hosts) => Self::Cluster(endpoints(hosts)?),
             Target::Sentinels(hosts, service) => {
                 let sentinels = endpoints(hosts)?;
-                Self::Watched(Box::new(Group {
+                Self::Sentinel(Box::new(Group {
                     sentinels: sentinels
                         .iter()
                         .map(|sentinel| logins(sentinel, url))

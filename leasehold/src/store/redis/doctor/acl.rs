@@ -10,7 +10,7 @@ use crate::model::hold::RECORDS;
 use crate::model::{Finding, Name, Severity, Topic};
 use crate::op::Operation;
 use crate::op::mutex::Inspect;
-use crate::store::redis::pubsub::Kind;
+use crate::store::redis::pubsub::PubSubMode;
 use crate::store::redis::reply::text;
 use crate::store::redis::{error, script};
 
@@ -22,7 +22,7 @@ pub(super) struct AclProbe {
     /// The pattern that matches every name the client may use.
     pub(super) wildcard: Name,
     /// The pub/sub mode of release notifications.
-    pub(super) kind: Kind,
+    pub(super) kind: PubSubMode,
     pub(super) in_cluster: bool,
     /// Whether the server is a cluster node without slots, which stores no locks.
     pub(super) has_no_slots: bool,
@@ -80,7 +80,7 @@ impl Access {
         if let Some(Value::ServerError(error)) = replies.first()
             && !["NOPERM", "MOVED", "ASK", "ERR"].contains(&error.code())
         {
-            self.write_error = Some(error::words(error));
+            self.write_error = Some(error::server_message(error));
         }
         let channel = probe.name.mutex_channel();
         for name in ["subscribe", "unsubscribe"].map(|name| command_for(name, probe.kind)) {
@@ -238,7 +238,7 @@ fn missing(
 /// Returns the lowercase message of an error reply, or an empty string for any other reply.
 fn error_message(reply: &Value) -> String {
     match reply {
-        Value::ServerError(error) => error::words(error).to_ascii_lowercase(),
+        Value::ServerError(error) => error::server_message(error).to_ascii_lowercase(),
         _ => String::new(),
     }
 }
@@ -259,7 +259,7 @@ struct Requirement {
 
 impl Requirement {
     /// Returns the required commands for the given pub/sub mode.
-    fn commands(&self, kind: Kind) -> impl Iterator<Item = String> {
+    fn commands(&self, kind: PubSubMode) -> impl Iterator<Item = String> {
         self.commands
             .split(", ")
             .map(move |command| command_for(command, kind))
@@ -273,12 +273,12 @@ impl Requirement {
 }
 
 /// Returns the sharded variant of a pub/sub command if `kind` calls for it.
-fn command_for(command: &str, kind: Kind) -> String {
+fn command_for(command: &str, kind: PubSubMode) -> String {
     let is_pubsub = command.to_ascii_lowercase().ends_with("publish")
         || command.to_ascii_lowercase().ends_with("subscribe");
     match kind {
-        Kind::Sharded if is_pubsub => format!("s{command}"),
-        Kind::Sharded | Kind::Global => command.to_owned(),
+        PubSubMode::Sharded if is_pubsub => format!("s{command}"),
+        PubSubMode::Sharded | PubSubMode::Global => command.to_owned(),
     }
 }
 
@@ -433,7 +433,7 @@ mod tests {
         for command in calls.filter_map(|rest| rest.split('\'').next()) {
             let is_required = |requirement: &Requirement| {
                 requirement
-                    .commands(Kind::Global)
+                    .commands(PubSubMode::Global)
                     .any(|known| known == command)
             };
             assert!(REQUIREMENTS.iter().any(is_required), "{command}");

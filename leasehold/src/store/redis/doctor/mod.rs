@@ -15,10 +15,11 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::Settings;
+use super::address::Address;
 use super::cluster;
-use super::dial::{Address, Endpoint};
-use super::pubsub::Kind;
+use super::dial::Endpoint;
+use super::pubsub::PubSubMode;
+use super::settings::Settings;
 use super::slots::{SLOTS, Slots, slot_of};
 use super::url::Servers;
 use crate::error::{Error, Refusal, Result};
@@ -53,12 +54,12 @@ const MAX_NAME_ATTEMPTS: u32 = 1000;
 
 /// Diagnoses the servers behind a URL.
 #[derive(Clone, Debug)]
-pub(super) struct Examiner {
+pub(super) struct Doctor {
     servers: Arc<Servers>,
     timeout: Duration,
 }
 
-impl Examiner {
+impl Doctor {
     pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
         Ok(Self {
             servers: Arc::new(Servers::new(url, settings)?),
@@ -84,7 +85,7 @@ impl Examiner {
                     .await?;
                 (Discovery::Listed, None)
             }
-            Servers::Watched(group) => {
+            Servers::Sentinel(group) => {
                 let (summary, master) = sentinel::check(group, self.timeout).await?;
                 diagnosis.probe_all(vec![master], CURRENT_MASTER).await?;
                 (Discovery::Reported, Some(summary))
@@ -150,7 +151,7 @@ struct Diagnosis<'a> {
     prefix: &'a str,
     timeout: Duration,
     /// The slot map and pub/sub mode, if the servers form a cluster.
-    slots: Option<(Slots, Kind)>,
+    slots: Option<(Slots, PubSubMode)>,
     probed: Vec<ProbedServer>,
     failed: Vec<(Endpoint, Error, Impact)>,
 }
@@ -247,7 +248,10 @@ impl Diagnosis<'_> {
                 None => name(0)?,
             },
             wildcard: Name::new(&format!("{}*", self.prefix))?,
-            kind: self.slots.as_ref().map_or(Kind::Global, |(_, kind)| *kind),
+            kind: self
+                .slots
+                .as_ref()
+                .map_or(PubSubMode::Global, |(_, kind)| *kind),
             in_cluster: self.slots.is_some(),
             has_no_slots: advertised == Some(None),
         })
@@ -313,7 +317,7 @@ fn skipped_checks(info: &ServerInfo) -> Option<Finding> {
 }
 
 /// Checks the cluster as a whole.
-fn check_cluster(slots: &Slots, kind: Kind) -> Examined {
+fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
     let mut findings = vec![];
     let unassigned = (0..SLOTS)
         .filter(|slot| slots.server(*slot).is_none())
@@ -336,7 +340,7 @@ fn check_cluster(slots: &Slots, kind: Kind) -> Examined {
         let finding = Finding::new(Severity::Warning, Topic::Slots, seen, why);
         findings.push(finding.cured_by("distribute the slots over at least three masters"));
     }
-    if kind == Kind::Global {
+    if kind == PubSubMode::Global {
         let seen = "sharded pub/sub is unavailable: the cluster rejected PUBSUB SHARDNUMSUB";
         let why = "every release notification is broadcast to all nodes of the cluster";
         let finding = Finding::new(Severity::Note, Topic::Announcements, seen, why);

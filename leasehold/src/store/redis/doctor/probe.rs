@@ -11,7 +11,8 @@ use tokio::task::JoinSet;
 use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::clock::time_of_day;
-use crate::store::redis::dial::{Address, Endpoint};
+use crate::store::redis::address::Address;
+use crate::store::redis::dial::Endpoint;
 use crate::store::redis::error;
 use crate::store::redis::reply::{info_fields, pairs, text};
 
@@ -220,7 +221,7 @@ impl ProbeConnection {
     ) -> Result<T> {
         let deadline = Clock::Boot.now().after(self.timeout);
         match Clock::Boot.timeout_at(deadline, request).await {
-            Some(reply) => reply.map_err(|cause| error::broken(&self.server, cause)),
+            Some(reply) => reply.map_err(|cause| error::connection_lost(&self.server, cause)),
             None => Err(Error::Timeout(self.timeout)),
         }
     }

@@ -8,7 +8,8 @@ use tokio::task::JoinSet;
 use super::probe::{ProbeConnection, command, most_relevant_error};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, Severity, Topic};
-use crate::store::redis::dial::{Address, Endpoint};
+use crate::store::redis::address::Address;
+use crate::store::redis::dial::Endpoint;
 use crate::store::redis::error;
 use crate::store::redis::reply::pairs;
 use crate::store::redis::sentinel::{Group, parse_address};
@@ -104,7 +105,7 @@ async fn query(
         )));
     };
     if let Value::ServerError(error) = state {
-        let message = error::words(error);
+        let message = error::server_message(error);
         if message.contains("No such master") {
             return Err(Error::config(format!(
                 "sentinel {sentinel} monitors no master named {service:?}; check the master name \
@@ -116,7 +117,9 @@ async fn query(
     let state = pairs(state);
     let number = |name: &str| state.get(name).and_then(|value| value.parse::<u64>().ok());
     let quorum_error = match quorum {
-        Value::ServerError(error) if error.code() == "NOQUORUM" => Some(error::words(error)),
+        Value::ServerError(error) if error.code() == "NOQUORUM" => {
+            Some(error::server_message(error))
+        }
         _ => None,
     };
     Ok(SentinelReport {

@@ -12,13 +12,14 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use super::backoff::Backoff;
+use super::backoff::ReconnectBackoff;
 use super::dial::{Endpoint, RawConnection};
 use super::error;
 use super::reply::text;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
-use crate::store::{Clock, EventHandler, observe};
+use crate::store::{Clock, EventHandler};
+use crate::telemetry::ConnectionKind;
 use state::{Command, SubscriptionState, SubscriptionTable};
 
 /// The number of commands to pipeline, so that many channels take few round trips.
@@ -32,14 +33,14 @@ const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The pub/sub mode of release notifications.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum PubSubMode {
     /// Messages are broadcast to every node.
     Global,
     /// Messages stay on the shard that owns the channel's slot.
     Sharded,
 }
 
-impl Kind {
+impl PubSubMode {
     /// Returns the mode for `channel`. A channel outside its lock's slot cannot be sharded.
     fn for_channel(self, channel: &str) -> Self {
         if Name::is_cross_slot(channel) {
@@ -88,7 +89,7 @@ impl PubSub {
         server: watch::Receiver<Arc<Endpoint>>,
         timeout: Duration,
         events: Arc<dyn EventHandler>,
-        (kind, slots_stale): (Kind, Arc<Notify>),
+        (kind, slots_stale): (PubSubMode, Arc<Notify>),
     ) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         let supervisor = Supervisor {
@@ -119,7 +120,7 @@ impl PubSub {
 /// The state of one pub/sub connection.
 struct Session {
     server: Arc<Endpoint>,
-    kind: Kind,
+    kind: PubSubMode,
     slots_stale: Arc<Notify>,
     handle: MultiplexedConnection,
     pushes: UnboundedReceiver<PushInfo>,
@@ -153,7 +154,7 @@ enum Request {
 impl Session {
     fn new(
         server: Arc<Endpoint>,
-        kind: Kind,
+        kind: PubSubMode,
         slots_stale: Arc<Notify>,
         connection: RawConnection,
         pushes: UnboundedReceiver<PushInfo>,
@@ -298,7 +299,7 @@ impl Session {
             return;
         }
         if !std::mem::replace(&mut self.warned, true) {
-            let words = error::words(rejected);
+            let words = error::server_message(rejected);
             tracing::warn!(
                 channel = name,
                 words,
@@ -323,7 +324,7 @@ fn parse_confirmation(reply: &Value) -> Option<(PushKind, String)> {
 struct Supervisor {
     server: watch::Receiver<Arc<Endpoint>>,
     timeout: Duration,
-    kind: Kind,
+    kind: PubSubMode,
     slots_stale: Arc<Notify>,
     commands: UnboundedReceiver<Command>,
     table: SubscriptionTable,
@@ -332,7 +333,7 @@ struct Supervisor {
 impl Supervisor {
     /// Runs until the [`PubSub`] handle is dropped.
     async fn run(mut self) {
-        let mut backoff = Backoff::default();
+        let mut backoff = ReconnectBackoff::default();
         let mut is_reconnect = false;
         loop {
             while self.table.is_idle() {
@@ -348,7 +349,7 @@ impl Supervisor {
             let Err(reason) = self.serve(&mut session).await else {
                 return;
             };
-            observe::ConnectionKind::Announcements.disconnected(&session.server, &reason);
+            ConnectionKind::PubSub.disconnected(&session.server, &reason);
             drop(session);
             // Apply queued commands first, so that a channel that has already moved to another node
             // is not reported as interrupted.
@@ -360,7 +361,11 @@ impl Supervisor {
     }
 
     /// Retries until connected. Returns `None` if the [`PubSub`] handle is dropped.
-    async fn connect(&mut self, backoff: &mut Backoff, is_reconnect: bool) -> Option<Session> {
+    async fn connect(
+        &mut self,
+        backoff: &mut ReconnectBackoff,
+        is_reconnect: bool,
+    ) -> Option<Session> {
         let Self {
             server,
             timeout,
@@ -371,7 +376,7 @@ impl Supervisor {
         } = self;
         let dialling = async {
             if is_reconnect {
-                backoff.pause().await;
+                backoff.sleep().await;
             }
             let mut logged = false;
             loop {
@@ -388,13 +393,13 @@ impl Supervisor {
                         return Session::new(endpoint, *kind, stale, connection, pushes, *timeout);
                     }
                     Err(error) if !std::mem::replace(&mut logged, true) => {
-                        observe::ConnectionKind::Announcements.unreachable(&endpoint, &error);
+                        ConnectionKind::PubSub.unreachable(&endpoint, &error);
                     }
                     Err(_) => {}
                 }
                 tokio::select! {
-                    () = backoff.pause() => {}
-                    Ok(()) = server.changed() => *backoff = Backoff::default(),
+                    () = backoff.sleep() => {}
+                    Ok(()) = server.changed() => *backoff = ReconnectBackoff::default(),
                 }
             }
         };
@@ -403,9 +408,9 @@ impl Supervisor {
             tokio::select! {
                 session = &mut dialling => {
                     if is_reconnect {
-                        observe::ConnectionKind::Announcements.reconnected(&session.server);
+                        ConnectionKind::PubSub.reconnected(&session.server);
                     } else {
-                        observe::ConnectionKind::Announcements.connected(&session.server);
+                        ConnectionKind::PubSub.connected(&session.server);
                     }
                     return Some(session);
                 }

@@ -1,0 +1,113 @@
+//! Operations on locks that this client need not hold: inspect, list, diagnose and force-unlock.
+
+use std::pin::pin;
+
+use super::dispatch::{self, MutexHolder};
+use super::kind::Kind;
+use super::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{ClientId, Examined, LockKind, Name};
+use crate::op::record::{ReadRecord, Record};
+use crate::op::{any, permit};
+use crate::store::{Outcome, RequestOptions, Store, glob};
+
+/// Reads a lock whose kind is not known.
+pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
+    engine.execute(any::Inspect::at(name)).await
+}
+
+pub(crate) async fn mutex_holder(
+    engine: &Engine,
+    kind: Kind,
+    name: &Name,
+) -> Result<Option<MutexHolder>> {
+    let submit = |store: &Store, options| dispatch::inspect_mutex(store, kind, name, options);
+    engine.shared.execute(submit).await
+}
+
+/// Reads a client's record, without retries. It is empty if it is missing or cannot be read.
+pub(crate) async fn client_record(engine: &Engine, client: ClientId) -> Result<Record> {
+    let shared = &engine.shared;
+    let read = pin!(async {
+        let options = RequestOptions::new(shared.call_deadline());
+        match shared.store.submit(ReadRecord::of(client), options).await {
+            Outcome::Done(record) => Ok(record),
+            Outcome::NotExecuted(_) | Outcome::Unknown(_) => Ok(Record::default()),
+        }
+    });
+    shared.shutdown.while_open(read).await
+}
+
+/// Returns the sorted names, without the prefix, that match `pattern` and may be locks.
+pub(crate) async fn names(engine: &Engine, pattern: &str) -> Result<Vec<String>> {
+    let (shared, prefix) = (&engine.shared, engine.prefix()?);
+    let prefixed = format!("{prefix}{pattern}");
+    let scan = pin!(shared.store.names(&prefixed, shared.call_deadline()));
+    let keys = shared.shutdown.while_open(scan).await?;
+    // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
+    let mut names: Vec<_> = keys
+        .iter()
+        .filter(|key| !ClientId::is_record(key))
+        .filter_map(|key| key.strip_prefix(prefix))
+        .filter(|name| glob(pattern, name))
+        .map(str::to_owned)
+        .collect();
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
+pub(crate) async fn examine(engine: &Engine) -> Result<Vec<Examined>> {
+    let examine = pin!(engine.shared.store.examine(engine.prefix()?));
+    engine.shared.shutdown.while_open(examine).await
+}
+
+/// Force-unlocks a lock of a known kind. Fails if the key holds another kind.
+pub(crate) async fn force_unlock(engine: &Engine, kind: Kind, name: &Name) -> Result<bool> {
+    let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
+    engine.shared.execute(submit).await
+}
+
+/// Detects the kind of a lock, and force-unlocks it.
+pub(crate) async fn force_unlock_any(engine: &Engine, name: &Name) -> Result<bool> {
+    let Some(lock) = inspect(engine, name).await? else {
+        return Ok(false);
+    };
+    let kind = match lock.kind {
+        LockKind::Mutex => Kind::Mutex,
+        LockKind::Plain => Kind::Plain,
+        LockKind::Fair => Kind::Fair,
+        LockKind::ReadWrite => Kind::Write,
+        LockKind::Permits => return release_permits(engine, name, lock).await.map(|()| true),
+        LockKind::Number => {
+            return Err(Error::protocol(format!(
+                "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
+                 counter) and has no recorded holders"
+            )));
+        }
+    };
+    force_unlock(engine, kind, name).await
+}
+
+/// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit
+/// makes the call end even if other clients keep acquiring permits.
+async fn release_permits(engine: &Engine, name: &Name, semaphore: any::Inspected) -> Result<()> {
+    let (mut remaining, mut page) = (semaphore.holding, semaphore.holds);
+    while remaining > 0 && !page.is_empty() {
+        if let Some(foreign) = page.iter().find(|holder| holder.id.permits().is_none()) {
+            return Err(Error::protocol(format!(
+                "cannot force-unlock {name:?}: permit {:?} has an unsupported ID format, so only \
+                 the client that acquired it can release it",
+                foreign.id.as_str()
+            )));
+        }
+        for holder in page {
+            let (keys, hold) = (permit::Keys::new(name.clone()), holder.id);
+            engine.execute(permit::Release { keys, hold }).await?;
+            remaining = remaining.saturating_sub(holder.count);
+        }
+        let next = inspect(engine, name).await?;
+        page = next.map_or_else(Vec::new, |semaphore| semaphore.holds);
+    }
+    Ok(())
+}

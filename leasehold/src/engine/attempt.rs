@@ -1,0 +1,229 @@
+//! Acquire requests that are rolled back unless the caller accepts their grant.
+
+use std::iter::once;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::dispatch::{self, AcquireArgs};
+use super::fair::QueueEntry;
+use super::hold::Hold;
+use super::owned_hold::OwnedHold;
+use super::release::roll_back;
+use super::request::AcquireRequest;
+use super::spec::HoldSpec;
+use super::state::Engine;
+use crate::error::Result;
+use crate::model::lease::Tracker;
+use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
+use crate::op::mutex::Acquired;
+use crate::planted::{Fault, planted};
+use crate::store::Outcome;
+
+/// How long a waiter that gives up waits to leave a fair lock's queue.
+const DEQUEUE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The holds that one request acquired.
+#[derive(Debug)]
+pub(crate) struct Grant {
+    pub(crate) hold: OwnedHold,
+    /// The holds of [`AcquireRequest::extra_locks`].
+    pub(super) extra: Vec<OwnedHold>,
+}
+
+/// An attempt to acquire a lock under one hold ID. Retries reuse the ID, which makes them idempotent.
+///
+/// The attempt exists before its first request is sent. Dropping it releases whatever the store may
+/// have granted or enqueued, which makes every acquisition cancel safe.
+pub(super) struct Attempt<'a> {
+    engine: &'a Arc<Engine>,
+    spec: HoldSpec,
+    /// The other locks of an atomic multi-lock request. `spec` tracks that request for all.
+    extra: Vec<HoldSpec>,
+    /// The TTL with which a busy fair lock enqueues this attempt.
+    enqueue: Option<WaiterTtl>,
+    queue_entry: Option<QueueEntry>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Only a pending request or a queue entry needs a rollback.
+    Open,
+    /// The store has at least part of the hold.
+    NeedsRollback,
+    /// `OwnedHold`s have taken over.
+    Accepted,
+}
+
+impl<'a> Attempt<'a> {
+    /// Prepares an attempt whose requests name the lock `first` before the others in `request`.
+    pub(super) fn new(
+        engine: &'a Arc<Engine>,
+        request: &AcquireRequest,
+        first: &Name,
+        enqueue: Option<WaiterTtl>,
+    ) -> Result<Self> {
+        let register = |name| -> Result<HoldSpec> {
+            let id = engine.new_hold_id(request.kind);
+            let mut spec = HoldSpec::new(request.kind, name, id, request.term);
+            spec.fenced = request.fenced;
+            if request.kind.has_lease() {
+                spec.file = engine.shared.store.bind(&spec.id, request.term)?;
+            }
+            Ok(spec)
+        };
+        let mut attempt = Self {
+            engine,
+            spec: register(first)?,
+            extra: vec![],
+            enqueue,
+            queue_entry: None,
+            state: State::Open,
+        };
+        for name in request.names_except(first) {
+            attempt.extra.push(register(name)?);
+        }
+        Ok(attempt)
+    }
+
+    pub(super) fn id(&self) -> &HoldId {
+        &self.spec.id
+    }
+
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.spec.in_flight.is_pending()
+    }
+
+    fn specs(&self) -> impl Iterator<Item = &HoldSpec> {
+        once(&self.spec).chain(&self.extra)
+    }
+
+    /// Sends one acquire request.
+    pub(super) async fn send(
+        &mut self,
+        parent_write_hold: Option<&HoldId>,
+        deadline: Timestamp,
+    ) -> Outcome<Acquired> {
+        debug_assert!(
+            self.state == State::Open,
+            "a granted ID is never sent again"
+        );
+        let (store, ttl) = (&self.engine.shared.store, self.spec.term.ttl());
+        let options = self.spec.options(deadline);
+        let response = if self.extra.is_empty() {
+            let args = AcquireArgs {
+                count: 1,
+                ttl,
+                enqueue: self.enqueue,
+                parent_write_hold,
+            };
+            dispatch::acquire(store, &self.spec, &args, options)
+        } else {
+            dispatch::acquire_all(store, self.specs(), ttl, options)
+        };
+        let outcome = match response.await {
+            Outcome::Unknown(_) if planted(Fault::SilenceIsHeld) => {
+                Outcome::Done(Acquired::Held(None))
+            }
+            outcome => outcome,
+        };
+        match outcome {
+            Outcome::Done(Acquired::Held(_) | Acquired::Gone) => {
+                (self.state, self.queue_entry) = (State::NeedsRollback, None);
+            }
+            Outcome::Done(Acquired::Busy(_)) => self.start_heartbeats(),
+            _ => {}
+        }
+        outcome
+    }
+
+    fn start_heartbeats(&mut self) {
+        if let (Some(ttl), None) = (self.enqueue, &self.queue_entry) {
+            let (heartbeats, in_flight) = (&self.engine.heartbeats, self.engine.reaper.in_flight());
+            self.queue_entry = Some(heartbeats.register(&self.spec, ttl, in_flight));
+        }
+    }
+
+    /// Turns the grant of a request sent at `sent_at` into holds that the watchdog renews.
+    ///
+    /// Returns `None`, and rolls back, if the lease expired before the reply was read.
+    pub(super) fn accept(
+        mut self,
+        sent_at: Timestamp,
+        token: Option<Token>,
+    ) -> Result<Option<Grant>> {
+        debug_assert!(self.state == State::NeedsRollback, "there is no grant");
+        let (engine, now) = (self.engine, self.engine.shared.clock.now());
+        let start = if planted(Fault::DeadlineFromReply) {
+            now
+        } else {
+            sent_at
+        };
+        let mut lease = Tracker::granted(self.spec.term, start);
+        if lease.end(now).is_some() && !planted(Fault::NoRecheck) {
+            return Ok(None);
+        }
+        self.share_in_flight();
+        self.state = State::Accepted;
+        let own = |spec: &HoldSpec| {
+            let hold = Hold::new(&engine.shared, spec.clone(), lease.clone(), token);
+            if spec.kind.has_lease() {
+                engine.watchdog.watch(&hold, now);
+            }
+            OwnedHold::new(engine, hold)
+        };
+        let mut grant = Grant {
+            hold: own(&self.spec),
+            extra: self.extra.iter().map(own).collect(),
+        };
+        // Check after watching. Then `close` either finds the holds in the watchdog, or this call
+        // sees the shutdown and releases them.
+        engine.shared.shutdown.check()?;
+        if !self.spec.kind.has_lease() {
+            // Permits without a lease belong to the caller, who releases them explicitly.
+            grant.hold.disarm();
+        }
+        Ok(Some(grant))
+    }
+
+    /// Leaves a fair lock's queue before the caller returns, so that its next call does not queue
+    /// behind this entry. If that takes too long, `Drop` continues in the background.
+    pub(super) async fn dequeue(mut self) {
+        if self.queue_entry.is_none() {
+            return;
+        }
+        let shared = &self.engine.shared;
+        let options = self.spec.options(shared.clock.now().after(DEQUEUE_TIMEOUT));
+        if let Outcome::Done(_) = dispatch::release(&shared.store, &self.spec, options).await {
+            self.queue_entry = None;
+        }
+    }
+
+    /// Marks a pending multi-lock request as in flight for each of its locks.
+    fn share_in_flight(&self) {
+        if let Some(connection) = self.spec.in_flight.oldest() {
+            for spec in &self.extra {
+                spec.in_flight.sent(connection);
+            }
+        }
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        let may_exist = self.is_in_flight() || self.queue_entry.is_some();
+        let needs_rollback = match self.state {
+            State::Open => may_exist && !planted(Fault::DroppedClaimStays),
+            State::NeedsRollback => true,
+            State::Accepted => return,
+        };
+        self.share_in_flight();
+        for spec in self.specs() {
+            if needs_rollback {
+                roll_back(self.engine, spec.clone());
+            } else {
+                spec.unregister();
+            }
+        }
+    }
+}

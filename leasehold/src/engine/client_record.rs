@@ -1,0 +1,149 @@
+//! Keeps the client record alive while the client has holds.
+//!
+//! The record tells operators which process holds a lock. No lock operation depends on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::shared::Shared;
+use crate::model::{ClientId, Timestamp, Ttl};
+use crate::op::record::{ClientInfo, DeleteRecord, WriteRecord};
+use crate::store::{Outcome, RequestOptions, SharedClientInfo};
+use crate::sync::Mutex;
+
+const MIN_TTL: Duration = Duration::from_secs(60);
+/// A shorter hold causes no refresh, so that a lock/unlock cycle stays at two requests.
+const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
+/// The maximum number of characters in a host or program name.
+const MAX_NAME_LEN: usize = 64;
+
+/// Describes this process.
+pub(crate) fn client_info(id: ClientId, label: &str) -> Arc<SharedClientInfo> {
+    let truncate = |name: &str| name.chars().take(MAX_NAME_LEN).collect();
+    let program = std::env::current_exe().unwrap_or_default();
+    let info = ClientInfo {
+        host: truncate(&gethostname::gethostname().to_string_lossy()),
+        pid: std::process::id(),
+        program: truncate(&program.file_name().unwrap_or_default().to_string_lossy()),
+        label: label.to_owned(),
+    };
+    let record = WriteRecord::new(id, info, record_ttl(MIN_TTL));
+    Arc::new(SharedClientInfo::new(record))
+}
+
+fn record_ttl(wanted: Duration) -> Ttl {
+    Ttl::fixed(wanted.clamp(MIN_TTL, Ttl::LONGEST)).unwrap_or(Ttl::DEFAULT)
+}
+
+/// A period throughout which the client has had at least one hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ActivePeriod {
+    pub(super) since: Timestamp,
+    pub(super) max_ttl: Ttl,
+}
+
+/// Decides when the record must be written again. The watchdog's task does the writing.
+#[derive(Debug)]
+pub(super) struct RecordRefresher {
+    shared: Arc<Shared>,
+    info: Arc<SharedClientInfo>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    next_refresh: Timestamp,
+    /// The TTL of the last write.
+    ttl: Ttl,
+    /// The server rejected the record, so it is not sent again on this connection.
+    rejected: bool,
+    /// Until when detached holds may exist in the store.
+    needed_until: Timestamp,
+}
+
+impl RecordRefresher {
+    /// Creates the refresher right after the store's first attempt to write the record.
+    pub(super) fn new(shared: &Arc<Shared>, info: Arc<SharedClientInfo>) -> Arc<Self> {
+        let (now, ttl) = (shared.clock.now(), record_ttl(MIN_TTL));
+        let state = Mutex::new(State {
+            next_refresh: now.after(ttl.period()),
+            ttl,
+            rejected: false,
+            needed_until: now,
+        });
+        let shared = Arc::clone(shared);
+        Arc::new(Self {
+            shared,
+            info,
+            state,
+        })
+    }
+
+    /// Returns when the next refresh is due: never, if no hold needs the record.
+    pub(super) fn due(&self, active: Option<ActivePeriod>, now: Timestamp) -> Timestamp {
+        let state = self.state.lock();
+        let earliest = active.map_or(now, |active| active.since.after(MIN_HOLD_TIME));
+        let detached = (now < state.needed_until).then(|| state.needed_until.since(now));
+        let needed = active.map(|active| active.max_ttl);
+        match needed.max(detached.map(record_ttl)) {
+            Some(_) if state.rejected => Timestamp::NEVER,
+            Some(needed) if needed > state.ttl => now.max(earliest),
+            Some(_) => state.next_refresh.max(earliest),
+            None => Timestamp::NEVER,
+        }
+    }
+
+    /// Records that the handshake of a new connection has tried to write the record.
+    pub(super) fn on_reconnect(&self) {
+        let mut state = self.state.lock();
+        state.rejected = false;
+        state.next_refresh = self.shared.clock.now().after(state.ttl.period());
+    }
+
+    /// Keeps the record for a detached hold that expires at `expiry`.
+    pub(super) fn keep_until(&self, expiry: Timestamp) {
+        let mut state = self.state.lock();
+        state.needed_until = state.needed_until.max(expiry);
+    }
+
+    /// Writes the record so that it lasts for at least `max_ttl`. A failed write is not retried
+    /// before the next refresh.
+    pub(super) async fn refresh(&self, max_ttl: Ttl) {
+        let now = self.shared.clock.now();
+        {
+            let mut state = self.state.lock();
+            state.ttl = record_ttl(max_ttl.as_duration().max(state.needed_until.since(now)));
+            state.next_refresh = now.after(state.ttl.period());
+            self.info.set_ttl(state.ttl);
+        }
+        let Some(record) = self.info.record() else {
+            return;
+        };
+        let options = RequestOptions::new(self.shared.call_deadline());
+        match self.shared.store.submit(record, options).await {
+            Outcome::Done(since) => self.info.written(since),
+            Outcome::NotExecuted(error) if !error.is_retryable() => {
+                tracing::debug!(%error, "the server rejected the client record");
+                self.state.lock().rejected = true;
+            }
+            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {}
+        }
+    }
+
+    /// Deletes the record, or lets it expire together with the last detached hold.
+    pub(super) async fn withdraw(&self, deadline: Timestamp) {
+        // Do not wait for a server that was never reached.
+        let Some(mut record) = self.info.withdraw().filter(|_| self.info.may_be_stored()) else {
+            return;
+        };
+        let (store, options) = (&self.shared.store, RequestOptions::new(deadline));
+        let now = self.shared.clock.now();
+        let needed = self.state.lock().needed_until.since(now);
+        if needed.is_zero() {
+            store.submit(DeleteRecord::of(&record), options).await;
+        } else {
+            record.ttl = record_ttl(needed);
+            store.submit(record, options).await;
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! The only mapping from a lock [`Kind`] to the store's operations.
+//!
+//! Each function submits one request. Retries are up to the caller.
+
+use std::time::Duration;
+
+use super::kind::Kind;
+use super::spec::HoldSpec;
+use crate::model::{HoldId, Name, Ttl, WaiterTtl};
+use crate::op::count::IdempotencyKey;
+use crate::op::mutex::{self, Acquired, Released};
+use crate::op::renew::{self, Renewal};
+use crate::op::{fair, latch, multi, permit, permit_count, plain, queue, rw, rw_whole, semaphore};
+use crate::store::{RequestOptions, Response, Store};
+
+/// The arguments of an acquire request that are not part of the hold's identity.
+pub(super) struct AcquireArgs<'a> {
+    /// The hold count to reach: 1, or more for a reentrant acquisition.
+    pub(super) count: u64,
+    pub(super) ttl: Ttl,
+    /// Adds the caller to a busy fair lock's queue, with this TTL.
+    pub(super) enqueue: Option<WaiterTtl>,
+    /// The caller's own write hold, which does not exclude this reader.
+    pub(super) parent_write_hold: Option<&'a HoldId>,
+}
+
+pub(super) fn acquire(
+    store: &Store,
+    spec: &HoldSpec,
+    args: &AcquireArgs<'_>,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    let (name, hold, count, ttl) = (spec.name.clone(), spec.id.clone(), args.count, args.ttl);
+    let token_key = || spec.fenced.then(|| spec.name.token_key());
+    let exclusive = |name, hold| mutex::Acquire {
+        name,
+        hold,
+        count,
+        ttl,
+        token_key: token_key(),
+    };
+    match spec.kind {
+        Kind::Mutex => store.submit(exclusive(name, hold), options),
+        Kind::Plain => {
+            let op = plain::Acquire {
+                name,
+                hold,
+                ttl,
+                token_key: token_key(),
+            };
+            store.submit(op, options)
+        }
+        Kind::Fair => {
+            let op = fair::Acquire {
+                keys: queue::Keys::new(&name),
+                mutex: exclusive(name, hold),
+                place: args.enqueue.map(WaiterTtl::as_duration),
+            };
+            store.submit(op, options)
+        }
+        Kind::Read => {
+            let op = rw::Read::new(name, hold, (count, ttl), args.parent_write_hold);
+            store.submit(op, options)
+        }
+        Kind::Write => store.submit(rw::Write::new(exclusive(name, hold)), options),
+        Kind::Permits(_) => {
+            let keys = permit::Keys::new(name);
+            store.submit(permit::Acquire { keys, hold, ttl }, options)
+        }
+        Kind::Semaphore(permits) => {
+            let op = semaphore::Acquire {
+                once: IdempotencyKey::new(&name, &hold),
+                name,
+                permits,
+            };
+            store.submit(op, options)
+        }
+        // A read leaves nothing to roll back, so it is not tracked as in flight.
+        Kind::Latch => store.submit(latch::Check(name), RequestOptions::new(options.deadline)),
+    }
+}
+
+/// Acquires several mutexes of one slot atomically.
+pub(super) fn acquire_all<'a>(
+    store: &Store,
+    specs: impl Iterator<Item = &'a HoldSpec>,
+    ttl: Ttl,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    let lock = |spec: &HoldSpec| {
+        debug_assert_eq!(spec.kind, Kind::Mutex);
+        (spec.name.clone(), spec.id.clone())
+    };
+    let wanted = specs.map(lock).collect();
+    store.submit(multi::Acquire { wanted, ttl }, options)
+}
+
+/// Releases the hold, whatever its count, and removes it from a fair lock's queue.
+pub(super) fn release(
+    store: &Store,
+    spec: &HoldSpec,
+    options: RequestOptions,
+) -> Response<Released> {
+    release_to(store, spec, 0, spec.term.ttl(), options)
+}
+
+/// Lowers the hold count to `count`. Unless that is 0, the hold must last for at least `ttl`.
+pub(super) fn release_to(
+    store: &Store,
+    spec: &HoldSpec,
+    count: u64,
+    ttl: Ttl,
+    options: RequestOptions,
+) -> Response<Released> {
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let exclusive = |name, hold| mutex::Release {
+        name,
+        hold,
+        leave: count,
+        ttl,
+    };
+    match spec.kind {
+        Kind::Mutex => store.submit(exclusive(name, hold), options),
+        Kind::Plain => store.submit(plain::Release { name, hold }, options),
+        Kind::Fair => {
+            let (keys, mutex) = (queue::Keys::new(&name), exclusive(name, hold));
+            store.submit(fair::Release { keys, mutex }, options)
+        }
+        Kind::Read => store.submit(rw::Release::reader(name, hold, count), options),
+        Kind::Write => store.submit(rw::Release::writer(name, &hold, count), options),
+        Kind::Permits(_) => {
+            let keys = permit::Keys::new(name);
+            store.submit(permit::Release { keys, hold }, options)
+        }
+        Kind::Semaphore(_) => {
+            let once = IdempotencyKey::new(&name, &hold);
+            store.submit(semaphore::Undo { name, once }, options)
+        }
+        Kind::Latch => Response::ready(Released::Gone),
+    }
+}
+
+/// Renews holds of one kind and slot. The reply tells for each whether it is still held.
+pub(super) fn renew_all(
+    store: &Store,
+    kind: Kind,
+    renewals: Vec<Renewal>,
+    options: RequestOptions,
+) -> Response<Vec<bool>> {
+    match kind {
+        Kind::Mutex | Kind::Fair => store.submit(renew::Batch(renewals), options),
+        Kind::Plain => store.submit(plain::Batch(renewals), options),
+        Kind::Read => store.submit(rw::Batch::new(renewals), options),
+        Kind::Write => store.submit(rw::writers(renewals), options),
+        Kind::Permits(_) => store.submit(permit::Batch::new(renewals), options),
+        Kind::Semaphore(_) | Kind::Latch => Response::ready(vec![false; renewals.len()]),
+    }
+}
+
+/// Checks that the store still has the hold, and raises its TTL to `ttl` if there is one.
+pub(super) fn renew(
+    store: &Store,
+    spec: &HoldSpec,
+    ttl: Option<Ttl>,
+    options: RequestOptions,
+) -> Response<bool> {
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let renewals = vec![Renewal { name, hold, ttl }];
+    renew_all(store, spec.kind, renewals, options).and_then(|held| Ok(held == [true]))
+}
+
+/// What the store has of one hold.
+#[derive(Default)]
+pub(super) struct StoredHold {
+    /// The hold count, or 0 if the store does not have the hold.
+    pub(super) count: u64,
+    pub(super) remaining: Option<Duration>,
+}
+
+pub(super) fn inspect_hold(
+    store: &Store,
+    spec: &HoldSpec,
+    options: RequestOptions,
+) -> Response<StoredHold> {
+    let (name, id, kind) = (spec.name.clone(), spec.id.clone(), spec.kind);
+    let stored = |count, remaining| Ok(StoredHold { count, remaining });
+    match kind {
+        Kind::Mutex | Kind::Fair => store
+            .submit(mutex::Inspect { name }, options)
+            .and_then(move |lock| stored(lock.count_of(&id), lock.remaining())),
+        Kind::Plain => store
+            .submit(plain::Inspect { name }, options)
+            .and_then(move |lock| stored(lock.is_held_by(&id).into(), lock.remaining())),
+        Kind::Read | Kind::Write => {
+            store
+                .submit(rw_whole::Inspect { name }, options)
+                .and_then(move |lock| match lock.find(&id, kind == Kind::Write) {
+                    Some(hold) => stored(hold.count, hold.remaining),
+                    None => stored(0, None),
+                })
+        }
+        Kind::Permits(_) => {
+            let (keys, hold) = (permit::Keys::new(name), Some(id));
+            store
+                .submit(permit_count::Inspect { keys, hold }, options)
+                .and_then(move |permit| stored(permit.is_held().into(), permit.remaining()))
+        }
+        Kind::Semaphore(_) | Kind::Latch => Response::ready(StoredHold::default()),
+    }
+}
+
+/// The holder of a mutex.
+pub(crate) struct MutexHolder {
+    pub(crate) id: HoldId,
+    pub(crate) count: u64,
+    pub(crate) remaining: Option<Duration>,
+}
+
+/// Reads the holder of a mutex. Fails if the key is not a mutex in the format of `kind`.
+pub(super) fn inspect_mutex(
+    store: &Store,
+    kind: Kind,
+    name: &Name,
+    options: RequestOptions,
+) -> Response<Option<MutexHolder>> {
+    let name = name.clone();
+    let holder = |holder: Option<(HoldId, u64)>, remaining| {
+        Ok(holder.map(|(id, count)| MutexHolder {
+            id,
+            count,
+            remaining,
+        }))
+    };
+    if kind == Kind::Plain {
+        let lock = store.submit(plain::Inspect { name }, options);
+        lock.and_then(move |lock| holder(lock.holder.clone().zip(Some(1)), lock.remaining()))
+    } else {
+        let lock = store.submit(mutex::Inspect { name }, options);
+        lock.and_then(move |lock| holder(lock.holder()?, lock.remaining()))
+    }
+}
+
+/// Deletes a lock, regardless of its holders. The reply tells whether it was held.
+pub(super) fn force_unlock(
+    store: &Store,
+    kind: Kind,
+    name: &Name,
+    options: RequestOptions,
+) -> Response<bool> {
+    let name = name.clone();
+    match kind {
+        Kind::Mutex => store.submit(mutex::ForceUnlock { name }, options),
+        Kind::Plain => store.submit(plain::ForceUnlock { name }, options),
+        Kind::Fair => {
+            let keys = queue::Keys::new(&name);
+            store.submit(fair::ForceUnlock { keys }, options)
+        }
+        Kind::Read | Kind::Write => store.submit(rw_whole::ForceUnlock { name }, options),
+        // These have no single key to delete. `admin` releases leased permits one by one.
+        Kind::Permits(_) | Kind::Semaphore(_) | Kind::Latch => Response::ready(false),
+    }
+}

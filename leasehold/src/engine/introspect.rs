@@ -1,0 +1,62 @@
+//! Access to an engine's internals for `testing`.
+
+use std::sync::atomic::Ordering;
+
+use super::kind::Kind;
+use super::state::Engine;
+pub(crate) use super::subscriptions::Subscription;
+use crate::model::Name;
+use crate::op::Operation;
+use crate::store::{RequestOptions, Response, Store};
+use crate::telemetry::WakeCause;
+
+pub(crate) fn store(engine: &Engine) -> &Store {
+    &engine.shared.store
+}
+
+/// Submits `op` once, without retries.
+pub(crate) fn submit<O: Operation>(engine: &Engine, op: O) -> Response<O::Reply> {
+    store(engine).submit(op, RequestOptions::new(engine.shared.call_deadline()))
+}
+
+/// Subscribes to the notifications of a mutex, as a waiter does.
+#[allow(dead_code, reason = "only `leasehold-shuttle` calls it")]
+pub(crate) fn subscribe(engine: &Engine, name: &Name) -> Subscription {
+    let channel = name.mutex_channel();
+    Subscription::new(&engine.shared, &engine.subscriptions, name, channel)
+}
+
+/// Sets the defaults of new mutex handles, unless they are already set.
+pub(crate) fn set_mutex_defaults(engine: &Engine, kind: Kind, fenced: bool) {
+    let _ = engine.test_defaults.set((kind, fenced));
+}
+
+pub(crate) fn wakeups(engine: &Engine, cause: WakeCause) -> u64 {
+    engine.shared.stats.wakeups[cause as usize].load(Ordering::Relaxed)
+}
+
+pub(crate) fn renewal_batches(engine: &Engine) -> u64 {
+    engine.shared.stats.renewal_batches.load(Ordering::Relaxed)
+}
+
+/// The number of each resource that an engine has in use.
+pub(crate) struct Usage {
+    pub(crate) watched_holds: usize,
+    pub(crate) channels: usize,
+    pub(crate) active_channels: usize,
+    pub(crate) queues: usize,
+    pub(crate) owners: usize,
+    pub(crate) pending_releases: usize,
+}
+
+pub(crate) fn usage(engine: &Engine) -> Usage {
+    let (channels, active_channels) = engine.subscriptions.counts();
+    Usage {
+        watched_holds: engine.watchdog.holds().len(),
+        channels,
+        active_channels,
+        queues: engine.wait_queues.len() + engine.heartbeats.len(),
+        owners: engine.owners.len(),
+        pending_releases: engine.reaper.stats().pending,
+    }
+}

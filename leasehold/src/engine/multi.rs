@@ -1,0 +1,335 @@
+//! MultiLock: all-or-nothing acquisition of several locks, with deadlock avoidance.
+//!
+//! A round waits for one lock while holding none, and then tries the others. If one of them is busy,
+//! it releases everything, and the next round waits for that lock. Later rounds also wait briefly
+//! while holding locks, but only for locks that come later in name order, so no cycle can form.
+
+use std::fs::File;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+
+use super::acquire::acquire as acquire_one;
+use super::dispatch;
+use super::kind::Kind;
+use super::lease::extend;
+use super::lease_set::LeaseSet;
+use super::owned_hold::OwnedHold;
+use super::request::{AcquireRequest, WaitLimit, WaitTimer};
+use super::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{Backoff, LeaseTerm};
+use crate::planted::{Fault, planted};
+use crate::store::{Outcome, RequestOptions};
+use crate::sync::{Mutex, task};
+
+/// How long a round waits for one lock while it holds others. Callers that acquire the locks in
+/// another order may be waiting for those, so it is short and random.
+const HOLD_AND_WAIT: Backoff =
+    Backoff::exponential(Duration::from_millis(50), Duration::from_secs(2), 2);
+/// The delay between two rounds, which lets other callers go first.
+const ROUND_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
+
+/// One lock of a MultiLock, or several mutexes that one request can acquire.
+#[derive(Clone, Debug)]
+pub(crate) struct Member<'a> {
+    pub(crate) engine: &'a Arc<Engine>,
+    pub(crate) request: AcquireRequest,
+    /// The caller's limit. Members can differ in their outage timeout.
+    pub(crate) limit: WaitLimit,
+}
+
+impl Member<'_> {
+    fn name(&self) -> &str {
+        self.engine.strip_prefix(&self.request.name)
+    }
+
+    fn is_same_lock(&self, other: &Self) -> bool {
+        Arc::ptr_eq(self.engine, other.engine) && self.request.name == other.request.name
+    }
+
+    fn can_share_request_with(&self, other: &Self) -> bool {
+        let is_simple = |request: &AcquireRequest| {
+            request.kind == Kind::Mutex && !request.fenced && request.owner.is_none()
+        };
+        let (a, b, store) = (&self.request, &other.request, &self.engine.shared.store);
+        Arc::ptr_eq(self.engine, other.engine)
+            && (is_simple(a) && is_simple(b))
+            && (a.term == b.term && a.polling == b.polling)
+            && store.slot(&a.name) == store.slot(&b.name)
+    }
+
+    async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>> {
+        let grant = acquire_one(self.engine, &self.request, limit).await?;
+        Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
+    }
+}
+
+/// Acquires all `members`, or returns `None` if any stays busy. Dropping the future releases them.
+///
+/// The holds are in name order.
+pub(crate) async fn acquire(members: Vec<Member<'_>>) -> Result<Option<Vec<OwnedHold>>> {
+    let mut acquisition = MultiAcquisition::new(members)?;
+    let mut acquired = acquisition.run().await;
+    // A sharding proxy or a migrating slot rejects a request for several locks that would each
+    // succeed alone. Any other cause recurs, with the right lock's name.
+    if matches!(acquired, Err(Error::Protocol(_))) && acquisition.is_grouped() {
+        acquisition.ungroup(0);
+        acquired = acquisition.run().await;
+    }
+    acquisition.held.sort_by(|a, b| a.name().cmp(b.name()));
+    Ok(acquired?.then_some(acquisition.held))
+}
+
+struct MultiAcquisition<'a> {
+    /// Each distinct lock, in name order.
+    members: Vec<Member<'a>>,
+    /// The requests of a round. The first round groups the mutexes that can share one.
+    steps: Vec<Member<'a>>,
+    /// The index of the step that the next round waits for first.
+    blocked_on: usize,
+    timer: WaitTimer,
+    failed_rounds: u32,
+    held: Vec<OwnedHold>,
+}
+
+impl<'a> MultiAcquisition<'a> {
+    fn new(mut listed: Vec<Member<'a>>) -> Result<Self> {
+        listed.sort_by(|a, b| a.request.name.cmp(&b.request.name));
+        let (mut members, mut steps) = (Vec::<Member<'a>>::new(), Vec::<Member<'a>>::new());
+        for member in listed {
+            let has_same_name = |other: &&Member<'a>| other.request.name == member.request.name;
+            let mut same_name = members.iter().rev().take_while(has_same_name);
+            match same_name.find(|other| other.is_same_lock(&member)) {
+                Some(duplicate) if duplicate.request == member.request => continue,
+                Some(_) => {
+                    return Err(Error::config(format!(
+                        "lock {:?} is listed twice with different settings; list each lock once",
+                        member.name()
+                    )));
+                }
+                None => members.push(member.clone()),
+            }
+            match steps
+                .iter_mut()
+                .find(|step| step.can_share_request_with(&member))
+            {
+                Some(step) => step.request.extra_locks.push(member.request.name),
+                None => steps.push(member),
+            }
+        }
+        let Some(first) = steps.first() else {
+            return Err(Error::config("a MultiLock requires at least one lock"));
+        };
+        Ok(Self {
+            timer: WaitTimer::start(first.engine.shared.clock, first.limit),
+            members,
+            steps,
+            blocked_on: 0,
+            failed_rounds: 0,
+            held: vec![],
+        })
+    }
+
+    fn is_grouped(&self) -> bool {
+        self.steps.len() < self.members.len()
+    }
+
+    /// Makes later rounds acquire each lock separately, starting with the member `blocked_on`.
+    fn ungroup(&mut self, blocked_on: usize) {
+        (self.steps, self.blocked_on) = (self.members.clone(), blocked_on);
+    }
+
+    /// Runs rounds until all locks are held. Returns `false` if the caller's time is up.
+    async fn run(&mut self) -> Result<bool> {
+        loop {
+            let first = &self.steps[self.blocked_on];
+            let limit = match first.limit {
+                WaitLimit::Timeout(_) => {
+                    WaitLimit::Timeout(self.timer.deadline.since(self.timer.clock.now()))
+                }
+                limit => limit,
+            };
+            match first.acquire(limit).await? {
+                Some(holds) => self.held.extend(holds),
+                None if self.timer.is_expired() || first.request.extra_locks.is_empty() => {
+                    return Ok(false);
+                }
+                // The grouped locks are never all free at once.
+                None => {
+                    self.ungroup(0);
+                    self.failed_rounds = self.failed_rounds.max(1);
+                    continue;
+                }
+            }
+            let busy = self.acquire_others().await;
+            if matches!(busy, Ok(None)) && !self.held.iter().any(|held| held.hold().has_ended()) {
+                return Ok(true);
+            }
+            self.release_all().await;
+            let busy = &self.steps[busy?.unwrap_or(self.blocked_on)];
+            let index = self
+                .members
+                .iter()
+                .position(|member| member.is_same_lock(busy));
+            self.ungroup(index.unwrap_or(0));
+            if self.timer.is_expired() {
+                return Ok(false);
+            }
+            self.timer
+                .sleep(ROUND_BACKOFF.delay(self.failed_rounds))
+                .await;
+            self.failed_rounds = self.failed_rounds.saturating_add(1);
+        }
+    }
+
+    /// Acquires the steps other than `blocked_on`. Returns the index of the first that is busy.
+    async fn acquire_others(&mut self) -> Result<Option<usize>> {
+        for index in (0..self.steps.len()).filter(|&index| index != self.blocked_on) {
+            let limit = match self.failed_rounds.checked_sub(1) {
+                Some(round) if index > self.blocked_on => {
+                    WaitLimit::Timeout(HOLD_AND_WAIT.delay(round))
+                }
+                Some(_) | None => WaitLimit::NoWait,
+            };
+            let (step, timer) = (&self.steps[index], &self.timer);
+            match timer
+                .clock
+                .timeout_at(timer.deadline, step.acquire(limit))
+                .await
+            {
+                Some(Ok(Some(holds))) => self.held.extend(holds),
+                Some(Ok(None)) => {
+                    self.check_not_held_here(step).await?;
+                    return Ok(Some(index));
+                }
+                Some(Err(error)) if timer.is_expired() || !error.is_retryable() => {
+                    return Err(error);
+                }
+                // The next round waits for this lock first, and finds out whether its store is down.
+                Some(Err(_)) | None => return Ok(Some(index)),
+            }
+        }
+        if self.failed_rounds > 0 {
+            self.extend_fixed_leases().await;
+        }
+        Ok(None)
+    }
+
+    /// Fails if `busy` is held by this very call, through another client of the same store. Further
+    /// rounds could then never succeed.
+    async fn check_not_held_here(&self, busy: &Member<'a>) -> Result<()> {
+        let shared = &busy.engine.shared;
+        let specs = self.held.iter().map(|held| &held.hold().spec);
+        for spec in specs.filter(|spec| spec.name == busy.request.name) {
+            let options = RequestOptions::new(shared.call_deadline());
+            let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
+            if matches!(stored, Outcome::Done(stored) if stored.count > 0) {
+                return Err(Error::config(format!(
+                    "lock {:?} is listed for two clients of the same store; list each lock once",
+                    busy.name()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores the time that the fixed leases lost while the round waited for other locks. A failure
+    /// shows in the state of the lease.
+    async fn extend_fixed_leases(&self) {
+        let extensions = self
+            .held
+            .iter()
+            .filter_map(|held| match held.hold().term() {
+                LeaseTerm::Fixed(lease) => Some(extend(held, lease.as_duration())),
+                LeaseTerm::Renewed { .. } => None,
+            });
+        join_all(extensions).await;
+    }
+
+    /// Releases in reverse order, so that a waiter for the first lock finds the others free. At the
+    /// deadline, the releases continue in the background.
+    async fn release_all(&mut self) {
+        let releases = join_all(self.held.drain(..).rev().map(OwnedHold::release));
+        let timer = &self.timer;
+        timer.clock.timeout_at(timer.deadline, releases).await;
+    }
+}
+
+/// The holds of a MultiLock, in name order. If one is lost, a task releases the others.
+pub(crate) struct MultiHolds {
+    holds: Arc<Mutex<Vec<OwnedHold>>>,
+    leases: Arc<LeaseSet>,
+    /// Stops the task when it is dropped.
+    _task: oneshot::Sender<()>,
+}
+
+impl MultiHolds {
+    pub(crate) fn new(holds: Vec<OwnedHold>) -> Self {
+        let leases = holds.iter().map(|held| Arc::clone(held.hold())).collect();
+        let (stop, stopped) = oneshot::channel();
+        let this = Self {
+            leases: LeaseSet::new(holds.len(), leases),
+            holds: Arc::new(Mutex::new(holds)),
+            _task: stop,
+        };
+        let (holds, leases) = (Arc::clone(&this.holds), Arc::clone(&this.leases));
+        task::spawn(async move {
+            tokio::select! {
+                _ = stopped => {}
+                () = leases.lost(), if !planted(Fault::RestStays) => drop(take(&holds)),
+            }
+        });
+        this
+    }
+
+    pub(crate) fn leases(&self) -> &Arc<LeaseSet> {
+        &self.leases
+    }
+
+    /// Releases every hold. Returns the first error in name order, preferring a loss.
+    pub(crate) async fn release(self) -> Result<()> {
+        self.release_except(|_| false).await.map(drop)
+    }
+
+    /// Releases every hold that no other process has inherited. Returns `true` if any remains.
+    pub(crate) async fn transfer(self) -> Result<bool> {
+        self.release_except(OwnedHold::transfer).await
+    }
+
+    async fn release_except(self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
+        // In reverse order, so that a waiter for the first lock finds the others free.
+        let (kept, others): (Vec<_>, Vec<_>) = take(&self.holds).into_iter().rev().partition(keep);
+        let results = join_all(others.into_iter().map(OwnedHold::release)).await;
+        if let Some(reason) = self.leases.loss() {
+            return Err(reason.into());
+        }
+        let errors = results.into_iter().rev().filter_map(Result::err);
+        let first_error = errors.min_by_key(|error| !matches!(error, Error::Lost(_)));
+        first_error.map_or(Ok(!kept.is_empty()), Err)
+    }
+
+    pub(crate) fn forget(self) {
+        take(&self.holds).iter().for_each(OwnedHold::forget);
+    }
+
+    pub(crate) fn hold_files(&self) -> Result<Vec<File>> {
+        let holds = self.holds.lock();
+        let files = holds.iter().map(OwnedHold::hold_file);
+        files.filter_map(Result::transpose).collect()
+    }
+}
+
+impl Drop for MultiHolds {
+    fn drop(&mut self) {
+        drop(take(&self.holds));
+    }
+}
+
+/// Takes the holds out, so that they are released after the mutex is unlocked.
+fn take(holds: &Mutex<Vec<OwnedHold>>) -> Vec<OwnedHold> {
+    std::mem::take(&mut holds.lock())
+}

@@ -1,0 +1,164 @@
+//! The responsibility for releasing a hold.
+
+use std::fs::File;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use super::hold::Hold;
+use super::reentrancy::ReentrantHold;
+use super::release::{reconcile_in_background, release, release_in_background, stop_renewal};
+use super::state::Engine;
+use crate::error::Result;
+use crate::model::Owner;
+
+/// A hold, or one entry of a reentrant hold, that is released when this is dropped.
+#[derive(Debug)]
+pub(crate) struct OwnedHold {
+    pub(super) engine: Arc<Engine>,
+    hold: Arc<Hold>,
+    on_drop: OnDrop,
+}
+
+#[derive(Debug)]
+enum OnDrop {
+    Nothing,
+    Release,
+    /// Remove one entry, and then release or reconcile.
+    Leave(Arc<ReentrantHold>),
+    /// The entry is removed, but the count in the store may still include it.
+    Reconcile(Arc<ReentrantHold>),
+}
+
+impl OwnedHold {
+    pub(super) fn new(engine: &Arc<Engine>, hold: Arc<Hold>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            hold,
+            on_drop: OnDrop::Release,
+        }
+    }
+
+    /// Takes responsibility for an entry that `reentrant` has already counted.
+    pub(super) fn entry(engine: &Arc<Engine>, reentrant: Arc<ReentrantHold>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            hold: Arc::clone(&reentrant.hold),
+            on_drop: OnDrop::Leave(reentrant),
+        }
+    }
+
+    pub(crate) fn hold(&self) -> &Arc<Hold> {
+        &self.hold
+    }
+
+    /// Returns the lock's name without the client's prefix.
+    pub(crate) fn name(&self) -> &str {
+        self.engine.strip_prefix(self.hold.name())
+    }
+
+    pub(super) fn reentrant(&self) -> Option<&ReentrantHold> {
+        match &self.on_drop {
+            OnDrop::Leave(reentrant) => Some(reentrant),
+            OnDrop::Nothing | OnDrop::Release | OnDrop::Reconcile(_) => None,
+        }
+    }
+
+    pub(super) fn owner(&self) -> Option<&Owner> {
+        self.reentrant().map(ReentrantHold::owner)
+    }
+
+    /// Makes dropping this a no-op.
+    pub(super) fn disarm(&mut self) {
+        self.on_drop = OnDrop::Nothing;
+    }
+
+    /// Removes the entry of a reentrant hold, and works out what the store must be told.
+    fn leave(&mut self) {
+        if let OnDrop::Leave(reentrant) = &self.on_drop {
+            self.on_drop = if reentrant.leave() {
+                OnDrop::Release
+            } else {
+                OnDrop::Reconcile(Arc::clone(reentrant))
+            };
+        }
+        if self.hold.is_detached() {
+            self.disarm();
+        }
+    }
+
+    /// Releases the hold or entry. Fails with `Error::Lost` if the lock was lost before.
+    ///
+    /// If the future is dropped or the store does not confirm, `Drop` continues in the background.
+    /// The future is boxed so that it is compiled once, not in every dependent crate.
+    pub(crate) fn release(self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let in_flight = self.engine.reaper.in_flight();
+            // Declared second, so that it starts any background release before `in_flight` ends.
+            let mut this = self;
+            let result = this.release_and_disarm().await;
+            drop((this, in_flight));
+            result
+        })
+    }
+
+    async fn release_and_disarm(&mut self) -> Result<()> {
+        self.leave();
+        let shared = &self.engine.shared;
+        let (result, is_complete) = match &self.on_drop {
+            OnDrop::Release => release(&self.engine, &self.hold).await,
+            OnDrop::Reconcile(reentrant) => {
+                let requests = pin!(reentrant.reconcile(shared, shared.call_deadline()));
+                shared.shutdown.while_open(requests).await?;
+                let is_complete = !self.hold.spec.in_flight.is_pending();
+                (self.hold.check_not_lost(), is_complete)
+            }
+            OnDrop::Nothing | OnDrop::Leave(_) => (self.hold.check_not_lost(), true),
+        };
+        if is_complete {
+            self.disarm();
+        }
+        result
+    }
+
+    /// Stops renewing the hold without releasing it, so that it lasts until its TTL expires.
+    pub(crate) fn forget(&self) {
+        self.detach();
+        self.hold.spec.unregister();
+    }
+
+    /// Leaves the hold to another process that has inherited its hold file. Returns `false` if there
+    /// is none, or if the hold is lost.
+    pub(crate) fn transfer(&self) -> bool {
+        let file = self.hold.spec.file.as_ref();
+        let inherited = self.hold.loss().is_none() && file.is_some_and(|f| f.yield_to_others());
+        if inherited {
+            self.detach();
+        }
+        inherited
+    }
+
+    fn detach(&self) {
+        self.hold.detach();
+        self.engine.record.keep_until(self.hold.expires_at());
+        stop_renewal(&self.engine, &self.hold);
+    }
+
+    /// Returns a descriptor of the hold file, if the store is local.
+    pub(crate) fn hold_file(&self) -> Result<Option<File>> {
+        let file = self.hold.spec.file.as_ref();
+        file.map(|file| file.share()).transpose()
+    }
+}
+
+impl Drop for OwnedHold {
+    fn drop(&mut self) {
+        self.leave();
+        match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
+            OnDrop::Release => release_in_background(&self.engine, &self.hold),
+            OnDrop::Reconcile(reentrant) => reconcile_in_background(&self.engine, reentrant),
+            OnDrop::Nothing | OnDrop::Leave(_) => {}
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! Acquires a RedLock in rounds.
+//!
+//! A round requests the lock from all servers concurrently, and ends as soon as the remaining votes
+//! cannot change the result. After a failed round, the caller releases its grants and waits at one
+//! busy server. Every caller picks the same one, so the winner there usually finds the others free.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use super::distinct;
+use super::fan_out::finish_in_background;
+use super::maintain::QuorumHold;
+use super::node::{Nodes, RoundSlot, Vote};
+use crate::engine::owned_hold::OwnedHold;
+use crate::engine::request::{WaitLimit, WaitTimer};
+use crate::error::{Answer, Error, Result};
+use crate::model::{Backoff, Tally, Timestamp, Token, majority, tally};
+use crate::planted::{Fault, planted};
+
+/// How long to wait at one server before starting a new round anyway: the holder may have released
+/// the lock on every server but that one.
+const SINGLE_NODE_WAIT: Backoff =
+    Backoff::exponential(Duration::from_secs(1), Duration::from_secs(16), 2);
+/// The delay after concurrent callers have split the votes.
+const SPLIT_VOTE_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(2), Duration::from_millis(200), 2);
+/// The delay after a round in which too many servers were unreachable or quarantined.
+const NO_QUORUM_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
+
+/// Acquires the lock on a majority of `nodes`, or returns `None` if it stays busy. A round waits up
+/// to `node_timeout` for the votes. Dropping the future releases every grant.
+pub(crate) async fn acquire(
+    nodes: &Arc<Nodes>,
+    node_timeout: Duration,
+    limit: WaitLimit,
+) -> Result<Option<Arc<QuorumHold>>> {
+    distinct::check_before_round(nodes).await?;
+    let acquisition = QuorumAcquisition {
+        nodes,
+        node_timeout,
+        timer: WaitTimer::start(nodes.clock, limit),
+        failing_since: None,
+        failed_rounds: 0,
+        avoided: None,
+    };
+    acquisition.run().await
+}
+
+struct QuorumAcquisition<'a> {
+    nodes: &'a Arc<Nodes>,
+    node_timeout: Duration,
+    timer: WaitTimer,
+    /// Since when too few servers have been reachable.
+    failing_since: Option<Timestamp>,
+    failed_rounds: u32,
+    /// The server at which the last wait failed.
+    avoided: Option<usize>,
+}
+
+impl QuorumAcquisition<'_> {
+    async fn run(mut self) -> Result<Option<Arc<QuorumHold>>> {
+        let (mut first_grant, mut was_busy) = (None, false);
+        loop {
+            let has_waited = first_grant.is_some();
+            let round = self.run_round(first_grant.take()).await;
+            let (voted, deadline) = (round.voted(), self.timer.after(self.node_timeout));
+            if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
+                self.roll_back(round).await;
+                return Err(error);
+            }
+            let busy = if round.grants() >= self.nodes.quorum() {
+                match self.confirm(round.granted()).await {
+                    Ok(token) => return Ok(Some(QuorumHold::start(self.nodes, round.0, token))),
+                    Err(error) => Err(error),
+                }
+            } else {
+                round.busy_nodes(was_busy && self.timer.is_expired())
+            };
+            was_busy = busy.is_ok();
+            self.roll_back(round).await;
+            if self.timer.is_expired() {
+                return busy.map(|_| None);
+            }
+            match busy {
+                Ok(busy) => {
+                    self.failing_since = None;
+                    if has_waited {
+                        self.sleep(&SPLIT_VOTE_BACKOFF).await;
+                    }
+                    first_grant = self.wait_at_one_node(&busy).await;
+                    if first_grant.is_none() && self.timer.is_expired() {
+                        return Ok(None);
+                    }
+                }
+                Err(error) => {
+                    self.check_outage(&error)?;
+                    self.sleep(&NO_QUORUM_BACKOFF).await;
+                    if self.timer.is_expired() {
+                        return Err(error);
+                    }
+                }
+            }
+            self.failed_rounds = self.failed_rounds.saturating_add(1);
+        }
+    }
+
+    /// Collects votes until the round is decided or times out. `first_grant` is a vote that the
+    /// caller already has from waiting at one server.
+    async fn run_round(&self, mut first_grant: Option<(usize, Vote)>) -> Round {
+        let slots = self.nodes.all.iter().map(|node| {
+            match first_grant.take_if(|(index, _)| *index == node.index) {
+                Some((_, vote)) => RoundSlot::Voted(vote),
+                None => RoundSlot::Pending(node.vote(WaitLimit::NoWait)),
+            }
+        });
+        let mut round = Round(slots.collect());
+        let (clock, deadline) = (self.nodes.clock, self.timer.after(self.node_timeout));
+        let decided = poll_fn(|context| round.poll_decided(context));
+        if clock.timeout_at(deadline, decided).await.is_none() {
+            for (slot, node) in round.0.iter().zip(&self.nodes.all) {
+                if let RoundSlot::Pending(_) = slot {
+                    node.counters.count(&Answer::Silent);
+                }
+            }
+        }
+        round
+    }
+
+    /// Completes a round that has a majority of grants. Returns the fencing token, if there is one.
+    async fn confirm(&self, granted: Vec<(usize, &OwnedHold)>) -> Result<Option<Token>> {
+        let token = granted
+            .iter()
+            .filter_map(|(_, held)| held.hold().token())
+            .max();
+        if let Some(token) = token.filter(|_| !planted(Fault::TokenIsNotSpread)) {
+            self.propagate_token(token, &granted).await?;
+        }
+        let valid = granted.iter().filter(|(_, held)| !held.hold().has_ended());
+        if valid.count() < self.nodes.quorum() && !planted(Fault::ErrorIsVote) {
+            return Err(Error::unavailable(
+                "the lease expired before a quorum of servers replied; use a longer TTL",
+            ));
+        }
+        Ok(token)
+    }
+
+    /// Stores the highest token on a majority. The next holder's majority overlaps with it, so one of
+    /// its servers issues a higher token.
+    async fn propagate_token(&self, token: Token, granted: &[(usize, &OwnedHold)]) -> Result<()> {
+        let clock = self.nodes.clock;
+        let deadline = clock.now().after(self.node_timeout);
+        let mut writes = FuturesUnordered::new();
+        for (index, held) in granted {
+            if held.hold().token() != Some(token) {
+                writes.push(self.nodes.all[*index].store_token(token, deadline));
+            }
+        }
+        let mut stored = granted.len() - writes.len();
+        while stored < self.nodes.quorum() {
+            let Some(Some(succeeded)) = clock.timeout_at(deadline, writes.next()).await else {
+                return Err(Error::unavailable(format!(
+                    "only {stored} of {} servers stored the fencing token; a quorum is required",
+                    self.nodes.len()
+                )));
+            };
+            stored += usize::from(succeeded);
+        }
+        finish_in_background(writes);
+        Ok(())
+    }
+
+    /// Releases the grants of a failed round, and cancels its pending votes.
+    async fn roll_back(&self, round: Round) {
+        let holds = round.0.into_iter().filter_map(|slot| match slot {
+            RoundSlot::Voted(vote) => vote.hold,
+            RoundSlot::Pending(_) => None,
+        });
+        let mut releases: FuturesUnordered<_> = holds.map(OwnedHold::release).collect();
+        let all = async { while releases.next().await.is_some() {} };
+        let deadline = self.timer.after(self.node_timeout);
+        self.nodes.clock.timeout_at(deadline, all).await;
+        finish_in_background(releases);
+    }
+
+    /// Waits for the lock on the first of the `busy` servers, while holding it on none.
+    async fn wait_at_one_node(&mut self, busy: &[usize]) -> Option<(usize, Vote)> {
+        let preferred = busy.iter().find(|&&index| Some(index) != self.avoided);
+        let index = *preferred.or_else(|| busy.first())?;
+        let outage = self.node_timeout;
+        let vote = self.nodes.all[index].vote(WaitLimit::Unbounded { outage });
+        let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.failed_rounds));
+        let vote = self.nodes.clock.timeout_at(deadline, vote).await?;
+        self.avoided = vote.hold.is_none().then_some(index);
+        vote.hold.is_some().then_some((index, vote))
+    }
+
+    /// Returns `error` if it is permanent, or if too few servers have been reachable for the outage
+    /// timeout. A quarantined server is reachable.
+    fn check_outage(&mut self, error: &Error) -> Result<()> {
+        if !error.is_retryable() {
+            return Err(error.clone());
+        }
+        let is_reachable = |answer: &&Answer| !matches!(answer, Answer::Failed(_) | Answer::Silent);
+        if let Error::NoQuorum(answers) = error
+            && answers.iter().filter(is_reachable).count() >= self.nodes.quorum()
+        {
+            self.failing_since = None;
+            return Ok(());
+        }
+        let now = self.nodes.clock.now();
+        if now.since(*self.failing_since.get_or_insert(now)) >= self.timer.limit.outage() {
+            return Err(error.clone());
+        }
+        Ok(())
+    }
+
+    async fn sleep(&self, backoff: &Backoff) {
+        self.timer.sleep(backoff.delay(self.failed_rounds)).await;
+    }
+}
+
+/// One vote per server. Dropping it rolls back every request.
+struct Round(Vec<RoundSlot>);
+
+impl Round {
+    /// Polls the pending votes. The first poll sends their requests.
+    fn poll_decided(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        for slot in &mut self.0 {
+            if let RoundSlot::Pending(vote) = slot
+                && let Poll::Ready(vote) = vote.as_mut().poll(context)
+            {
+                *slot = RoundSlot::Voted(vote);
+            }
+        }
+        let (size, replies) = (self.0.len(), self.votes().count());
+        let result = |votes: usize| tally(size, votes, replies - votes);
+        // A lost round must also tell a busy lock from an outage.
+        match (result(self.grants()), result(self.definite_votes())) {
+            (Tally::Open, _) | (Tally::Lost, Tally::Open) => Poll::Pending,
+            (Tally::Won | Tally::Lost, _) => Poll::Ready(()),
+        }
+    }
+
+    fn votes(&self) -> impl Iterator<Item = (usize, &Vote)> {
+        let votes = self.0.iter().enumerate();
+        votes.filter_map(|(index, slot)| Some((index, slot.vote()?)))
+    }
+
+    fn grants(&self) -> usize {
+        self.votes().filter(|(_, vote)| vote.is_grant()).count()
+    }
+
+    /// Counts the servers whose vote says who holds the lock.
+    fn definite_votes(&self) -> usize {
+        let is_definite = |vote: &Vote| matches!(vote.answer, Answer::Given | Answer::Busy);
+        self.votes().filter(|(_, vote)| is_definite(vote)).count()
+    }
+
+    /// Returns the holds that count toward the quorum, with their servers.
+    fn granted(&self) -> Vec<(usize, &OwnedHold)> {
+        let grants = self.votes().filter(|(_, vote)| vote.is_grant());
+        let holds = grants.filter_map(|(index, vote)| Some((index, vote.hold.as_ref()?)));
+        holds.collect()
+    }
+
+    /// Returns for each server whether it has replied without an error.
+    fn voted(&self) -> Vec<bool> {
+        let succeeded = |vote: &Vote| !matches!(vote.answer, Answer::Failed(_));
+        let slots = self.0.iter();
+        slots
+            .map(|slot| slot.vote().is_some_and(succeeded))
+            .collect()
+    }
+
+    /// Returns the servers on which the lock is busy, or an error if the round failed for another
+    /// reason.
+    ///
+    /// `cut_short` means that the previous round found the lock busy, and the caller's deadline ended
+    /// this one. Missing votes then do not indicate an outage.
+    fn busy_nodes(&self, cut_short: bool) -> Result<Vec<usize>> {
+        let busy = self
+            .votes()
+            .filter(|(_, vote)| matches!(vote.answer, Answer::Busy));
+        let busy: Vec<_> = busy.map(|(index, _)| index).collect();
+        if !busy.is_empty() && self.definite_votes() >= majority(self.0.len()) {
+            return Ok(busy);
+        }
+        for (_, vote) in self.votes() {
+            if let Answer::Failed(closed @ Error::Closed(_)) = &vote.answer {
+                return Err(closed.clone());
+            }
+        }
+        if cut_short && self.definite_votes() == self.votes().count() {
+            return Ok(busy);
+        }
+        let answer = |slot: &RoundSlot| slot.vote().map_or(Answer::Silent, |v| v.answer.clone());
+        Err(Error::NoQuorum(self.0.iter().map(answer).collect()))
+    }
+}

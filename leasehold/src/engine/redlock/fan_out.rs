@@ -1,0 +1,54 @@
+//! Sends a request to every server, and returns once enough have replied.
+
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use crate::engine::state::Engine;
+use crate::error::{Answer, Error, Result};
+use crate::model::{Timestamp, majority};
+use crate::sync::task;
+
+/// How long to wait for further replies once the result is known.
+pub(super) const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Finishes the requests that the caller no longer waits for.
+///
+/// They stay on the caller's runtime, because they have its timers.
+pub(super) fn finish_in_background<F>(mut requests: FuturesUnordered<F>)
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    if !requests.is_empty() {
+        task::spawn(async move { while requests.next().await.is_some() {} });
+    }
+}
+
+/// Runs one request per server, each of which returns whether the lock was held there. Returns the
+/// replies, or [`Error::NoQuorum`] if they are from a minority. `first` provides the clock.
+pub(crate) async fn query<F>(first: &Engine, requests: Vec<F>) -> Result<Vec<bool>>
+where
+    F: Future<Output = Result<bool>> + Send + 'static,
+{
+    let (clock, quorum) = (first.shared.clock, majority(requests.len()));
+    let mut answers = vec![Answer::Silent; requests.len()];
+    let indexed = |(index, request): (usize, F)| async move { (index, request.await) };
+    let mut requests: FuturesUnordered<_> = requests.into_iter().enumerate().map(indexed).collect();
+    let (mut replies, mut deadline) = (vec![], Timestamp::NEVER);
+    while let Some(Some((index, result))) = clock.timeout_at(deadline, requests.next()).await {
+        replies.extend(result.as_ref().ok().copied());
+        answers[index] = match result {
+            Ok(true) => Answer::Busy,
+            Ok(false) => Answer::Free,
+            Err(error) => Answer::Failed(error),
+        };
+        if replies.len() == quorum {
+            deadline = deadline.min(clock.now().after(STRAGGLER_TIMEOUT));
+        }
+    }
+    finish_in_background(requests);
+    if replies.len() < quorum {
+        return Err(Error::NoQuorum(answers.into()));
+    }
+    Ok(replies)
+}

@@ -1,0 +1,269 @@
+//! Maintains a held RedLock: counts late grants, and reacquires the lock on servers that lack it.
+//!
+//! There is one task per runtime, which usually means one in total. It retries the servers whose
+//! clients belong to its runtime, so a runtime that shuts down affects no other server.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::node::{Node, Nodes, PendingVote, RoundSlot, Vote};
+use crate::engine::lease_set::LeaseSet;
+use crate::engine::owned_hold::OwnedHold;
+use crate::engine::request::WaitLimit;
+use crate::error::Answer;
+use crate::model::{Backoff, LeaseTerm, Timestamp, Token};
+use crate::planted::{Fault, planted};
+use crate::sync::{Mutex, Runtime};
+
+/// The delay before the first retry. By then most locks have been released, and a client that lost
+/// the race for the lock has rolled back its grants.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// The delays between further retries, which are also limited to the renewal period.
+const RETRY_BACKOFF: Backoff = Backoff::exponential(FIRST_RETRY_DELAY, Duration::from_secs(10), 2);
+/// How long a server that joins late has to store the fencing token.
+const STORE_TOKEN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A server's part in a held lock.
+enum Member {
+    Missing,
+    /// Only a task on this runtime may poll the vote, which has its timers.
+    Pending(PendingVote, Runtime),
+    /// The hold starts to count at this time.
+    Quarantined(OwnedHold, Timestamp),
+    Counted(OwnedHold),
+}
+
+impl Member {
+    fn of(vote: Vote, now: Timestamp) -> Self {
+        match (vote.hold, vote.answer) {
+            (Some(held), Answer::Forgetful(left)) => Self::Quarantined(held, now.after(left)),
+            (Some(held), _) => Self::Counted(held),
+            (None, _) => Self::Missing,
+        }
+    }
+
+    fn held(&self) -> Option<&OwnedHold> {
+        match self {
+            Self::Quarantined(held, _) | Self::Counted(held) => Some(held),
+            Self::Missing | Self::Pending(..) => None,
+        }
+    }
+}
+
+/// A RedLock that a majority has granted. Its owner must end it with [`QuorumHold::take_holds`].
+pub(crate) struct QuorumHold {
+    pub(super) nodes: Arc<Nodes>,
+    leases: Arc<LeaseSet>,
+    token: Option<Token>,
+    acquired_at: Timestamp,
+    /// One member per node, or none once the lock has ended.
+    members: Mutex<Vec<Member>>,
+    ended: CancellationToken,
+}
+
+impl QuorumHold {
+    /// Takes over the votes of a successful round, and starts the tasks.
+    pub(super) fn start(
+        nodes: &Arc<Nodes>,
+        slots: Vec<RoundSlot>,
+        token: Option<Token>,
+    ) -> Arc<Self> {
+        let (now, caller) = (nodes.clock.now(), Runtime::current());
+        let member = |slot| match slot {
+            RoundSlot::Pending(vote) => Member::Pending(vote, caller.clone()),
+            RoundSlot::Voted(vote) => Member::of(vote, now),
+        };
+        let members: Vec<_> = slots.into_iter().map(member).collect();
+        let clients = nodes.all.iter().map(|node| node.engine.reaper.runtime());
+        let (mut runtimes, mut counted): (Vec<_>, _) = (clients.collect(), vec![]);
+        for member in &members {
+            match member {
+                Member::Counted(held) => counted.push(Arc::clone(held.hold())),
+                Member::Pending(..) => runtimes.push(&caller),
+                Member::Missing | Member::Quarantined(..) => {}
+            }
+        }
+        let lock = Arc::new(Self {
+            nodes: Arc::clone(nodes),
+            leases: LeaseSet::new(nodes.quorum(), counted),
+            token,
+            acquired_at: now,
+            members: Mutex::new(members),
+            ended: CancellationToken::new(),
+        });
+        while let Some(runtime) = runtimes.pop() {
+            runtimes.retain(|other| *other != runtime);
+            let maintainer = Maintainer {
+                lock: Arc::clone(&lock),
+                runtime: runtime.clone(),
+            };
+            runtime.spawn(maintainer.run());
+        }
+        lock
+    }
+
+    pub(crate) fn leases(&self) -> &Arc<LeaseSet> {
+        &self.leases
+    }
+
+    pub(crate) fn token(&self) -> Option<Token> {
+        self.token
+    }
+
+    pub(crate) fn for_each_hold(&self, visit: impl FnMut(&OwnedHold)) {
+        let members = self.members.lock();
+        members.iter().filter_map(Member::held).for_each(visit);
+    }
+
+    /// Stops the tasks, rolls back the pending votes, and returns the holds.
+    pub(crate) fn take_holds(&self) -> Vec<OwnedHold> {
+        let members = std::mem::take(&mut *self.members.lock());
+        self.ended.cancel();
+        let holds = members.into_iter().filter_map(|member| match member {
+            Member::Quarantined(held, _) | Member::Counted(held) => Some(held),
+            Member::Missing | Member::Pending(..) => None,
+        });
+        holds.collect()
+    }
+
+    /// Counts a hold toward the quorum, or releases it if the quorum is already lost.
+    fn count(&self, held: OwnedHold) -> Member {
+        if self.leases.add(held.hold()) {
+            Member::Counted(held)
+        } else {
+            Member::Missing
+        }
+    }
+
+    fn on_late_vote(&self, node: &Node, vote: Vote) -> Member {
+        let now = self.nodes.clock.now();
+        let member = match Member::of(vote, now) {
+            Member::Counted(held) => self.count(held),
+            member => member,
+        };
+        if let (Some(held), Some(token)) = (member.held(), self.token)
+            && held.hold().token() < Some(token)
+        {
+            let stored = node.store_token(token, now.after(STORE_TOKEN_TIMEOUT));
+            node.engine.reaper.spawn(async {
+                stored.await;
+            });
+        }
+        member
+    }
+
+    /// Returns how often to check a complete set of servers: as often as their leases are renewed.
+    fn check_interval(&self) -> Duration {
+        match self.nodes.term() {
+            LeaseTerm::Renewed { ttl, .. } => ttl.period().min(self.leases.remaining()),
+            LeaseTerm::Fixed(_) => self.leases.remaining(),
+        }
+    }
+}
+
+/// The task that maintains a lock on one runtime.
+struct Maintainer {
+    lock: Arc<QuorumHold>,
+    runtime: Runtime,
+}
+
+impl Maintainer {
+    async fn run(self) {
+        // The votes come last, so that those which `retry_until_lost` has just added are polled.
+        tokio::select! {
+            biased;
+            () = self.lock.ended.cancelled() => return,
+            () = self.retry_until_lost() => {}
+            () = poll_fn(|context| self.poll_votes(context)) => {}
+        }
+        if !planted(Fault::RestStays) {
+            drop(self.lock.take_holds());
+        }
+    }
+
+    /// Applies the votes that have arrived. Never completes.
+    fn poll_votes(&self, context: &mut Context<'_>) -> Poll<()> {
+        let lock = &self.lock;
+        for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
+            if let Member::Pending(vote, runtime) = member
+                && *runtime == self.runtime
+                && let Poll::Ready(vote) = vote.as_mut().poll(context)
+            {
+                *member = lock.on_late_vote(node, vote);
+            }
+        }
+        Poll::Pending
+    }
+
+    async fn retry_until_lost(&self) {
+        let (lock, clock) = (&self.lock, self.lock.nodes.clock);
+        clock
+            .sleep_until(lock.acquired_at.after(FIRST_RETRY_DELAY))
+            .await;
+        let mut lost = pin!(lock.leases.ended());
+        let mut retries = 0;
+        while lock.leases.end_reason().is_none() {
+            let (is_incomplete, quarantine_end) = self.retry_missing();
+            let mut delay = lock.check_interval();
+            if is_incomplete {
+                delay = delay.min(RETRY_BACKOFF.delay(retries));
+                retries = retries.saturating_add(1);
+            } else {
+                retries = 0;
+            }
+            let next_check = clock.now().after(delay).min(quarantine_end);
+            if clock.timeout_at(next_check, &mut lost).await.is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Ends the quarantines that are over, and sends a request to each server that lacks the lock.
+    /// Returns whether any vote is pending, and when the next quarantine ends.
+    fn retry_missing(&self) -> (bool, Timestamp) {
+        let lock = &self.lock;
+        let now = lock.nodes.clock.now();
+        let (elapsed, remaining) = (now.since(lock.acquired_at), lock.leases.remaining());
+        let (mut is_incomplete, mut quarantine_end) = (false, Timestamp::NEVER);
+        for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
+            if *node.engine.reaper.runtime() != self.runtime {
+                continue;
+            }
+            if member.held().is_some_and(|held| held.hold().has_ended()) {
+                *member = Member::Missing;
+            }
+            *member = match std::mem::replace(member, Member::Missing) {
+                Member::Quarantined(held, end) if end <= now => lock.count(held),
+                Member::Missing => match node.for_late_join(elapsed, remaining) {
+                    Some(node) => {
+                        Member::Pending(node.vote(WaitLimit::NoWait), self.runtime.clone())
+                    }
+                    None => Member::Missing,
+                },
+                unchanged => unchanged,
+            };
+            match member {
+                Member::Pending(..) => is_incomplete = true,
+                Member::Quarantined(_, end) => quarantine_end = quarantine_end.min(*end),
+                Member::Missing | Member::Counted(_) => {}
+            }
+        }
+        (is_incomplete, quarantine_end)
+    }
+}
+
+/// If the runtime shuts down, rolls back the votes that no other task can poll.
+impl Drop for Maintainer {
+    fn drop(&mut self) {
+        for member in self.lock.members.lock().iter_mut() {
+            if matches!(member, Member::Pending(_, runtime) if *runtime == self.runtime) {
+                *member = Member::Missing;
+            }
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! RedLock: one lock that is held on a majority of independent servers.
+//!
+//! Each server is a [`Node`], whose vote is an ordinary acquisition. [`acquire`](fn@acquire) runs
+//! rounds of votes until a majority grants the lock. The resulting [`QuorumHold`] keeps adding the
+//! other servers until the lock is released.
+
+mod acquire;
+mod distinct;
+mod fan_out;
+mod maintain;
+mod node;
+mod release;
+
+pub(crate) use acquire::acquire;
+pub(crate) use fan_out::query;
+pub(crate) use maintain::QuorumHold;
+pub(crate) use node::{Node, Nodes};
+pub(crate) use release::{extend, release};

@@ -1,0 +1,183 @@
+//! The servers of a RedLock, and their votes.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use crate::engine::acquire::acquire;
+use crate::engine::owned_hold::OwnedHold;
+use crate::engine::request::{AcquireRequest, WaitLimit};
+use crate::engine::state::Engine;
+use crate::error::Answer;
+use crate::model::{LeaseTerm, Timestamp, Token, Ttl, majority};
+use crate::op::counter::Replace;
+use crate::planted::{Fault, planted};
+use crate::store::{Clock, Outcome, RequestOptions};
+use crate::telemetry::VoteCounters;
+
+/// All servers of a RedLock handle.
+#[derive(Debug)]
+pub(crate) struct Nodes {
+    pub(super) all: Vec<Arc<Node>>,
+    /// The clock of the first node, which times the rounds.
+    pub(super) clock: Clock,
+    /// Set once every server is known to differ from the others.
+    pub(super) verified_distinct: AtomicBool,
+}
+
+impl Nodes {
+    /// Combines at least one node. All must have the same lease term.
+    pub(crate) fn new(all: Vec<Arc<Node>>) -> Self {
+        debug_assert!(all.iter().enumerate().all(|(at, node)| node.index == at));
+        Self {
+            clock: all[0].engine.shared.clock,
+            all,
+            verified_distinct: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn term(&self) -> LeaseTerm {
+        self.all[0].request.term
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn quorum(&self) -> usize {
+        majority(self.len())
+    }
+}
+
+/// The lock on one server.
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(super) index: usize,
+    pub(super) engine: Arc<Engine>,
+    pub(super) request: AcquireRequest,
+    /// The longest lease of any client. After losing its data, a server is quarantined this long:
+    /// it may have forgotten a hold that is still valid, so its grants do not count.
+    max_ttl: Duration,
+    pub(super) counters: Arc<VoteCounters>,
+}
+
+/// A server's result for one acquire request.
+pub(super) struct Vote {
+    pub(super) answer: Answer,
+    /// The granted hold. A quarantined server has one too.
+    pub(super) hold: Option<OwnedHold>,
+}
+
+/// A vote that has not arrived. Dropping it rolls the request back.
+pub(super) type PendingVote = BoxFuture<'static, Vote>;
+
+/// A server's state in a round of votes.
+pub(super) enum RoundSlot {
+    Pending(PendingVote),
+    Voted(Vote),
+}
+
+impl RoundSlot {
+    pub(super) fn vote(&self) -> Option<&Vote> {
+        match self {
+            Self::Voted(vote) => Some(vote),
+            Self::Pending(_) => None,
+        }
+    }
+}
+
+impl Vote {
+    /// Returns `true` if the vote counts toward the quorum.
+    pub(super) fn is_grant(&self) -> bool {
+        match self.answer {
+            Answer::Given => true,
+            Answer::Failed(_) => planted(Fault::ErrorIsVote),
+            Answer::Free | Answer::Busy | Answer::Forgetful(_) | Answer::Silent => false,
+        }
+    }
+}
+
+impl Node {
+    pub(crate) fn new(
+        index: usize,
+        engine: &Arc<Engine>,
+        request: AcquireRequest,
+        max_ttl: Duration,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            index,
+            engine: Arc::clone(engine),
+            request,
+            max_ttl,
+            counters: Arc::new(engine.shared.telemetry.vote_counters(index)),
+        })
+    }
+
+    /// Requests the lock from this server, once the future is polled.
+    pub(super) fn vote(self: &Arc<Self>, limit: WaitLimit) -> PendingVote {
+        let node = Arc::clone(self);
+        Box::pin(async move {
+            let (answer, hold) = match acquire(&node.engine, &node.request, limit).await {
+                Ok(Some(grant)) => (node.classify_grant().await, Some(grant.hold)),
+                Ok(None) => (Answer::Busy, None),
+                Err(error) => (Answer::Failed(error), None),
+            };
+            node.counters.count(&answer);
+            Vote { answer, hold }
+        })
+    }
+
+    /// Checks whether the server is quarantined. This follows the grant, so that a restart just
+    /// before the grant is not missed.
+    async fn classify_grant(&self) -> Answer {
+        let shared = &self.engine.shared;
+        let epoch = shared
+            .store
+            .epoch(&self.request.name, shared.call_deadline());
+        let quarantine = epoch.await.doubtful(shared.clock.now(), self.max_ttl);
+        if quarantine.is_zero() {
+            Answer::Given
+        } else {
+            Answer::Forgetful(quarantine)
+        }
+    }
+
+    /// Returns this node with the lease of a server that joins `elapsed` after the acquisition, when
+    /// `remaining` is left. Returns `None` if the lock is about to end anyway.
+    pub(super) fn for_late_join(
+        &self,
+        elapsed: Duration,
+        remaining: Duration,
+    ) -> Option<Arc<Self>> {
+        let mut node = self.clone();
+        match &mut node.request.term {
+            LeaseTerm::Fixed(ttl) => *ttl = Ttl::fixed(remaining).ok()?,
+            LeaseTerm::Renewed { max_hold, .. } => {
+                if let Some(limit) = max_hold {
+                    *limit = limit.checked_sub(elapsed).filter(|left| !left.is_zero())?;
+                }
+            }
+        }
+        Some(Arc::new(node))
+    }
+
+    /// Raises the server's fencing counter to at least `token`. Returns `true` on success.
+    pub(super) fn store_token(
+        &self,
+        token: Token,
+        deadline: Timestamp,
+    ) -> impl Future<Output = bool> + Send + use<> {
+        let op = Replace {
+            name: self.request.name.of_tokens(),
+            least: "0".to_owned(),
+            greatest: token.get().to_string(),
+            number: Some(token.get().to_string()),
+            float: false,
+        };
+        let store = &self.engine.shared.store;
+        let response = store.submit(op, RequestOptions::new(deadline));
+        async { matches!(response.await, Outcome::Done(_)) }
+    }
+}

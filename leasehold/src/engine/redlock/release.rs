@@ -1,0 +1,79 @@
+//! Releases or extends a held RedLock on its servers.
+
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use super::fan_out::{STRAGGLER_TIMEOUT, finish_in_background};
+use super::maintain::QuorumHold;
+use crate::engine::lease;
+use crate::engine::owned_hold::OwnedHold;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::model::lease::LossReason;
+
+/// Releases the lock on every server. Returns once another client can acquire it, and a majority
+/// has confirmed that it was held or the stragglers have had their time.
+pub(crate) async fn release(lock: &QuorumHold) -> Result<()> {
+    let loss = lock.leases().loss();
+    let holds = lock.take_holds();
+    if let Some(reason) = loss {
+        return Err(reason.into());
+    }
+    let (clock, quorum) = (lock.nodes.clock, lock.nodes.quorum());
+    let minority = lock.nodes.len() - quorum;
+    let mut releases: FuturesUnordered<_> = holds.into_iter().map(OwnedHold::release).collect();
+    let total = releases.len();
+    let (mut freed, mut lost, mut last_error) = (0, 0, None);
+    let (started, mut deadline) = (clock.now(), Timestamp::NEVER);
+    while let Some(Some(result)) = clock.timeout_at(deadline, releases.next()).await {
+        match result {
+            Ok(()) => freed += 1,
+            Err(Error::Lost(_)) => lost += 1,
+            Err(error) => last_error = Some(error),
+        }
+        if freed == quorum || total - lost < quorum {
+            break;
+        }
+        if total - freed - lost <= minority {
+            deadline = deadline.min(clock.now().after(STRAGGLER_TIMEOUT));
+        }
+    }
+    finish_in_background(releases);
+    if total - lost < quorum {
+        Err(LossReason::NoMajority.into())
+    } else if total - freed - lost <= minority {
+        Ok(())
+    } else {
+        Err(last_error.unwrap_or_else(|| Error::Timeout(clock.now().since(started))))
+    }
+}
+
+/// Extends a fixed lease on every server that has the lock. Returns once a majority has replied.
+pub(crate) async fn extend(lock: &QuorumHold, duration: Duration) -> Result<()> {
+    let (mut extensions, mut seen) = (FuturesUnordered::new(), vec![]);
+    let (mut extended, mut last_error) = (0, None);
+    while extended < lock.nodes.quorum() {
+        // A server that joins during the call needs the longer lease too.
+        let joined = lock.leases().added();
+        lock.for_each_hold(|held| {
+            if !seen.contains(held.hold().id()) {
+                seen.push(held.hold().id().clone());
+                extensions.push(lease::extend(held, duration));
+            }
+        });
+        tokio::select! {
+            () = joined => {}
+            result = extensions.next() => match result {
+                Some(Ok(())) => extended += 1,
+                Some(Err(error)) => last_error = Some(error),
+                None => {
+                    let error = lock.leases().loss().map(Error::from).or(last_error);
+                    return Err(error.unwrap_or_else(|| LossReason::NoMajority.into()));
+                }
+            },
+        }
+    }
+    finish_in_background(extensions);
+    Ok(())
+}

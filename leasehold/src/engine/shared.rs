@@ -1,0 +1,87 @@
+//! What a client's background tasks share with its calls.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::retry::retry;
+use super::shutdown::Shutdown;
+use crate::error::Result;
+use crate::model::Timestamp;
+use crate::store::{Clock, Outcome, RequestOptions, Response, Store};
+use crate::telemetry::{Telemetry, WakeCause};
+
+/// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
+/// keep the client open.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) store: Store,
+    pub(super) clock: Clock,
+    pub(super) shutdown: Shutdown,
+    /// Limits a call that does not wait for a lock, including its retries.
+    pub(super) call_timeout: Duration,
+    pub(super) telemetry: Arc<Telemetry>,
+    pub(super) stats: Stats,
+}
+
+impl Shared {
+    pub(super) fn new(store: Store, call_timeout: Duration) -> Self {
+        Self {
+            clock: store.clock(),
+            telemetry: Arc::new(Telemetry::new(store.label())),
+            store,
+            shutdown: Shutdown::default(),
+            call_timeout,
+            stats: Stats::default(),
+        }
+    }
+
+    /// Returns the deadline of a call that starts now.
+    pub(super) fn call_deadline(&self) -> Timestamp {
+        self.clock.now().after(self.call_timeout)
+    }
+
+    /// Submits a request and retries it until `deadline`. A request that is not idempotent is only
+    /// retried if the store certainly did not execute it.
+    pub(super) async fn execute_until<T>(
+        &self,
+        deadline: Timestamp,
+        submit: impl Fn(&Store, RequestOptions) -> Response<T>,
+    ) -> Result<T> {
+        let options = RequestOptions::new(deadline);
+        let attempt = || {
+            let response = submit(&self.store, options.clone());
+            let idempotent = response.idempotent;
+            async move {
+                match response.await {
+                    Outcome::Unknown(error) if !idempotent => Outcome::Done(Err(error)),
+                    outcome => outcome.map(Ok),
+                }
+            }
+        };
+        retry(self.clock, deadline, attempt).await?
+    }
+
+    /// Submits a request and retries it until the call timeout, or until the client is closed.
+    pub(super) async fn execute<T>(
+        &self,
+        submit: impl Fn(&Store, RequestOptions) -> Response<T>,
+    ) -> Result<T> {
+        let call = pin!(self.execute_until(self.call_deadline(), submit));
+        self.shutdown.while_open(call).await
+    }
+}
+
+/// Counters for tests.
+#[derive(Debug, Default)]
+pub(super) struct Stats {
+    pub(super) wakeups: [AtomicU64; WakeCause::ALL.len()],
+    pub(super) renewal_batches: AtomicU64,
+}
+
+impl Stats {
+    pub(super) fn count_wakeup(&self, cause: WakeCause) {
+        self.wakeups[cause as usize].fetch_add(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,68 @@
+//! Whether a client is still open.
+
+use std::pin::Pin;
+use std::sync::OnceLock;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::error::{Error, Result};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ShutdownReason {
+    CloseCalled,
+    LastHandleDropped,
+    RuntimeShutDown,
+}
+
+impl From<ShutdownReason> for Error {
+    fn from(reason: ShutdownReason) -> Self {
+        Self::Closed(match reason {
+            ShutdownReason::CloseCalled => "`close` was called",
+            ShutdownReason::LastHandleDropped => "its last handle was dropped",
+            ShutdownReason::RuntimeShutDown => "the runtime that created it has shut down",
+        })
+    }
+}
+
+/// A signal that ends every pending call and task of a client.
+#[derive(Debug, Default)]
+pub(super) struct Shutdown {
+    reason: OnceLock<ShutdownReason>,
+    token: CancellationToken,
+}
+
+impl Shutdown {
+    /// Closes the client. Returns `false`, and keeps the first reason, if it was already closed.
+    pub(super) fn trigger(&self, reason: ShutdownReason) -> bool {
+        let was_open = self.reason.set(reason).is_ok();
+        self.token.cancel();
+        was_open
+    }
+
+    /// Returns [`Error::Closed`] if the client is closed.
+    pub(super) fn check(&self) -> Result<()> {
+        self.reason
+            .get()
+            .map_or(Ok(()), |&reason| Err(reason.into()))
+    }
+
+    /// Waits until the client is closed.
+    pub(super) async fn triggered(&self) -> ShutdownReason {
+        self.token.cancelled().await;
+        // Does not block: `trigger` sets the reason first.
+        *self.reason.wait()
+    }
+
+    /// Runs `call`, unless the client is closed before it completes.
+    pub(super) async fn while_open<T>(
+        &self,
+        call: Pin<&mut impl Future<Output = Result<T>>>,
+    ) -> Result<T> {
+        self.check()?;
+        tokio::select! {
+            biased;
+            result = call => result,
+            reason = self.triggered() => Err(reason.into()),
+        }
+    }
+}

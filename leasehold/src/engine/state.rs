@@ -1,0 +1,226 @@
+//! [`Engine`], the state of one client that all algorithms share.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::client_record::RecordRefresher;
+use super::fair::Heartbeats;
+use super::kind::Kind;
+use super::reaper::Reaper;
+use super::reentrancy::OwnerTable;
+use super::shared::Shared;
+use super::shutdown::ShutdownReason;
+use super::subscriptions::Subscriptions;
+use super::wait_queue::WaitQueues;
+use super::watchdog::Watchdog;
+use crate::error::{Error, Result};
+use crate::model::{ClientId, HoldId, Name, Owner};
+use crate::op::Operation;
+use crate::planted::{Fault, planted};
+use crate::store::url::StoreUrl;
+use crate::store::{SharedClientInfo, Store};
+use crate::sync::Runtime;
+
+/// How long a detached request is retried. Stores keep its idempotency key for twice as long.
+const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The settings and identity of a client.
+#[derive(Debug)]
+pub(crate) struct EngineConfig {
+    pub(crate) id: ClientId,
+    pub(crate) client_info: Arc<SharedClientInfo>,
+    /// The prefix of every lock name, or the error of a builder that had no way to return it.
+    pub(crate) prefix: Result<String>,
+    pub(crate) call_timeout: Duration,
+    pub(crate) url: Option<StoreUrl>,
+}
+
+/// One client's engine. Handles and guards share it, and dropping the last one stops its tasks.
+pub(crate) struct Engine {
+    pub(super) shared: Arc<Shared>,
+    pub(super) watchdog: Arc<Watchdog>,
+    pub(super) reaper: Reaper,
+    pub(super) wait_queues: WaitQueues,
+    pub(super) subscriptions: Arc<Subscriptions>,
+    pub(super) heartbeats: Arc<Heartbeats>,
+    pub(super) owners: OwnerTable,
+    pub(super) record: Arc<RecordRefresher>,
+    pub(super) store_identity: StoreIdentity,
+    id: ClientId,
+    prefix: Result<String>,
+    next_serial: AtomicU64,
+    /// The default kind and fencing mode of mutexes, so that one test suite can cover them all.
+    #[cfg(feature = "test-util")]
+    pub(super) test_defaults: std::sync::OnceLock<(Kind, bool)>,
+}
+
+/// What RedLock needs to detect two clients of the same server.
+#[derive(Debug)]
+pub(super) struct StoreIdentity {
+    pub(super) url: Option<StoreUrl>,
+    /// A RedLock has already waited once for this server to identify itself.
+    pub(super) awaited: AtomicBool,
+    /// A RedLock has already warned that this client shares its server.
+    pub(super) warned: AtomicBool,
+}
+
+impl Engine {
+    /// Starts the engine's tasks on the caller's runtime. `store` must deliver its events to
+    /// `subscriptions`.
+    #[track_caller]
+    pub(crate) fn start(
+        store: Store,
+        subscriptions: Arc<Subscriptions>,
+        config: EngineConfig,
+    ) -> Arc<Self> {
+        let reaper = Reaper::new(Runtime::current());
+        let shared = Arc::new(Shared::new(store, config.call_timeout));
+        let record = RecordRefresher::new(&shared, config.client_info);
+        Arc::new(Self {
+            watchdog: Watchdog::start(&shared, &record, subscriptions.reconnects()),
+            heartbeats: Heartbeats::start(&shared, &subscriptions),
+            shared,
+            reaper,
+            wait_queues: WaitQueues::default(),
+            subscriptions,
+            owners: OwnerTable::default(),
+            record,
+            store_identity: StoreIdentity {
+                url: config.url,
+                awaited: AtomicBool::new(false),
+                warned: AtomicBool::new(false),
+            },
+            id: config.id,
+            prefix: config.prefix,
+            next_serial: AtomicU64::new(1),
+            #[cfg(feature = "test-util")]
+            test_defaults: std::sync::OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn id(&self) -> ClientId {
+        self.id
+    }
+
+    pub(super) fn prefix(&self) -> Result<&str> {
+        self.prefix.as_deref().map_err(Error::clone)
+    }
+
+    /// Validates a user's lock name and adds the prefix.
+    pub(crate) fn name(&self, name: &str) -> Result<Name> {
+        let prefix = self.prefix()?;
+        if prefix.is_empty() || name.is_empty() {
+            return Name::new(name);
+        }
+        Name::new(&format!("{prefix}{name}"))
+    }
+
+    /// Returns `name` as the user wrote it.
+    pub(super) fn strip_prefix<'a>(&self, name: &'a Name) -> &'a str {
+        let (name, prefix) = (name.as_str(), self.prefix().unwrap_or_default());
+        name.strip_prefix(prefix).unwrap_or(name)
+    }
+
+    /// Returns the directory of a local store.
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        match &self.shared.store {
+            Store::Local(store) => Some(store.directory()),
+            Store::Memory(_) | Store::Redis(_) => None,
+        }
+    }
+
+    /// Returns an ID that no other hold or request has ever had.
+    pub(crate) fn new_request_id(&self) -> HoldId {
+        let serial = self.next_serials(1);
+        self.id.hold(if planted(Fault::OneFieldForAll) {
+            0
+        } else {
+            serial
+        })
+    }
+
+    pub(super) fn new_hold_id(&self, kind: Kind) -> HoldId {
+        match kind {
+            // Skip one number, because consecutive permits are read as one hold.
+            Kind::Permits(count) => self
+                .id
+                .permits(self.next_serials(u64::from(count) + 1), count),
+            _ => self.new_request_id(),
+        }
+    }
+
+    pub(crate) fn new_owner(&self) -> Owner {
+        Owner::new(self.id, self.next_serials(1))
+    }
+
+    fn next_serials(&self, count: u64) -> u64 {
+        self.next_serial.fetch_add(count, Ordering::Relaxed)
+    }
+
+    /// Returns the ID of the hold that `owner` has on a lock.
+    pub(crate) fn owner_hold_id(&self, owner: &Owner, kind: Kind, name: &Name) -> Option<HoldId> {
+        self.owners.slot(owner, kind, name).hold_id()
+    }
+
+    /// Returns `true` if `owner` holds a lock, as far as this client knows.
+    pub(crate) fn owner_holds(&self, owner: &Owner, kind: Kind, name: &Name) -> bool {
+        self.owners.slot(owner, kind, name).is_held()
+    }
+
+    /// Executes an operation that belongs to no hold, with retries until the call timeout.
+    pub(crate) async fn execute<O: Operation>(&self, op: O) -> Result<O::Reply> {
+        let submit = |store: &Store, options| store.submit(op.clone(), options);
+        self.shared.execute(submit).await
+    }
+
+    /// Executes an idempotent write that continues in the background if the caller is canceled or
+    /// times out.
+    pub(crate) async fn execute_detached<O: Operation>(&self, op: O) -> Result<O::Reply> {
+        debug_assert!(O::IDEMPOTENT);
+        let deadline = self.shared.call_deadline();
+        let in_flight = self.reaper.in_flight();
+        self.shared.shutdown.check()?;
+        let (shared, (sender, receiver)) = (Arc::clone(&self.shared), oneshot::channel());
+        self.reaper.spawn(async move {
+            let deadline = shared.clock.now().after(DETACHED_TIMEOUT);
+            let submit = |store: &Store, options| store.submit(op.clone(), options);
+            let result = shared.execute_until(deadline, submit).await;
+            drop(in_flight);
+            let _ = sender.send(result);
+        });
+        match self.shared.clock.timeout_at(deadline, receiver).await {
+            Some(Ok(result)) => result,
+            Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
+            None => Err(Error::Timeout(self.shared.call_timeout)),
+        }
+    }
+
+    /// Returns the kind and fencing mode of a new mutex handle.
+    pub(crate) fn mutex_defaults(&self) -> (Kind, bool) {
+        #[cfg(feature = "test-util")]
+        if let Some(defaults) = self.test_defaults.get() {
+            return *defaults;
+        }
+        (Kind::Mutex, false)
+    }
+}
+
+impl fmt::Debug for Engine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Engine")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        let reason = ShutdownReason::LastHandleDropped;
+        self.shared.shutdown.trigger(reason);
+    }
+}

@@ -1,0 +1,21 @@
+//! The events that a store reports without a request.
+
+/// A notification, or a change in the state of a subscription or connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event<'a> {
+    /// The subscription is active: every later notification on the channel will be delivered.
+    Subscribed(&'a str),
+    /// A client published a notification on the channel.
+    Message(&'a str),
+    /// The subscription is down. Notifications may be lost until the next `Subscribed`.
+    Interrupted(&'a str),
+    /// A notification may have been lost, but the subscription is still active.
+    Lagged(&'a str),
+    /// The store has a new connection. The server may have restarted or failed over, and lost data.
+    Reconnected,
+}
+
+/// Receives a store's events. The store calls it from its own tasks, so it must not block.
+pub(crate) trait EventHandler: Send + Sync + 'static {
+    fn on_event(&self, event: Event<'_>);
+}

@@ -1,0 +1,57 @@
+//! Determines a server's identity and the last time it may have lost data.
+
+use std::collections::hash_map::DefaultHasher;
+use std::hash::{Hash, Hasher};
+use std::time::Duration;
+
+use super::connection::Connection;
+use super::reply::{info_fields, pairs};
+use crate::error::Result;
+use crate::model::{ServerEpoch, Timestamp};
+use crate::store::Clock;
+
+/// The settings with which a server keeps every write across a restart.
+const DURABLE_SETTINGS: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "always")];
+/// `INFO` reports the uptime in whole seconds.
+const UPTIME_RESOLUTION: Duration = Duration::from_secs(1);
+
+/// Returns the epoch to assume for an unreachable server: it may have lost data just now.
+pub(super) fn unknown() -> ServerEpoch {
+    let since = Some(Clock::Boot.now());
+    ServerEpoch { since, store: None }
+}
+
+/// Queries the server's epoch.
+///
+/// If the user may not read the settings, the server counts as not durable. If the uptime is
+/// unavailable too, the epoch starts when the connection was opened, because a later restart would have closed
+/// the connection.
+pub(super) async fn query(connection: &Connection, deadline: Timestamp) -> Result<ServerEpoch> {
+    let connected_at = connection.opened_at;
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("INFO").arg("server");
+    for (setting, _) in DURABLE_SETTINGS {
+        pipeline.cmd("CONFIG").arg("GET").arg(setting);
+    }
+    let replies = connection.send_pipeline(pipeline, deadline).await?;
+    let now = Clock::Boot.now();
+    let info = replies.first().map(info_fields).unwrap_or_default();
+    let settings = replies.iter().skip(1).flat_map(pairs);
+    let matching = settings.filter(|(name, value)| DURABLE_SETTINGS.contains(&(name, value)));
+    let is_durable = matching.count() == DURABLE_SETTINGS.len();
+    let uptime = info.get("uptime_in_seconds");
+    let uptime = uptime
+        .and_then(|uptime| uptime.parse().ok())
+        .map(Duration::from_secs);
+    let started = uptime.map(|uptime| now.before(uptime.saturating_sub(UPTIME_RESOLUTION)));
+    let store = info.get("run_id").map(|run_id| {
+        let mut hasher = DefaultHasher::new();
+        run_id.hash(&mut hasher);
+        hasher.finish()
+    });
+    Ok(ServerEpoch {
+        since: (!is_durable)
+            .then(|| started.map_or(connected_at, |started| started.min(connected_at))),
+        store,
+    })
+}

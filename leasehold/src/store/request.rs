@@ -1,0 +1,170 @@
+//! The types that describe a request to a store and its result.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+use futures_util::future::{BoxFuture, FutureExt};
+
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+
+/// The result of a request.
+#[derive(Debug)]
+pub(crate) enum Outcome<T> {
+    /// The store executed the request and sent this reply.
+    Done(T),
+    /// The store did not execute the request, and never will.
+    NotExecuted(Error),
+    /// The store may have executed the request, or may still execute it.
+    Unknown(Error),
+}
+
+impl<T> Outcome<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Outcome<U> {
+        self.and_then(|reply| Ok(convert(reply)))
+    }
+
+    /// Converts the reply. A reply that `convert` rejects counts as a rejected request.
+    pub(crate) fn and_then<U>(self, convert: impl FnOnce(T) -> Result<U>) -> Outcome<U> {
+        match self {
+            Self::Done(reply) => convert(reply).into(),
+            Self::NotExecuted(error) => Outcome::NotExecuted(error),
+            Self::Unknown(error) => Outcome::Unknown(error),
+        }
+    }
+}
+
+impl<T> From<Result<T>> for Outcome<T> {
+    fn from(result: Result<T>) -> Self {
+        result.map_or_else(Self::NotExecuted, Self::Done)
+    }
+}
+
+/// How to send one request.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestOptions {
+    /// The store neither sends the request nor waits for its reply after this time.
+    pub(crate) deadline: Timestamp,
+    /// Shared by all requests of one hold.
+    pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) reply_use: ReplyUse,
+}
+
+impl RequestOptions {
+    /// Creates the options for a request that belongs to no hold.
+    pub(crate) fn new(deadline: Timestamp) -> Self {
+        Self::tracked(&Arc::default(), deadline)
+    }
+
+    /// Creates the options for a request that `in_flight` tracks.
+    pub(crate) fn tracked(in_flight: &Arc<InFlight>, deadline: Timestamp) -> Self {
+        Self {
+            deadline,
+            in_flight: Arc::clone(in_flight),
+            reply_use: ReplyUse::Normal,
+        }
+    }
+
+    pub(crate) fn with_reply_use(self, reply_use: ReplyUse) -> Self {
+        Self { reply_use, ..self }
+    }
+}
+
+/// What the caller does with a reply, which decides how the store must verify it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReplyUse {
+    /// The operation decides which replies need replication or a check of the master's role.
+    Normal,
+    /// The caller derives a lease deadline from a read. The TTL may come from a write that no
+    /// replica has yet, so the store waits for replicas as it does after a write.
+    SetsDeadline,
+    /// The caller only needs to know that the request was executed.
+    Ignored,
+}
+
+/// Tracks the requests of one hold that have no reply yet.
+///
+/// A server executes the requests of one connection in order, so a reply also accounts for every
+/// earlier request on that connection. A request on an older connection can still arrive after
+/// them. It is therefore enough to remember the oldest connection with a pending request.
+#[derive(Debug, Default)]
+pub(crate) struct InFlight {
+    /// A connection ID, or 0 if no request is pending.
+    oldest: AtomicU64,
+}
+
+impl InFlight {
+    /// Records that a request is about to be sent on `connection`.
+    pub(crate) fn sent(&self, connection: u64) {
+        debug_assert_ne!(connection, 0, "connection IDs start at 1");
+        self.replace(0, connection);
+    }
+
+    /// Records that no request is pending on `connection` any more.
+    pub(crate) fn completed(&self, connection: u64) {
+        self.replace(connection, 0);
+    }
+
+    /// Returns the oldest connection with a pending request.
+    pub(crate) fn oldest(&self) -> Option<u64> {
+        Some(self.oldest.load(Ordering::SeqCst)).filter(|&connection| connection != 0)
+    }
+
+    /// Returns `true` if the store may have executed a request whose reply the caller has not read.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.oldest().is_some()
+    }
+
+    fn replace(&self, current: u64, new: u64) {
+        let ordering = Ordering::SeqCst;
+        let _ = self
+            .oldest
+            .compare_exchange(current, new, ordering, ordering);
+    }
+}
+
+/// The future [`Outcome`] of a submitted request.
+///
+/// Dropping it cancels whatever has not been sent yet, so a request that is submitted afterwards
+/// cannot be overtaken. The request's [`InFlight`] tells whether the store may have executed it.
+///
+/// Once polled, it may own timers of the polling runtime and must not move to another one.
+#[must_use = "dropping a response cancels its request"]
+pub(crate) struct Response<T> {
+    outcome: BoxFuture<'static, Outcome<T>>,
+    /// Whether the caller may send the request again after [`Outcome::Unknown`].
+    pub(crate) idempotent: bool,
+}
+
+impl<T: Send + 'static> Response<T> {
+    pub(super) fn new(outcome: BoxFuture<'static, Outcome<T>>, idempotent: bool) -> Self {
+        Self {
+            outcome,
+            idempotent,
+        }
+    }
+
+    /// Creates the response of a request that does not need the store.
+    pub(crate) fn ready(reply: T) -> Self {
+        Self::new(std::future::ready(Outcome::Done(reply)).boxed(), true)
+    }
+
+    /// Converts the reply, like [`Outcome::and_then`].
+    pub(crate) fn and_then<U: Send + 'static>(
+        self,
+        convert: impl FnOnce(T) -> Result<U> + Send + 'static,
+    ) -> Response<U> {
+        let outcome = self.outcome.map(|outcome| outcome.and_then(convert));
+        Response::new(outcome.boxed(), self.idempotent)
+    }
+}
+
+impl<T> Future for Response<T> {
+    type Output = Outcome<T>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome<T>> {
+        self.outcome.as_mut().poll(context)
+    }
+}

@@ -1,0 +1,100 @@
+//! The values of telemetry fields and metric labels. The strings are frozen.
+
+use crate::model::lease::LossReason;
+
+/// The target of every span and event that the manual lists.
+pub(super) const TARGET: &str = "leasehold";
+
+/// Defines an enum with a string per variant. `ALL` lists the variants by discriminant.
+macro_rules! label {
+    ($(#[$doc:meta])* $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub(crate) enum $name {
+            $($(#[$note])* $variant,)*
+        }
+
+        impl $name {
+            #[allow(dead_code, reason = "only labels of metrics are enumerated")]
+            pub(crate) const ALL: [Self; [$($text),*].len()] = [$(Self::$variant),*];
+
+            pub(super) const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $text,)*
+                }
+            }
+        }
+    };
+}
+
+label! {
+    /// How an acquisition ended.
+    AcquireOutcome {
+        Held = "held",
+        Busy = "busy",
+        Failed = "failed",
+        Cancelled = "cancelled",
+    }
+}
+
+label! {
+    /// How a release ended.
+    ReleaseOutcome {
+        Freed = "freed",
+        Lost = "lost",
+        Unconfirmed = "unanswered",
+    }
+}
+
+label! {
+    /// Who waited for the reply to a release.
+    ReleasedBy {
+        Caller = "caller",
+        Reaper = "reaper",
+    }
+}
+
+label! {
+    /// Why a waiter was woken.
+    WakeCause {
+        Message = "message",
+        /// A notification may have been lost.
+        Gap = "gap",
+        /// The holder's lease has ended.
+        Timer = "timer",
+        Poll = "look",
+    }
+}
+
+label! {
+    /// Why a hold was lost.
+    LossLabel {
+        Expired = "expired",
+        KeyMissing = "gone",
+        Closed = "closed",
+    }
+}
+
+impl From<LossReason> for LossLabel {
+    fn from(reason: LossReason) -> Self {
+        match reason {
+            LossReason::Expired => Self::Expired,
+            LossReason::NotInStore | LossReason::MissingAtRenewal | LossReason::NoMajority => {
+                Self::KeyMissing
+            }
+            LossReason::ClientClosed => Self::Closed,
+        }
+    }
+}
+
+#[cfg(feature = "metrics")]
+label! {
+    /// A server's result for a RedLock request.
+    VoteLabel {
+        Granted = "given",
+        Busy = "busy",
+        Quarantined = "forgetful",
+        Failed = "failed",
+        TimedOut = "silent",
+    }
+}
