@@ -1,4 +1,4 @@
-//! An authority of one test, and the certificates that it signs.
+//! A certificate authority for TLS tests.
 
 use std::path::{Path, PathBuf};
 
@@ -8,58 +8,60 @@ use rcgen::{
     date_time_ymd,
 };
 
-/// Signs certificates. Nobody else knows it.
+/// A self-signed CA that only one test trusts.
 #[derive(Debug)]
 pub struct Authority {
-    /// Its own certificate, in PEM.
+    /// The CA certificate in PEM format.
     pub pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// A certificate with its private key, both in PEM.
+/// A certificate and its private key, both in PEM format.
 #[derive(Debug)]
 pub struct Pair {
     /// The certificate.
     pub certificate: String,
-    /// The key.
+    /// The private key.
     pub key: String,
 }
 
 impl Authority {
-    /// Makes one.
+    /// Generates a CA.
     ///
     /// # Panics
     ///
-    /// When no certificate can be made.
+    /// If certificate generation fails.
     #[must_use]
     pub fn new() -> Self {
-        let mut params = CertificateParams::new(vec![]).expect("no names are good names");
+        let mut params = CertificateParams::new(vec![]).expect("invalid subject names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key can be made");
-        let name = format!("authority {}", uuid::Uuid::new_v4());
+        let key = KeyPair::generate().expect("failed to generate a key");
+        let name = format!("test CA {}", uuid::Uuid::new_v4());
         params.distinguished_name.push(DnType::CommonName, name);
-        let certificate = params.self_signed(&key).expect("a certificate can be made");
+        let certificate = params
+            .self_signed(&key)
+            .expect("failed to sign the certificate");
         Self {
             pem: certificate.pem(),
             issuer: Issuer::new(params, key),
         }
     }
 
-    /// A certificate for these names and addresses.
+    /// Issues a certificate for the given host names and IP addresses.
     ///
     /// # Panics
     ///
-    /// When no certificate can be made.
+    /// If certificate generation fails.
     #[must_use]
     pub fn sign(&self, names: &[&str]) -> Pair {
         self.sign_with(names, |_| ())
     }
 
-    /// A certificate whose time is over.
+    /// Issues a certificate that has already expired.
     ///
     /// # Panics
     ///
-    /// When no certificate can be made.
+    /// If certificate generation fails.
     #[must_use]
     pub fn sign_expired(&self, names: &[&str]) -> Pair {
         self.sign_with(names, |params| {
@@ -68,21 +70,19 @@ impl Authority {
         })
     }
 
-    fn sign_with(&self, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Pair {
+    fn sign_with(&self, names: &[&str], customize: impl FnOnce(&mut CertificateParams)) -> Pair {
         let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
-        let mut params = CertificateParams::new(names).expect("the names are good");
+        let mut params = CertificateParams::new(names).expect("invalid subject names");
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "somebody");
-        change(&mut params);
-        let key = KeyPair::generate().expect("a key can be made");
+        params.distinguished_name.push(DnType::CommonName, "test");
+        customize(&mut params);
+        let key = KeyPair::generate().expect("failed to generate a key");
         let certificate = params
             .signed_by(&key, &self.issuer)
-            .expect("a certificate can be made");
+            .expect("failed to sign the certificate");
         Pair {
             certificate: certificate.pem(),
             key: key.serialize_pem(),
@@ -97,17 +97,18 @@ impl Default for Authority {
 }
 
 impl Authority {
-    /// The arguments for servers that show a certificate for 127.0.0.1, ask for none, and speak TLS
-    /// with each other. Its files are in `dir`.
+    /// Writes a certificate for 127.0.0.1 to `dir`, and returns the server arguments that use it.
+    /// The server does not require client certificates, and uses TLS for replication and the
+    /// cluster bus.
     ///
     /// # Panics
     ///
-    /// When no certificate can be made.
+    /// If certificate generation fails.
     #[must_use]
     pub fn serves(&self, dir: &Path) -> Vec<String> {
         let (certificate, key) = self.sign(&["127.0.0.1"]).write(dir, "server");
         let ca = dir.join("ca.pem");
-        std::fs::write(&ca, &self.pem).expect("a file can be written");
+        std::fs::write(&ca, &self.pem).expect("failed to write a file");
         let text = |path: &Path| path.display().to_string();
         let options = [
             (CERTIFICATE, text(&certificate)),
@@ -117,24 +118,24 @@ impl Authority {
             ("--tls-replication", "yes".to_owned()),
             ("--tls-cluster", "yes".to_owned()),
         ];
-        let words = options
+        let args = options
             .into_iter()
             .map(|(name, value)| [name.to_owned(), value]);
-        words.flatten().collect()
+        args.flatten().collect()
     }
 }
 
 impl Pair {
-    /// Writes both to files in `dir`; their paths.
+    /// Writes the certificate and the key to files in `dir`, and returns their paths.
     ///
     /// # Panics
     ///
-    /// When they cannot be written.
+    /// If a file cannot be written.
     #[must_use]
     pub fn write(&self, dir: &Path, name: &str) -> (PathBuf, PathBuf) {
-        let write = |ending: &str, text: &str| {
-            let path = dir.join(format!("{name}.{ending}"));
-            std::fs::write(&path, text).expect("a file can be written");
+        let write = |extension: &str, text: &str| {
+            let path = dir.join(format!("{name}.{extension}"));
+            std::fs::write(&path, text).expect("failed to write a file");
             path
         };
         (write("pem", &self.certificate), write("key", &self.key))

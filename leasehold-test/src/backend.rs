@@ -1,4 +1,4 @@
-//! What a suite needs of a store.
+//! A uniform way to set up and manipulate each kind of store.
 
 use leasehold::{Client, ClientBuilder, Memory, Wire, testing};
 use tempfile::TempDir;
@@ -6,187 +6,187 @@ use tempfile::TempDir;
 use crate::topology::Site;
 
 tokio::task_local! {
-    /// What the mutexes of the clients made in this task are.
-    static FLAVOUR: (Wire, bool);
-    /// Whether they are fair ones.
+    /// The default key format and fencing for the mutexes of clients created in this task.
+    static MUTEX_DEFAULTS: (Wire, bool);
+    /// Set if those mutexes are fair.
     static FAIR: ();
 }
 
-/// Runs a test whose mutexes are of this format, fenced or not.
+/// Runs a test whose mutexes default to the given key format and fencing.
 pub async fn flavoured<T>(wire: Wire, fenced: bool, test: impl Future<Output = T>) -> T {
-    FLAVOUR.scope((wire, fenced), test).await
+    MUTEX_DEFAULTS.scope((wire, fenced), test).await
 }
 
-/// Runs a test whose mutexes are fair ones.
+/// Runs a test whose mutexes are fair.
 pub async fn fair<T>(test: impl Future<Output = T>) -> T {
     FAIR.scope((), test).await
 }
 
-/// Which store a suite runs on.
+/// The kind of store that a test runs on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// In this process.
+    /// The in-process store.
     Memory,
-    /// On this machine.
+    /// The file-based store for a single host.
     Local,
-    /// On a real server.
+    /// A Redis server.
     Redis,
 }
 
-/// A store of one test, empty at first.
+/// An initially empty store that belongs to one test.
 #[derive(Debug)]
 pub enum Backend {
-    /// In this process.
+    /// The in-process store.
     Memory(Memory),
-    /// A directory of its own.
+    /// The local store, in a temporary directory.
     Local(TempDir),
-    /// A server of its own.
+    /// A dedicated Redis server.
     Redis(Site),
 }
 
 impl Backend {
-    /// Makes one.
+    /// Creates an empty store.
     ///
     /// # Panics
     ///
-    /// When it cannot be set up.
+    /// If the setup fails.
     pub async fn start(kind: Kind) -> Self {
         match kind {
             Kind::Memory => Self::Memory(Memory::new()),
-            Kind::Local => Self::Local(TempDir::new().expect("a temporary directory can be made")),
+            Kind::Local => Self::Local(TempDir::new().expect("failed to create a temp directory")),
             Kind::Redis => Self::Redis(Site::start().await),
         }
     }
 
-    /// The URL for other processes; none for memory.
+    /// Returns the store's URL, or `None` for the memory store.
     #[must_use]
     pub fn url(&self) -> Option<String> {
         match self {
             Self::Memory(_) => None,
             Self::Local(dir) => Some(format!("local:{}", dir.path().join("locks").display())),
-            Self::Redis(site) => Some(site.url()),
+            Self::Redis(server) => Some(server.url()),
         }
     }
 
-    /// A new client.
+    /// Connects a client with the default settings.
     ///
     /// # Panics
     ///
-    /// When it cannot connect.
+    /// If the client cannot connect.
     pub async fn client(&self) -> Client {
         self.build(Client::builder()).await
     }
 
-    /// A new client with settings of its own.
+    /// Connects a client with the settings of `builder`.
     ///
     /// # Panics
     ///
-    /// When it cannot connect.
+    /// If the client cannot connect.
     pub async fn build(&self, builder: ClientBuilder) -> Client {
         let client = match (self, self.url()) {
             (Self::Memory(memory), _) => builder.memory(memory),
-            (_, Some(url)) => builder.connect(&url).await.expect("a client connects"),
-            (_, None) => panic!("a store outside this process has a URL"),
+            (_, Some(url)) => builder.connect(&url).await.expect("failed to connect"),
+            (_, None) => panic!("only the memory store has no URL"),
         };
-        let _ = FLAVOUR.try_with(|&(wire, fenced)| testing::flavour(&client, wire, fenced));
+        let _ = MUTEX_DEFAULTS.try_with(|&(wire, fenced)| testing::flavour(&client, wire, fenced));
         let _ = FAIR.try_with(|()| testing::make_fair(&client));
         client
     }
 
-    /// Two new clients.
+    /// Connects two clients.
     pub async fn clients(&self) -> (Client, Client) {
         (self.client().await, self.client().await)
     }
 
-    /// Removes a lock behind its holder's back, as an operator would.
+    /// Deletes a lock without notifying its holder, as an operator's `DEL` does.
     ///
     /// # Panics
     ///
-    /// When there is no such lock.
+    /// If the lock does not exist.
     pub async fn remove(&self, name: &str) {
         let removed = match self {
             Self::Memory(memory) => {
                 let operator = Client::builder().memory(memory);
-                testing::delete(&operator, name).expect("the client is on memory")
+                testing::delete(&operator, name).expect("not a memory store client")
             }
             Self::Local(_) => {
                 let operator = self.client().await;
-                let broken = operator.force_unlock(name).await;
-                broken.expect("a lock can be broken")
+                let unlocked = operator.force_unlock(name).await;
+                unlocked.expect("failed to force-unlock")
             }
             Self::Redis(server) => server.query::<u64>(&["DEL", name]).await == 1,
         };
         assert!(removed, "there is no lock {name:?} to remove");
     }
 
-    /// Lets a lock have no end, as an operator's `PERSIST` does. Memory and servers only.
+    /// Removes a lock's expiry, as an operator's `PERSIST` does.
     ///
     /// # Panics
     ///
-    /// When there is no such lock, and on the local store, where nobody else writes.
+    /// If the lock does not exist, or on the local store, which has no external writers.
     pub async fn persist(&self, name: &str) {
         let persisted = match self {
             Self::Memory(memory) => {
                 let operator = Client::builder().memory(memory);
-                testing::persist(&operator, name).expect("the client is on memory")
+                testing::persist(&operator, name).expect("not a memory store client")
             }
-            Self::Local(_) => panic!("nobody else writes to the local store"),
+            Self::Local(_) => panic!("the local store has no external writers"),
             Self::Redis(server) => server.query::<u64>(&["PERSIST", name]).await == 1,
         };
-        assert!(persisted, "there is no lock {name:?} with an end");
+        assert!(persisted, "there is no lock {name:?} with an expiry");
     }
 
-    /// Puts a value of another type under a name. Memory and servers only.
+    /// Stores a string under `name`, as `SET` does.
     ///
     /// # Panics
     ///
-    /// On the local store, where nobody else writes.
+    /// On the local store, which has no external writers.
     pub async fn plant(&self, name: &str, text: &str) {
         match self {
             Self::Memory(memory) => {
                 let other = Client::builder().memory(memory);
-                testing::plant(&other, name, text).expect("the client is on memory");
+                testing::plant(&other, name, text).expect("not a memory store client");
             }
-            Self::Local(_) => panic!("nobody else writes to the local store"),
+            Self::Local(_) => panic!("the local store has no external writers"),
             Self::Redis(server) => server.query::<()>(&["SET", name, text]).await,
         }
     }
 
-    /// Writes as another program would, by one of the commands that [`testing::write`] knows.
-    /// Memory and servers only.
+    /// Runs a write command as another program would. [`testing::write`] lists the supported
+    /// commands.
     ///
     /// # Panics
     ///
-    /// On the local store, where nobody else writes, and when the store refuses it.
+    /// If the store rejects the command, or on the local store, which has no external writers.
     pub async fn write(&self, command: &[&str]) {
         match self {
             Self::Memory(memory) => {
                 let other = Client::builder().memory(memory);
-                testing::write(&other, command).expect("memory takes it");
+                testing::write(&other, command).expect("the memory store rejected the command");
             }
-            Self::Local(_) => panic!("nobody else writes to the local store"),
+            Self::Local(_) => panic!("the local store has no external writers"),
             Self::Redis(server) => {
                 server.query::<redis::Value>(command).await;
             }
         }
     }
 
-    /// How many clients' records there are; `client` is any on this store.
+    /// Counts the client records in the store. `client` can be any client of this store.
     ///
     /// # Panics
     ///
-    /// When the store cannot be read.
+    /// If the store cannot be read.
     pub async fn records(&self, client: &Client) -> usize {
         match self {
-            Self::Memory(_) => testing::records(client).expect("the client is on memory"),
+            Self::Memory(_) => testing::records(client).expect("not a memory store client"),
             Self::Local(_) => {
-                let dir = client.directory().expect("the client is on this machine");
-                let files = std::fs::read_dir(dir).expect("the directory can be read");
-                let names = files.map(|file| file.expect("it can be read").file_name());
-                let record = |name: &std::ffi::OsString| {
+                let dir = client.directory().expect("not a local store client");
+                let files = std::fs::read_dir(dir).expect("failed to read the directory");
+                let names = files.map(|file| file.expect("failed to read an entry").file_name());
+                let is_record = |name: &std::ffi::OsString| {
                     name.to_string_lossy().starts_with("leasehold_client_")
                 };
-                names.filter(record).count()
+                names.filter(is_record).count()
             }
             Self::Redis(server) => {
                 let keys: Vec<String> = server.query(&["KEYS", "leasehold:client:*"]).await;
@@ -195,7 +195,7 @@ impl Backend {
         }
     }
 
-    /// How many script calls the server has seen; none where there is no server.
+    /// Returns the number of script calls that the server has run, or `None` without a server.
     pub async fn scripts_run(&self) -> Option<u64> {
         match self {
             Self::Redis(server) => Some(server.calls("evalsha").await + server.calls("eval").await),

@@ -1,25 +1,25 @@
-//! A wall clock of a server's own, by libfaketime.
+//! A separate wall clock for a server, using libfaketime.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The file that says how far a clock is from the machine's.
-const FILE: &str = "clock";
+/// The file that holds the clock's offset from the system clock.
+const OFFSET_FILE: &str = "clock";
 
-/// Moves the clock of the server that has this directory; it begins as the machine's.
+/// Shifts the clock of the server that runs in `dir`. The initial offset is zero.
 pub(crate) fn shift(dir: &Path, seconds: i64) {
-    let (new, file) = (dir.join("clock.new"), dir.join(FILE));
+    let (new, file) = (dir.join("clock.new"), dir.join(OFFSET_FILE));
     let before = fs::read_to_string(&file).unwrap_or_default();
     let seconds = seconds + before.trim().parse().unwrap_or(0);
-    // Renamed, since the server may read it at any moment.
+    // Replace the file atomically, because the server may read it at any time.
     let written = fs::write(&new, format!("{seconds:+}\n"));
     let moved = written.and_then(|()| fs::rename(new, file));
-    moved.expect("the server's directory can be written");
+    moved.expect("failed to write the clock file");
 }
 
-/// What lets a server read that clock; nothing where none was set.
-pub(crate) fn of(dir: &Path) -> Vec<(&'static str, PathBuf)> {
-    let file = dir.join(FILE);
+/// Returns the environment variables that make a server use that clock, if one was set.
+pub(crate) fn env(dir: &Path) -> Vec<(&'static str, PathBuf)> {
+    let file = dir.join(OFFSET_FILE);
     if !file.exists() {
         return vec![];
     }
@@ -35,5 +35,5 @@ fn library() -> PathBuf {
     let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
     let mut files = folders.map(|folder| folder.path().join("faketime/libfaketime.so.1"));
     let found = files.find(|file| file.exists());
-    found.expect("a server's clock is moved by libfaketime: install it (Debian: faketime)")
+    found.expect("shifting a server's clock needs libfaketime (Debian: faketime)")
 }

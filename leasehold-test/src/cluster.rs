@@ -1,33 +1,33 @@
-//! A cluster: masters that share the slots, each with a replica.
+//! A Redis Cluster with one replica per master.
 
 use std::time::Duration;
 
-use crate::group::{FAILOVER_TIMEOUT, LONG_SILENCE, SHORT_SILENCE, several};
+use crate::group::{FAILOVER_TIMEOUT, LONG_DOWN_AFTER, SHORT_DOWN_AFTER, multi_host_url};
 use crate::port::CLUSTER_BUS_OFFSET;
 use crate::{Server, eventually};
 
 const SLOTS: usize = 16_384;
 
-/// The servers of one cluster: first the masters, then as many replicas in the same order.
+/// A running Redis Cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// All of them.
+    /// The initial masters, followed by their replicas in the same order.
     pub servers: Vec<Server>,
 }
 
 impl Cluster {
-    /// Three masters with a replica each.
+    /// Starts three masters with one replica each.
     pub async fn start() -> Self {
         Self::start_with(3, &[]).await
     }
 
-    /// So many masters with a replica each, and further arguments for all.
+    /// Starts `masters` masters with one replica each, passing `args` to every server.
     ///
     /// # Panics
     ///
-    /// When one of them does not start, or they do not find each other.
+    /// If a server does not start, or the servers do not discover each other.
     pub async fn start_with(masters: usize, args: &[&str]) -> Self {
-        let usual = [
+        let defaults = [
             "--cluster-enabled",
             "yes",
             "--cluster-node-timeout",
@@ -44,15 +44,15 @@ impl Cluster {
             "0",
         ];
         let mut servers = vec![];
-        for number in 0..2 * masters {
-            let server = Server::start_with(&[&usual, args].concat()).await;
-            if number < masters {
-                let range = [number, number + 1].map(|part| part * SLOTS / masters);
+        for index in 0..2 * masters {
+            let server = Server::start_with(&[&defaults, args].concat()).await;
+            if index < masters {
+                let range = [index, index + 1].map(|part| part * SLOTS / masters);
                 let slots: Vec<_> = (range[0]..range[1]).map(|slot| slot.to_string()).collect();
                 let mut add = vec!["CLUSTER", "ADDSLOTS"];
                 add.extend(slots.iter().map(String::as_str));
                 server.query::<()>(&add).await;
-                let epoch = (number + 1).to_string();
+                let epoch = (index + 1).to_string();
                 let set = ["CLUSTER", "SET-CONFIG-EPOCH", &epoch];
                 server.query::<()>(&set).await;
             }
@@ -60,20 +60,20 @@ impl Cluster {
         }
         let cluster = Self { servers };
         cluster.meet().await;
-        for number in 0..masters {
-            let id: String = cluster.servers[number].query(&["CLUSTER", "MYID"]).await;
+        for index in 0..masters {
+            let id: String = cluster.servers[index].query(&["CLUSTER", "MYID"]).await;
             let replicate = ["CLUSTER", "REPLICATE", &id];
-            cluster.servers[masters + number]
+            cluster.servers[masters + index]
                 .query::<()>(&replicate)
                 .await;
         }
         cluster
-            .agrees("every master has its replica", |nodes| {
+            .wait_for_all_nodes("every master has its replica", |nodes| {
                 nodes.lines().filter(|line| line.contains("slave")).count() == masters
             })
             .await;
         for server in &cluster.servers[masters..] {
-            eventually("the replica is in step", async || {
+            eventually("the replica is in sync", async || {
                 let info: String = server.query(&["INFO", "replication"]).await;
                 info.contains("master_link_status:up")
             })
@@ -86,13 +86,13 @@ impl Cluster {
             })
             .await;
         }
-        cluster.replace_after(LONG_SILENCE, None).await;
+        cluster.set_node_timeout(LONG_DOWN_AFTER, None).await;
         cluster
     }
 
     /// Introduces the servers to each other, and waits until all handshakes are complete.
     async fn meet(&self) {
-        eventually("all know of each other", async || {
+        eventually("all nodes have discovered each other", async || {
             let mut complete = true;
             for server in &self.servers {
                 let nodes: String = server.query(&["CLUSTER", "NODES"]).await;
@@ -119,39 +119,38 @@ impl Cluster {
         .await;
     }
 
-    /// After how many milliseconds of silence the others take a server for dead. One that is
-    /// silent is not told.
-    pub(crate) async fn replace_after(&self, millis: &str, silent: Option<usize>) {
+    /// Sets `cluster-node-timeout` on every server except the unresponsive one.
+    pub(crate) async fn set_node_timeout(&self, millis: &str, unresponsive: Option<usize>) {
         let set = ["CONFIG", "SET", "cluster-node-timeout", millis];
-        for (number, server) in self.servers.iter().enumerate() {
-            if Some(number) != silent {
+        for (index, server) in self.servers.iter().enumerate() {
+            if Some(index) != unresponsive {
                 server.query::<()>(&set).await;
             }
         }
     }
 
-    /// Starts a killed server again, and returns once all know who took over from it.
-    pub(crate) async fn comes_back(&mut self, killed: usize, key: &str) {
+    /// Restarts a killed server, and waits until every node knows the new master.
+    pub(crate) async fn rejoin(&mut self, killed: usize, key: &str) {
         self.servers[killed].restart().await;
         self.wait_for_new_master(killed, key).await;
     }
 
     /// Waits until no server reports `old` as the master for `key`.
     pub async fn wait_for_new_master(&self, old: usize, key: &str) {
-        eventually("all know who took over", async || {
-            self.all_say(key, |master| master != old).await
+        eventually("all nodes know the new master", async || {
+            self.all_report(key, |master| master != old).await
         })
         .await;
     }
 
-    /// A server that has all slots, by itself.
+    /// Starts a single-node cluster that owns all slots.
     pub async fn of_one(args: &[&str]) -> Server {
         let server = Server::start_with(&[&["--cluster-enabled", "yes"], args].concat()).await;
         let slots: Vec<_> = (0..SLOTS).map(|slot| slot.to_string()).collect();
         let add = ["CLUSTER", "ADDSLOTS"].into_iter();
         let add: Vec<_> = add.chain(slots.iter().map(String::as_str)).collect();
         server.query::<()>(&add).await;
-        // A master says so two seconds after its start only.
+        // A master reports this no earlier than two seconds after it starts.
         eventually("the cluster is up", async || {
             let info: String = server.query(&["CLUSTER", "INFO"]).await;
             info.contains("cluster_state:ok")
@@ -160,11 +159,11 @@ impl Cluster {
         server
     }
 
-    async fn agrees(&self, what: &str, is_so: impl Fn(&str) -> bool) {
+    async fn wait_for_all_nodes(&self, what: &str, predicate: impl Fn(&str) -> bool) {
         eventually(what, async || {
             for server in &self.servers {
                 let nodes: String = server.query(&["CLUSTER", "NODES"]).await;
-                if !is_so(&nodes) {
+                if !predicate(&nodes) {
                     return false;
                 }
             }
@@ -173,90 +172,92 @@ impl Cluster {
         .await;
     }
 
-    /// The URL for a client; two of the masters stand in it.
+    /// Returns the URL that clients connect to, with two seed nodes.
     #[must_use]
     pub fn url(&self) -> String {
-        several("-cluster", &self.servers[..2])
+        multi_host_url("-cluster", &self.servers[..2])
     }
 
-    /// Which server is the master for a key, as another one than `but` says it.
+    /// Returns the index of the master for `key`, as reported by a server other than `except`.
     ///
     /// # Panics
     ///
-    /// When nobody has its slot.
-    pub async fn master_of(&self, key: &str, but: Option<usize>) -> usize {
-        let asked = (0..self.servers.len()).find(|number| Some(*number) != but);
-        let asked = asked.expect("there are several");
-        self.master_as_said_by(&self.servers[asked], key).await
+    /// If no server owns the slot.
+    pub async fn master_of(&self, key: &str, except: Option<usize>) -> usize {
+        let node = (0..self.servers.len()).find(|index| Some(*index) != except);
+        let node = node.expect("no other server to query");
+        self.master_reported_by(&self.servers[node], key).await
     }
 
-    /// Whether that is so of the master for a key, as each server names it.
-    async fn all_say(&self, key: &str, is_so: impl Fn(usize) -> bool) -> bool {
+    /// Returns `true` if `predicate` accepts the master that each server reports for `key`.
+    async fn all_report(&self, key: &str, predicate: impl Fn(usize) -> bool) -> bool {
         for server in &self.servers {
-            if !is_so(self.master_as_said_by(server, key).await) {
+            if !predicate(self.master_reported_by(server, key).await) {
                 return false;
             }
         }
         true
     }
 
-    async fn master_as_said_by(&self, asked: &Server, key: &str) -> usize {
-        let slot: u64 = asked.query(&["CLUSTER", "KEYSLOT", key]).await;
-        let ranges: Vec<redis::Value> = asked.query(&["CLUSTER", "SLOTS"]).await;
+    async fn master_reported_by(&self, node: &Server, key: &str) -> usize {
+        let slot: u64 = node.query(&["CLUSTER", "KEYSLOT", key]).await;
+        let ranges: Vec<redis::Value> = node.query(&["CLUSTER", "SLOTS"]).await;
         let port = ranges.into_iter().find_map(|range| {
             let redis::Value::Array(fields) = range else {
                 return None;
             };
-            let number = |value: &redis::Value| redis::from_redis_value::<u64>(value.clone()).ok();
-            let (first, last) = (number(&fields[0])?, number(&fields[1])?);
+            let integer = |value: &redis::Value| redis::from_redis_value::<u64>(value.clone()).ok();
+            let (first, last) = (integer(&fields[0])?, integer(&fields[1])?);
             let redis::Value::Array(master) = &fields[2] else {
                 return None;
             };
-            (first..=last).contains(&slot).then(|| number(&master[1]))?
+            (first..=last)
+                .contains(&slot)
+                .then(|| integer(&master[1]))?
         });
-        let port = port.expect("somebody has the slot");
+        let port = port.expect("no server owns the slot");
         let found = self
             .servers
             .iter()
             .position(|server| u64::from(server.port()) == port);
-        found.expect("it is one of the servers")
+        found.expect("the master is an unknown server")
     }
 
-    /// Returns once the others have replaced the master for a key, which is silent. From then on
-    /// they replace whoever is silent for half a second.
+    /// Waits until the cluster has replaced the unresponsive master for `key`. Lowers the node
+    /// timeout to 500 ms and leaves it there.
     ///
     /// # Panics
     ///
-    /// When they do not.
-    pub async fn has_another_master_than(&self, before: usize, key: &str) {
-        self.replace_after(SHORT_SILENCE, Some(before)).await;
-        self.is_moved_from(before, key).await;
+    /// If the failover times out.
+    pub async fn has_another_master_than(&self, old: usize, key: &str) {
+        self.set_node_timeout(SHORT_DOWN_AFTER, Some(old)).await;
+        self.wait_for_master_change(old, key).await;
     }
 
-    async fn is_moved_from(&self, before: usize, key: &str) {
+    async fn wait_for_master_change(&self, old: usize, key: &str) {
         let moved = async {
-            while self.master_of(key, Some(before)).await == before {
+            while self.master_of(key, Some(old)).await == old {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
         let moved = tokio::time::timeout(FAILOVER_TIMEOUT, moved).await;
-        moved.expect("the cluster chooses another master");
+        moved.expect("timed out waiting for a cluster failover");
     }
 
-    /// Has a replica of a master take its place, after it has heard all that the master knows.
+    /// Promotes a replica of `master` with `CLUSTER FAILOVER`, which loses no writes.
     pub async fn hand_over(&self, master: usize, key: &str) {
         let replicas = self.replicas_of(master).await;
-        let replica = replicas.first().expect("the master has a replica");
+        let replica = replicas.first().expect("the master has no replica");
         self.servers[*replica]
             .query::<()>(&["CLUSTER", "FAILOVER"])
             .await;
-        self.is_moved_from(master, key).await;
+        self.wait_for_master_change(master, key).await;
     }
 
     /// Waits until every server knows a replica of `master`. Masters vote only for a known replica.
     pub(crate) async fn wait_for_replica_of(&self, master: usize) {
         let id: String = self.servers[master].query(&["CLUSTER", "MYID"]).await;
-        self.agrees("all servers know the replica", |nodes| {
+        self.wait_for_all_nodes("all servers know the replica", |nodes| {
             nodes
                 .lines()
                 .any(|line| line.split(' ').nth(3) == Some(&id))
@@ -264,29 +265,29 @@ impl Cluster {
         .await;
     }
 
-    /// The replicas of a server, as it says itself.
+    /// Returns the indices of the replicas that `master` reports.
     pub async fn replicas_of(&self, master: usize) -> Vec<usize> {
-        let asked = &self.servers[master];
-        let id: String = asked.query(&["CLUSTER", "MYID"]).await;
-        let nodes: String = asked.query(&["CLUSTER", "NODES"]).await;
-        let is_its = |line: &&str| line.split(' ').nth(3) == Some(&id);
-        self.named_in(nodes.lines().filter(is_its))
+        let node = &self.servers[master];
+        let id: String = node.query(&["CLUSTER", "MYID"]).await;
+        let nodes: String = node.query(&["CLUSTER", "NODES"]).await;
+        let is_replica = |line: &&str| line.split(' ').nth(3) == Some(&id);
+        self.indices_of(nodes.lines().filter(is_replica))
     }
 
-    /// Who has slots.
+    /// Returns the indices of the servers that own slots.
     pub async fn masters(&self) -> Vec<usize> {
         let nodes: String = self.servers[0].query(&["CLUSTER", "NODES"]).await;
         let has_slots = |line: &&str| line.split(' ').nth(8).is_some();
-        self.named_in(nodes.lines().filter(has_slots))
+        self.indices_of(nodes.lines().filter(has_slots))
     }
 
-    fn named_in<'a>(&self, lines: impl Iterator<Item = &'a str>) -> Vec<usize> {
+    fn indices_of<'a>(&self, lines: impl Iterator<Item = &'a str>) -> Vec<usize> {
         let is_in = |line: &str, server: &Server| line.contains(&format!(":{}@", server.port()));
         let found = lines.filter_map(|line| self.servers.iter().position(|one| is_in(line, one)));
         found.collect()
     }
 
-    /// Moves the slot of a key, with all that is in it, to another master.
+    /// Moves the slot of `key`, with all its keys, to another master.
     pub async fn move_slot(&self, key: &str, to: usize) {
         let from = self.master_of(key, None).await;
         if from != to {
@@ -295,19 +296,19 @@ impl Cluster {
         }
     }
 
-    async fn set_slot(&self, key: &str, at: usize, how: &str, who: usize) {
+    async fn set_slot(&self, key: &str, at: usize, state: &str, node_index: usize) {
         let slot: u64 = self.servers[at].query(&["CLUSTER", "KEYSLOT", key]).await;
-        let id: String = self.servers[who].query(&["CLUSTER", "MYID"]).await;
-        let set = ["CLUSTER", "SETSLOT", &slot.to_string(), how, &id];
+        let id: String = self.servers[node_index].query(&["CLUSTER", "MYID"]).await;
+        let set = ["CLUSTER", "SETSLOT", &slot.to_string(), state, &id];
         self.servers[at].query::<()>(&set).await;
     }
 
-    /// Has a master say that another one has the slot of a key, which that one denies.
+    /// Makes `master` redirect the slot of `key` to `other`, which does not own it.
     pub async fn disown(&self, key: &str, master: usize, other: usize) {
         self.set_slot(key, master, "NODE", other).await;
     }
 
-    /// Opens the slot of a key, and moves all that is in it: what is new goes to the other master.
+    /// Marks the slot of `key` as migrating and moves all its keys. New keys go to the target.
     pub async fn begin_move(&self, key: &str, from: usize, to: usize) {
         self.open_slot(key, from, to).await;
         let source = &self.servers[from];
@@ -337,12 +338,12 @@ impl Cluster {
         self.servers[from].query::<String>(&migrate).await;
     }
 
-    /// Closes the slot again, and returns once all know who has it.
+    /// Completes the migration, and waits until every node knows the new owner.
     pub async fn end_move(&self, key: &str, from: usize, to: usize) {
         self.set_slot(key, to, "NODE", to).await;
         self.set_slot(key, from, "NODE", to).await;
-        eventually("all know that it has moved", async || {
-            self.all_say(key, |master| master == to).await
+        eventually("all nodes know the slot's new owner", async || {
+            self.all_report(key, |master| master == to).await
         })
         .await;
     }

@@ -1,7 +1,7 @@
-//! Many tasks of one client that ask without a pause, and know every answer that they may get.
+//! A workload of many tasks on one client, each of which validates every reply.
 //!
-//! Each task has a counter of its own, in a range of its own, and a fenced lock of its own. So a
-//! reply that was another's shows, and so does a request that was executed twice.
+//! Each task has its own fenced lock, and its own counter in a distinct range. That exposes both a
+//! reply delivered to the wrong task and a request executed twice.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,64 +15,64 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::HANG;
 
-/// How many numbers each task has.
+/// The size of each task's counter range.
 const RANGE: i64 = 1 << 32;
-/// How long a lock lasts that nobody gives back.
+/// The lease TTL of the locks.
 const TTL: Duration = Duration::from_secs(2);
-/// How long a task may take to end.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The hang guard for stopping the tasks.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The tasks at work.
+/// A running workload.
 #[derive(Debug)]
 pub struct Crowd {
     client: Client,
     tasks: JoinSet<Tally>,
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     /// One per task, notified after each successful acquire and release.
     cycles: Vec<watch::Receiver<()>>,
 }
 
-/// What the answers were like.
+/// The results of a workload.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    /// When which task got its lock.
+    /// The time and task index of each successful acquire.
     pub grants: Vec<(Instant, usize)>,
-    /// Calls that failed, for now.
+    /// The number of failed calls.
     pub failed: usize,
-    /// Requests that were executed more often than they were made.
+    /// Requests that were executed more than once.
     pub twice: Vec<String>,
-    /// Answers that nobody could get, and errors that no fault excuses.
+    /// Impossible replies, and errors that no fault explains.
     pub wrong: Vec<String>,
-    /// Times in which the store had forgotten what it had said.
+    /// The number of times that the store lost an acknowledged write.
     pub forgotten: usize,
 }
 
 impl Crowd {
-    /// Starts so many tasks, each of which rests so long between two rounds.
+    /// Starts `tasks` tasks, each of which sleeps for `pause` between iterations.
     ///
     /// `setup` initializes the counters, so that `client` can have short timeouts.
     ///
     /// # Panics
     ///
-    /// When the counters cannot be set.
+    /// If the counters cannot be initialized.
     pub async fn start(setup: &Client, client: &Client, tasks: usize, pause: Duration) -> Self {
-        let over = Arc::new(AtomicBool::new(false));
+        let stopped = Arc::new(AtomicBool::new(false));
         let mut crowd = Self {
             client: client.clone(),
             tasks: JoinSet::new(),
-            over,
+            stopped,
             cycles: vec![],
         };
-        for number in 0..tasks {
-            let counter = setup.counter(&Self::counter(number));
-            let set = counter.store(base(number)).await;
-            set.expect("a counter can be set");
+        for index in 0..tasks {
+            let counter = setup.counter(&Self::counter(index));
+            let set = counter.store(base(index)).await;
+            set.expect("failed to initialize a counter");
         }
-        for number in 0..tasks {
-            let task = Task::new(number);
-            let (client, over) = (client.clone(), Arc::clone(&crowd.over));
+        for index in 0..tasks {
+            let task = Task::new(index);
+            let (client, stopped) = (client.clone(), Arc::clone(&crowd.stopped));
             crowd.cycles.push(task.cycles.subscribe());
-            crowd.tasks.spawn(task.go_on(client, over, pause));
+            crowd.tasks.spawn(task.run(client, stopped, pause));
         }
         crowd
     }
@@ -102,32 +102,36 @@ impl Crowd {
         );
     }
 
-    /// The lock of a task.
+    /// Returns the name of a task's lock.
     #[must_use]
-    pub fn lock(number: usize) -> String {
-        format!("crowd:{number}")
+    pub fn lock(index: usize) -> String {
+        format!("workload:{index}")
     }
 
-    fn counter(number: usize) -> String {
-        format!("count:{number}")
+    fn counter(index: usize) -> String {
+        format!("count:{index}")
     }
 
-    /// Lets every task end after its round. The tally of all.
+    /// Stops every task after its current iteration, and returns the combined results.
     ///
     /// # Panics
     ///
-    /// When a task hangs, or panics.
+    /// If a task hangs or panics.
     pub async fn end(mut self) -> Tally {
-        self.over.store(true, Ordering::SeqCst);
+        self.stopped.store(true, Ordering::SeqCst);
         let mut all = Tally::default();
         let ends = async {
             while let Some(one) = self.tasks.join_next().await {
-                all.add(one.expect("no task panics"));
+                all.add(one.expect("a task panicked"));
             }
         };
-        let ended = timeout(PATIENCE, ends).await;
+        let ended = timeout(STOP_TIMEOUT, ends).await;
         let left = self.tasks.len();
-        assert!(ended.is_ok(), "{left} tasks hang: {:?}", self.client);
+        assert!(
+            ended.is_ok(),
+            "{left} tasks did not stop: {:?}",
+            self.client
+        );
         all.grants.sort();
         all
     }
@@ -142,10 +146,11 @@ impl Tally {
         self.forgotten += other.forgotten;
     }
 
-    /// The longest time after `begun` in which none of these tasks got its lock.
+    /// Returns the longest interval after `begun` in which none of the given tasks acquired its
+    /// lock.
     #[must_use]
-    pub fn outage(&self, of: &BTreeSet<usize>, begun: Instant) -> Duration {
-        let grants = self.grants.iter().filter(|(_, task)| of.contains(task));
+    pub fn outage(&self, tasks: &BTreeSet<usize>, begun: Instant) -> Duration {
+        let grants = self.grants.iter().filter(|(_, task)| tasks.contains(task));
         let after = grants.map(|(at, _)| *at).filter(|at| *at > begun);
         let mut last = begun;
         let gaps = after.map(|at| at - std::mem::replace(&mut last, at));
@@ -153,113 +158,112 @@ impl Tally {
     }
 }
 
-/// The first number of a task's range. That of the first task is not 0, where every counter begins
-/// that was forgotten.
-fn base(number: usize) -> i64 {
-    i64::try_from(number + 1).expect("there are few tasks") * RANGE
+/// Returns the start of a task's range. No range starts at 0, where a lost counter restarts.
+fn base(index: usize) -> i64 {
+    i64::try_from(index + 1).expect("too many tasks") * RANGE
 }
 
-/// What one task knows.
+/// The state of one task.
 struct Task {
-    number: usize,
-    /// Where its counter began.
+    index: usize,
+    /// The counter's initial value.
     base: i64,
-    /// How often it was raised for certain, and how often perhaps.
-    raised: i64,
-    perhaps: i64,
-    /// What it was at least after the last answer.
-    least: i64,
+    /// The numbers of acknowledged increments and of increments with an unknown outcome.
+    acknowledged: i64,
+    uncertain: i64,
+    /// The counter's minimum value after the last reply.
+    min: i64,
     token: Option<Token>,
     tally: Tally,
     cycles: watch::Sender<()>,
 }
 
 impl Task {
-    fn new(number: usize) -> Self {
+    fn new(index: usize) -> Self {
         Self {
-            number,
-            base: base(number),
-            raised: 0,
-            perhaps: 0,
-            least: base(number),
+            index,
+            base: base(index),
+            acknowledged: 0,
+            uncertain: 0,
+            min: base(index),
             token: None,
             tally: Tally::default(),
             cycles: watch::Sender::new(()),
         }
     }
 
-    async fn go_on(mut self, client: Client, over: Arc<AtomicBool>, pause: Duration) -> Tally {
-        let counter = client.counter(&Crowd::counter(self.number));
-        let mutex = client.mutex(&Crowd::lock(self.number)).ttl(TTL).fenced();
-        while !over.load(Ordering::SeqCst) {
+    async fn run(mut self, client: Client, stopped: Arc<AtomicBool>, pause: Duration) -> Tally {
+        let counter = client.counter(&Crowd::counter(self.index));
+        let mutex = client.mutex(&Crowd::lock(self.index)).ttl(TTL).fenced();
+        while !stopped.load(Ordering::SeqCst) {
             let found = counter.fetch_add(1).await;
-            self.counted(found);
+            self.check_count(found);
             match mutex.try_lock().await {
                 Ok(Some(guard)) => {
-                    self.tally.grants.push((Instant::now(), self.number));
-                    self.fenced(guard.token());
+                    self.tally.grants.push((Instant::now(), self.index));
+                    self.check_token(guard.token());
                     match guard.release().await {
                         Ok(()) => self.cycles.send_replace(()),
-                        // The next master had not heard of it.
+                        // The acquire was not replicated to the new master.
                         Err(Error::Lost(_)) => self.tally.failed += 1,
-                        Err(error) => self.failed(&error),
+                        Err(error) => self.record_error(&error),
                     }
                 }
-                // What an unanswered call has left is given back in the background, and what the
-                // next master has not heard of a release ends with its lease.
+                // The lock can be busy: an acquire without a reply is undone in the background, and
+                // a hold whose release was not replicated lasts until its lease expires.
                 Ok(None) => self.tally.failed += 1,
-                Err(error) => self.failed(&error),
+                Err(error) => self.record_error(&error),
             }
             sleep(pause).await;
         }
         self.tally
     }
 
-    /// Judges what the counter is said to have been.
-    fn counted(&mut self, found: Result<i64>) {
+    /// Validates the previous value that an increment returned.
+    fn check_count(&mut self, found: Result<i64>) {
         let found = match found {
             Ok(found) => found,
             Err(error) => {
-                self.perhaps += i64::from(error.outcome_is_unknown());
-                return self.failed(&error);
+                self.uncertain += i64::from(error.outcome_is_unknown());
+                return self.record_error(&error);
             }
         };
         let range = found.div_euclid(RANGE);
-        if range != 0 && range != base(self.number) / RANGE {
-            self.perhaps += 1;
-            return self.wrong(format!("{found} is another's number"));
+        if range != 0 && range != base(self.index) / RANGE {
+            self.uncertain += 1;
+            return self.record_violation(format!("{found} belongs to another task"));
         }
-        let most = self.base + self.raised + self.perhaps;
-        if found < self.least {
-            // It goes on from what the next master knows, or begins anew.
+        let max = self.base + self.acknowledged + self.uncertain;
+        if found < self.min {
+            // The counter continues from the new master's value, or restarts at zero.
             self.tally.forgotten += 1;
-            (self.base, self.raised) = (found, 0);
-        } else if found > most {
-            let words = format!("{}: {found} came after {most}", self.number);
-            self.tally.twice.push(words);
-            (self.base, self.raised) = (found, 0);
+            (self.base, self.acknowledged) = (found, 0);
+        } else if found > max {
+            let message = format!("{}: {found} exceeds the maximum of {max}", self.index);
+            self.tally.twice.push(message);
+            (self.base, self.acknowledged) = (found, 0);
         }
-        self.raised += 1;
-        self.least = found + 1;
+        self.acknowledged += 1;
+        self.min = found + 1;
     }
 
-    fn fenced(&mut self, token: Option<Token>) {
+    fn check_token(&mut self, token: Option<Token>) {
         if token <= self.token {
-            self.wrong(format!("token {token:?} came after {:?}", self.token));
+            self.record_violation(format!("token {token:?} does not exceed {:?}", self.token));
         }
         self.token = token;
     }
 
-    fn failed(&mut self, error: &Error) {
+    fn record_error(&mut self, error: &Error) {
         self.tally.failed += 1;
         if !error.is_retryable() {
-            self.wrong(error.to_string());
+            self.record_violation(error.to_string());
         }
     }
 
-    fn wrong(&mut self, words: String) {
-        let number = self.number;
-        self.tally.wrong.push(format!("{number}: {words}"));
+    fn record_violation(&mut self, message: String) {
+        let index = self.index;
+        self.tally.wrong.push(format!("{index}: {message}"));
     }
 }
 
@@ -267,12 +271,12 @@ impl Task {
 mod tests {
     use super::*;
 
-    /// What a task makes of answers; none is an answer that got lost.
-    fn judged(answers: &[Option<i64>]) -> [usize; 3] {
+    /// Returns the violation counts for a sequence of replies, where `None` is a lost reply.
+    fn violations(replies: &[Option<i64>]) -> [usize; 3] {
         let mut task = Task::new(1);
-        for answer in answers {
+        for reply in replies {
             let lost = || Err(Error::Timeout(Duration::ZERO));
-            task.counted(answer.map_or_else(lost, |count| Ok(2 * RANGE + count)));
+            task.check_count(reply.map_or_else(lost, |count| Ok(2 * RANGE + count)));
         }
         let Tally {
             twice,
@@ -284,27 +288,27 @@ mod tests {
     }
 
     #[test]
-    fn what_was_executed_twice_is_found() {
-        assert_eq!(judged(&[Some(0), Some(1), Some(2)]), [0, 0, 0]);
-        assert_eq!(judged(&[Some(0), Some(2), Some(3)]), [1, 0, 0]);
-        assert_eq!(judged(&[Some(0), None, Some(2), Some(3)]), [0, 0, 0]);
-        // It did not run, or runs later only.
-        assert_eq!(judged(&[Some(0), None, Some(1), Some(3)]), [0, 0, 0]);
-        assert_eq!(judged(&[Some(0), None, Some(3)]), [1, 0, 0]);
+    fn detects_a_request_executed_twice() {
+        assert_eq!(violations(&[Some(0), Some(1), Some(2)]), [0, 0, 0]);
+        assert_eq!(violations(&[Some(0), Some(2), Some(3)]), [1, 0, 0]);
+        assert_eq!(violations(&[Some(0), None, Some(2), Some(3)]), [0, 0, 0]);
+        // The request did not execute, or executed later.
+        assert_eq!(violations(&[Some(0), None, Some(1), Some(3)]), [0, 0, 0]);
+        assert_eq!(violations(&[Some(0), None, Some(3)]), [1, 0, 0]);
     }
 
     #[test]
-    fn the_answer_to_another_is_found() {
-        assert_eq!(judged(&[Some(0), Some(RANGE + 7), Some(1)]), [0, 1, 0]);
-        assert_eq!(judged(&[Some(5), Some(2), Some(3)]), [1, 0, 1]);
+    fn detects_a_reply_meant_for_another_task() {
+        assert_eq!(violations(&[Some(0), Some(RANGE + 7), Some(1)]), [0, 1, 0]);
+        assert_eq!(violations(&[Some(5), Some(2), Some(3)]), [1, 0, 1]);
         assert_eq!(
-            judged(&[Some(0), Some(-2 * RANGE), Some(-2 * RANGE + 1)]),
+            violations(&[Some(0), Some(-2 * RANGE), Some(-2 * RANGE + 1)]),
             [0, 0, 1]
         );
     }
 
     #[test]
-    fn the_longest_time_without_a_lock_is_the_outage() {
+    fn the_outage_is_the_longest_gap_between_acquires() {
         let begun = Instant::now();
         let at = |millis| begun + Duration::from_millis(millis);
         let tally = Tally {

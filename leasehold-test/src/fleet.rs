@@ -1,25 +1,25 @@
-//! Several servers among which clients find the master by themselves, and what befalls it.
+//! Multi-server deployments in which clients discover the master, and faults on that master.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::group::LONG_SILENCE;
+use crate::group::LONG_DOWN_AFTER;
 use crate::{Cluster, Group, Nemesis, Random, Server};
 
-/// How long a master that stood still goes on beside the one that took over from it.
-const BESIDE: Duration = Duration::from_secs(1);
+/// How long a paused master stays paused after the failover.
+const PAUSE_AFTER_FAILOVER: Duration = Duration::from_secs(1);
 
-/// Servers of one topology.
+/// A replicated deployment of any topology.
 #[derive(Debug)]
 pub enum Fleet {
-    /// One master at a time.
+    /// One master with replicas, and optionally sentinels.
     Group(Group),
-    /// Several that share the slots.
+    /// A Redis Cluster.
     Cluster(Cluster),
 }
 
-/// A master whose replicas stand still.
+/// A master whose replicas are paused and disconnected.
 #[derive(Debug)]
 pub struct Deaf {
     master: usize,
@@ -27,22 +27,22 @@ pub struct Deaf {
 }
 
 impl Fleet {
-    /// A master and a replica, without sentinels.
+    /// Starts a master and a replica, without sentinels.
     pub async fn pair() -> Self {
         Self::Group(Group::pair().await)
     }
 
-    /// A master with two replicas and three sentinels.
+    /// Starts a master with two replicas and three sentinels.
     pub async fn watched() -> Self {
         Self::Group(Group::start().await)
     }
 
-    /// Three masters with a replica each.
+    /// Starts a cluster of three masters with one replica each.
     pub async fn cluster() -> Self {
         Self::Cluster(Cluster::start().await)
     }
 
-    /// The URL for a client.
+    /// Returns the URL that clients connect to.
     #[must_use]
     pub fn url(&self) -> String {
         match self {
@@ -51,7 +51,7 @@ impl Fleet {
         }
     }
 
-    /// All servers but the sentinels.
+    /// Returns all servers except the sentinels.
     #[must_use]
     pub fn servers(&self) -> &[Server] {
         match self {
@@ -60,14 +60,14 @@ impl Fleet {
         }
     }
 
-    fn server(&mut self, number: usize) -> &mut Server {
+    fn server(&mut self, index: usize) -> &mut Server {
         match self {
-            Self::Group(group) => &mut group.servers[number],
-            Self::Cluster(cluster) => &mut cluster.servers[number],
+            Self::Group(group) => &mut group.servers[index],
+            Self::Cluster(cluster) => &mut cluster.servers[index],
         }
     }
 
-    /// Who is a master of something.
+    /// Returns the indices of the current masters.
     pub async fn masters(&self) -> Vec<usize> {
         match self {
             Self::Group(group) => vec![group.master().await],
@@ -75,7 +75,7 @@ impl Fleet {
         }
     }
 
-    /// Which server is the master for a key.
+    /// Returns the index of the master for `key`.
     pub async fn master_of(&self, key: &str) -> usize {
         match self {
             Self::Group(group) => group.master().await,
@@ -83,53 +83,53 @@ impl Fleet {
         }
     }
 
-    /// Lets a fault befall the master of a key. Another one is the master when this returns, if
-    /// the fault is one that makes it so, and whoever was killed is there again.
+    /// Injects a fault on the master for `key`. On return, any failover is complete and any killed
+    /// server has been restarted.
     ///
     /// # Panics
     ///
-    /// When it is no fault of several servers.
+    /// If the fault does not apply to this deployment.
     pub async fn strike(&mut self, nemesis: Nemesis, key: &str, random: &mut Random) {
         match nemesis {
-            Nemesis::CutClients(kind) => self.cut_clients(kind).await,
+            Nemesis::CutClients(kind) => self.kill_clients(kind).await,
             Nemesis::KillMaster => {
-                let before = self.ready(key).await;
-                self.server(before).kill();
-                self.takes_over_from(before, key).await;
-                self.comes_back(before, key).await;
+                let old = self.synced_master(key).await;
+                self.server(old).kill();
+                self.replace_master(old, key).await;
+                self.rejoin(old, key).await;
             }
             Nemesis::StopMaster => {
-                let before = self.ready(key).await;
-                self.server(before).pause();
-                self.takes_over_from(before, key).await;
-                sleep(BESIDE).await;
-                self.server(before).resume();
-                self.bear_silence().await;
+                let old = self.synced_master(key).await;
+                self.server(old).pause();
+                self.replace_master(old, key).await;
+                sleep(PAUSE_AFTER_FAILOVER).await;
+                self.server(old).resume();
+                self.restore_timeouts().await;
                 if let Self::Cluster(cluster) = self {
-                    cluster.wait_for_new_master(before, key).await;
+                    cluster.wait_for_new_master(old, key).await;
                 }
                 if let Self::Group(group) = self
                     && group.sentinels.is_empty()
                 {
-                    let port = group.servers[1 - before].port().to_string();
-                    let follow = ["REPLICAOF", "127.0.0.1", &port];
-                    group.servers[before].query::<()>(&follow).await;
+                    let port = group.servers[1 - old].port().to_string();
+                    let replica_of = ["REPLICAOF", "127.0.0.1", &port];
+                    group.servers[old].query::<()>(&replica_of).await;
                 }
             }
             Nemesis::HandOver => {
-                let before = self.ready(key).await;
+                let old = self.synced_master(key).await;
                 match self {
                     Self::Group(group) => group.fail_over().await,
                     Self::Cluster(cluster) => {
-                        cluster.hand_over(before, key).await;
-                        cluster.wait_for_new_master(before, key).await;
+                        cluster.hand_over(old, key).await;
+                        cluster.wait_for_new_master(old, key).await;
                     }
                 }
             }
             Nemesis::Forget(time) => {
-                let deaf = self.deafen(key).await;
+                let stale = self.deafen(key).await;
                 sleep(time).await;
-                self.forget(key, deaf).await;
+                self.forget(key, stale).await;
             }
             Nemesis::MoveSlot => match self {
                 Self::Group(_) => panic!("only a cluster has slots"),
@@ -140,12 +140,12 @@ impl Fleet {
                     cluster.move_slot(key, *random.one_of(&masters)).await;
                 }
             },
-            other => panic!("{other:?} is no fault of several servers"),
+            other => panic!("{other:?} does not apply to a multi-server deployment"),
         }
     }
 
-    /// The server that is the master for the key, once it has replicas that know all it knows.
-    pub(crate) async fn ready(&self, key: &str) -> usize {
+    /// Waits until the replicas of the master for `key` are in sync, and returns its index.
+    pub(crate) async fn synced_master(&self, key: &str) -> usize {
         let master = self.master_of(key).await;
         let replicas = match self {
             Self::Group(group) => group.servers.len() - 1,
@@ -158,8 +158,8 @@ impl Fleet {
         master
     }
 
-    /// Ends all connections of a type at every server.
-    async fn cut_clients(&self, kind: &str) {
+    /// Kills all connections of one type on every server.
+    async fn kill_clients(&self, kind: &str) {
         let sentinels = match self {
             Self::Group(group) => group.sentinels.as_slice(),
             Self::Cluster(_) => &[],
@@ -170,12 +170,12 @@ impl Fleet {
         }
     }
 
-    /// Lets the replicas of a key's master hear nothing from now on.
+    /// Stops replication from the master for `key` by pausing and disconnecting its replicas.
     pub async fn deafen(&self, key: &str) -> Deaf {
-        let master = self.ready(key).await;
+        let master = self.synced_master(key).await;
         let replicas = match self {
             Self::Group(group) => {
-                let others = (0..group.servers.len()).filter(|number| *number != master);
+                let others = (0..group.servers.len()).filter(|index| *index != master);
                 others.collect()
             }
             Self::Cluster(cluster) => cluster.replicas_of(master).await,
@@ -183,46 +183,47 @@ impl Fleet {
         for &replica in &replicas {
             self.servers()[replica].pause();
         }
-        let cut = ["CLIENT", "KILL", "TYPE", "replica"];
-        self.servers()[master].query::<u64>(&cut).await;
+        let kill = ["CLIENT", "KILL", "TYPE", "replica"];
+        self.servers()[master].query::<u64>(&kill).await;
         Deaf { master, replicas }
     }
 
-    /// Kills a master whose replicas have heard nothing for a while, and has one of them take over.
-    pub async fn forget(&mut self, key: &str, deaf: Deaf) {
-        self.server(deaf.master).kill();
-        for replica in deaf.replicas {
+    /// Kills the master and fails over to one of its stale replicas, which loses the writes since
+    /// replication stopped.
+    pub async fn forget(&mut self, key: &str, stale: Deaf) {
+        self.server(stale.master).kill();
+        for replica in stale.replicas {
             self.servers()[replica].resume();
         }
-        self.takes_over_from(deaf.master, key).await;
-        self.comes_back(deaf.master, key).await;
+        self.replace_master(stale.master, key).await;
+        self.rejoin(stale.master, key).await;
     }
 
-    /// From now on nobody is replaced because the machine is busy.
-    async fn bear_silence(&self) {
+    /// Restores the long failure detection timeout, so that a busy machine causes no failover.
+    async fn restore_timeouts(&self) {
         match self {
-            Self::Group(group) => group.replace_after(LONG_SILENCE).await,
-            Self::Cluster(cluster) => cluster.replace_after(LONG_SILENCE, None).await,
+            Self::Group(group) => group.set_down_after(LONG_DOWN_AFTER).await,
+            Self::Cluster(cluster) => cluster.set_node_timeout(LONG_DOWN_AFTER, None).await,
         }
     }
 
-    async fn takes_over_from(&self, before: usize, key: &str) {
+    async fn replace_master(&self, old: usize, key: &str) {
         match self {
-            Self::Group(group) => group.takes_over_from(before).await,
-            Self::Cluster(cluster) => cluster.has_another_master_than(before, key).await,
+            Self::Group(group) => group.takes_over_from(old).await,
+            Self::Cluster(cluster) => cluster.has_another_master_than(old, key).await,
         }
     }
 
-    /// Starts a killed server again, as a replica of who took over.
-    async fn comes_back(&mut self, killed: usize, key: &str) {
+    /// Restarts a killed server as a replica of the new master.
+    async fn rejoin(&mut self, killed: usize, key: &str) {
         match self {
             Self::Group(group) => {
                 let master = group.master().await;
                 let port = group.servers[master].port();
                 group.servers[killed].restart_as_replica_of(port).await;
             }
-            Self::Cluster(cluster) => cluster.comes_back(killed, key).await,
+            Self::Cluster(cluster) => cluster.rejoin(killed, key).await,
         }
-        self.bear_silence().await;
+        self.restore_timeouts().await;
     }
 }

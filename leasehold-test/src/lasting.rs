@@ -1,4 +1,4 @@
-//! Holds that last while masters change, each with a waiter behind it.
+//! Long-lived holds that span failovers, each with a waiter.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Fleet, HANG, eventually};
 
-/// Longer than any test: nobody learns anything by the end of a lease.
+/// Longer than any test, so that lease expiry never wakes a waiter or ends a hold.
 const TTL: Duration = Duration::from_secs(900);
 
-/// Locks that one client holds and another one waits for.
+/// Locks that one client holds and another client waits for.
 #[derive(Debug)]
 pub struct Lasting {
     guards: Vec<MutexGuard>,
@@ -20,25 +20,25 @@ pub struct Lasting {
 }
 
 impl Lasting {
-    /// Takes so many locks by one client, and waits for each by another one.
+    /// Acquires `count` locks with `holder`, and starts a waiter for each on `waiter`.
     ///
     /// # Panics
     ///
-    /// When one cannot be had.
+    /// If a lock cannot be acquired.
     pub async fn take(holder: &Client, waiter: &Client, count: usize) -> Self {
         let mut guards = vec![];
         let mut waiting = JoinSet::new();
-        for number in 0..count {
-            let guard = holder.mutex(&Self::lock(number)).ttl(TTL).lock().await;
-            guards.push(guard.expect("a free lock can be had"));
-            let mutex = waiter.mutex(&Self::lock(number)).ttl(TTL);
+        for index in 0..count {
+            let guard = holder.mutex(&Self::lock(index)).ttl(TTL).lock().await;
+            guards.push(guard.expect("failed to acquire a free lock"));
+            let mutex = waiter.mutex(&Self::lock(index)).ttl(TTL);
             waiting.spawn(async move {
-                // A server that is away for long is no reason to give up.
+                // Keep waiting however long the server is unreachable.
                 let mutex = mutex.outage(TTL);
-                mutex.lock().await.expect("the lock is waited for")
+                mutex.lock().await.expect("a waiter failed to acquire")
             });
         }
-        eventually("all listen", async || {
+        eventually("all waiters have subscribed", async || {
             testing::stats(waiter).listening == count
         })
         .await;
@@ -50,68 +50,70 @@ impl Lasting {
         }
     }
 
-    /// The name of a lock.
+    /// Returns the name of the lock with this index.
     #[must_use]
-    pub fn lock(number: usize) -> String {
-        format!("lasting:{number}")
+    pub fn lock(index: usize) -> String {
+        format!("long_hold:{index}")
     }
 
-    /// How many holders know that they have lost theirs.
+    /// Counts the holders that have detected the loss of their lock.
     #[must_use]
     pub fn lost(&self) -> usize {
         let states = self.guards.iter().map(|guard| guard.lease().state());
         states.filter(|state| *state == LeaseState::Lost).count()
     }
 
-    /// Holds that are still taken for held although the master has not got them, after everybody
-    /// had the time to notice.
+    /// Returns the holds that the master no longer has, but whose holders have not detected the
+    /// loss within [`HANG`].
     pub async fn wrongly_kept(&self, fleet: &Fleet) -> Vec<String> {
-        let end = Instant::now() + HANG;
+        let deadline = Instant::now() + HANG;
         loop {
-            let mut kept = vec![];
+            let mut undetected = vec![];
             for guard in &self.guards {
-                if guard.lease().state() != LeaseState::Lost && !is_at(fleet, guard).await {
-                    kept.push(format!("{guard:?}"));
+                if guard.lease().state() != LeaseState::Lost && !master_has_hold(fleet, guard).await
+                {
+                    undetected.push(format!("{guard:?}"));
                 }
             }
-            if kept.is_empty() || Instant::now() > end {
-                return kept;
+            if undetected.is_empty() || Instant::now() > deadline {
+                return undetected;
             }
             sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// Gives all back. How many waiters were not woken by that, or only by the end of a lease.
+    /// Releases all locks. Returns the number of waiters that were not woken, or were woken only by
+    /// a timer.
     ///
     /// # Panics
     ///
-    /// When a waiter does.
+    /// If a waiter panics.
     pub async fn not_woken(mut self) -> usize {
-        // Who got a lock that was lost keeps it.
-        let mut had = vec![];
-        self.all_sleep().await;
+        // A waiter that acquired a lost lock keeps its guard.
+        let mut acquired = vec![];
+        self.wait_until_parked().await;
         while let Some(guard) = self.waiting.try_join_next() {
-            had.push(guard.expect("no waiter panics"));
+            acquired.push(guard.expect("a waiter panicked"));
         }
         let before = testing::stats(&self.waiter).woken_by_timer;
         for guard in self.guards {
-            // Some are lost.
+            // Releasing a lost hold fails.
             let _ = guard.release().await;
         }
-        let come = async {
+        let join_waiters = async {
             while let Some(guard) = self.waiting.join_next().await {
-                had.push(guard.expect("no waiter panics"));
+                acquired.push(guard.expect("a waiter panicked"));
             }
         };
-        let _ = timeout(HANG, come).await;
+        let _ = timeout(HANG, join_waiters).await;
         let late = testing::stats(&self.waiter).woken_by_timer - before;
-        self.waiting.len() + usize::try_from(late).expect("they are few")
+        self.waiting.len() + usize::try_from(late).expect("count out of range")
     }
 
-    /// Returns once all who wait hear what is announced, and nobody has been woken for a while.
-    async fn all_sleep(&self) {
+    /// Waits until all subscriptions are confirmed and no waiter has woken for 200 ms.
+    async fn wait_until_parked(&self) {
         let mut last = String::new();
-        eventually("all waiters sleep", async || {
+        eventually("all waiters are parked", async || {
             sleep(Duration::from_millis(200)).await;
             let stats = testing::stats(&self.waiter);
             let now = format!("{stats:?}");
@@ -121,9 +123,9 @@ impl Lasting {
     }
 }
 
-/// Whether the master of a lock has this very hold.
-async fn is_at(fleet: &Fleet, guard: &MutexGuard) -> bool {
+/// Returns `true` if the lock's master has this hold.
+async fn master_has_hold(fleet: &Fleet, guard: &MutexGuard) -> bool {
     let master = &fleet.servers()[fleet.master_of(guard.name()).await];
-    let look = ["HEXISTS", guard.name(), &guard.hold_id().to_string()];
-    master.query::<bool>(&look).await
+    let command = ["HEXISTS", guard.name(), &guard.hold_id().to_string()];
+    master.query::<bool>(&command).await
 }

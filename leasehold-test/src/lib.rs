@@ -1,13 +1,13 @@
-//! The test kit: real servers, a proxy that breaks connections, stores to run a suite on, and a
-//! lock-taker that can be killed.
+//! The test kit: real Redis servers, a fault-injecting proxy, a backend for each store, and lock
+//! holders in separate processes.
 //!
-//! A kit that cannot set up a test ends that test, with a sentence that says why.
+//! Setup failures panic, which fails the test.
 #![allow(
     clippy::panic,
     clippy::expect_used,
     clippy::exhaustive_enums,
     clippy::exhaustive_structs,
-    reason = "a kit for tests: it fails by panicking, and nobody else depends on it"
+    reason = "an unpublished test kit that fails by panicking"
 )]
 
 pub mod authority;

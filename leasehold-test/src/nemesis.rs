@@ -1,4 +1,4 @@
-//! What goes wrong during a run.
+//! Fault injection for chaos runs.
 
 use std::time::Duration;
 
@@ -12,64 +12,62 @@ use crate::run::Place;
 use crate::worker::{LATCH, LOCKS, POOL};
 use crate::{Fleet, Proxy, Random, Run, Server, process};
 
-/// A kind of fault. It strikes again and again, each time for a moment.
+/// A kind of fault. A run injects it repeatedly, each time briefly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Nemesis {
-    /// Nothing.
+    /// No fault.
     Nothing,
-    /// A worker stands still for so long.
+    /// Pauses a worker for the given time.
     StopWorker(Duration),
-    /// A worker is killed, and another one starts.
+    /// Kills a worker and starts a new one.
     KillWorker,
-    /// All threads of a worker's runtime are blocked for so long.
+    /// Blocks all threads of a worker's runtime for the given time.
     BlockWorker(Duration),
-    /// The server stands still for so long.
+    /// Pauses the server for the given time.
     StopServer(Duration),
-    /// The server is killed, and started again with what it had written.
+    /// Kills the server and restarts it with its persisted data.
     RestartServer,
-    /// The power of the server's machine fails: what was written within the last second may be
-    /// gone, unless each write was made sure of.
+    /// Simulates a power failure, which loses the last second of writes.
     PowerCut,
-    /// The server cuts all connections of a type: `normal` or `pubsub`.
+    /// Kills all connections of one type: `normal` or `pubsub`.
     CutClients(&'static str),
-    /// The server answers nobody for so long.
+    /// Suspends all clients with `CLIENT PAUSE` for the given time.
     HoldAnswers(Duration),
-    /// The server forgets its scripts.
+    /// Flushes the server's script cache.
     ForgetScripts,
-    /// Somebody deletes the keys of the locks.
+    /// Deletes the keys of the locks.
     Delete,
-    /// Somebody breaks the locks of every kind by force-unlock.
+    /// Force-unlocks every lock.
     Break,
-    /// Somebody empties the server.
+    /// Runs `FLUSHALL`.
     Flush,
-    /// The server is at its memory limit for a while. What that means depends on its policy.
+    /// Briefly puts the server over its memory limit. The effect depends on the eviction policy.
     FillMemory,
-    /// The server's wall clock jumps by so many seconds.
+    /// Shifts the server's wall clock by the given number of seconds.
     ShiftClock(i64),
-    /// The proxy cuts every connection.
+    /// Closes every connection at the proxy.
     Cut,
-    /// The proxy holds up what goes in one direction, by so long, on some connections.
+    /// Delays traffic in one direction by the given time, on some connections.
     Delay(Lane, Duration),
-    /// Nothing gets through the proxy in one direction, for so long.
+    /// Blocks traffic in one direction for the given time.
     Silence(Lane, Duration),
-    /// The proxy strikes requests at random: before, in the midst of and after their execution, by
-    /// a delay, silence, or an end that one side or both see.
+    /// Delays, stalls or disconnects random requests before, during or after their execution.
     Disturb,
-    /// The master of a lock is killed, and a replica takes over.
+    /// Kills a lock's master and fails over to a replica.
     KillMaster,
-    /// The master of a lock stands still until a replica has taken over, and then goes on.
+    /// Pauses a lock's master until a replica has been promoted, and then resumes it.
     StopMaster,
-    /// An operator has a replica take over from the master of a lock.
+    /// Performs a manual failover of a lock's master.
     HandOver,
-    /// A replica takes over that has heard nothing of its master for so long.
+    /// Fails over to a replica that lags by the given time.
     Forget(Duration),
-    /// The slot of a lock moves to another master.
+    /// Moves a lock's slot to another master.
     MoveSlot,
-    /// One of all that an exclusive lock must bear, on a server that syncs every write.
+    /// A mix of the faults that an exclusive lock must tolerate on a server that syncs every write.
     Any,
 }
 
-const BEARABLE: [Nemesis; 16] = [
+const TOLERATED: [Nemesis; 16] = [
     Nemesis::StopWorker(Duration::from_millis(700)),
     Nemesis::StopWorker(Duration::from_secs(3)),
     Nemesis::KillWorker,
@@ -89,7 +87,7 @@ const BEARABLE: [Nemesis; 16] = [
 ];
 
 impl Nemesis {
-    fn is_of_the_network(self) -> bool {
+    fn is_network_fault(self) -> bool {
         matches!(
             self,
             Self::Cut | Self::Delay(..) | Self::Silence(..) | Self::Disturb
@@ -99,7 +97,7 @@ impl Nemesis {
     /// Returns the minimum number of faults in a run. Slow faults are injected less often.
     pub(crate) fn min_faults(self, place: &Place) -> usize {
         match self {
-            Self::Any => BEARABLE.len(),
+            Self::Any => TOLERATED.len(),
             Self::KillMaster | Self::StopMaster | Self::HandOver | Self::Forget(_) => match place {
                 Place::Several(Fleet::Group(group)) if group.sentinels.is_empty() => 3,
                 Place::Several(Fleet::Cluster(_)) => 2,
@@ -132,50 +130,50 @@ impl Nemesis {
         }
     }
 
-    /// Strikes once. Everything is as before when this returns, but for what was forgotten.
+    /// Injects the fault once and reverts it. Only lost data is not restored.
     pub(crate) async fn strike(self, run: &mut Run) {
         match self {
             Self::Nothing => sleep(Duration::from_millis(100)).await,
             Self::Any => {
                 // Each fault once, then at random.
-                let next = BEARABLE.get(run.injected);
-                let one = *next.unwrap_or_else(|| run.random.one_of(&BEARABLE));
+                let next = TOLERATED.get(run.injected);
+                let one = *next.unwrap_or_else(|| run.random.one_of(&TOLERATED));
                 Box::pin(one.strike(run)).await;
             }
             Self::Break => {
-                run.tell("Break", "", true);
+                run.record_fault("Break", "", true);
                 let client = run.client().await;
                 for lock in LOCKS {
-                    let broken = client.force_unlock(lock).await;
-                    broken.expect("a lock can be broken");
+                    let unlocked = client.force_unlock(lock).await;
+                    unlocked.expect("failed to force-unlock");
                 }
                 match client.force_unlock(POOL.0).await {
-                    // With no permit out, it is a number like any other.
+                    // Without held permits, the semaphore is indistinguishable from a counter.
                     Ok(_) | Err(Error::Protocol(_)) => {}
-                    Err(error) => panic!("permits can be taken back: {error}"),
+                    Err(error) => panic!("failed to revoke the permits: {error}"),
                 }
-                run.tell("Break", "", false);
+                run.record_fault("Break", "", false);
             }
             Self::StopWorker(_) | Self::KillWorker | Self::BlockWorker(_) => {
-                self.strike_worker(run).await;
+                self.inject_on_worker(run).await;
             }
             Self::Forget(lag) if run.injected == 0 => self.lose_count_down(run, lag).await,
             _ => {
                 let name = format!("{self:?}");
-                run.tell(&name, "", true);
+                run.record_fault(&name, "", true);
                 let seed = run.random.number();
                 match &mut run.place {
-                    Place::Server(_, Some(proxy)) if self.is_of_the_network() => {
-                        self.strike_proxy(proxy, seed).await;
+                    Place::Server(_, Some(proxy)) if self.is_network_fault() => {
+                        self.inject_on_proxy(proxy, seed).await;
                     }
-                    Place::Server(server, _) => self.strike_server(server).await,
+                    Place::Server(server, _) => self.inject_on_server(server).await,
                     Place::Several(fleet) => {
                         let lock = *run.random.one_of(&LOCKS);
                         fleet.strike(self, lock, &mut run.random).await;
                     }
                     Place::Local(_) => panic!("this fault needs a server"),
                 }
-                run.tell(&name, "", false);
+                run.record_fault(&name, "", false);
             }
         }
     }
@@ -190,7 +188,7 @@ impl Nemesis {
             (Self::RestartServer, _) => Duration::ZERO,
             (Self::PowerCut, _) => Duration::from_millis(900),
             (Self::Forget(lag), Place::Several(fleet)) => {
-                fleet.ready(LATCH.0).await;
+                fleet.synced_master(LATCH.0).await;
                 lag
             }
             _ => return self.strike(run).await,
@@ -213,34 +211,34 @@ impl Nemesis {
     /// final count is wrong whatever the workers do during the `lag`.
     async fn lose_count_down(self, run: &mut Run, lag: Duration) {
         let (name, client) = (format!("{self:?}"), run.client().await);
-        run.tell(&name, "", true);
+        run.record_fault(&name, "", true);
         let Place::Several(fleet) = &mut run.place else {
             panic!("{self:?} needs a replica");
         };
-        let deaf = fleet.deafen(LATCH.0).await;
+        let stale = fleet.deafen(LATCH.0).await;
         let counted = client.latch(LATCH.0).count_down().await;
         counted.expect("failed to count down the latch");
         client.close().await;
         sleep(lag).await;
-        fleet.forget(LATCH.0, deaf).await;
+        fleet.forget(LATCH.0, stale).await;
         run.record_count_down();
-        run.tell(&name, "", false);
+        run.record_fault(&name, "", false);
     }
 
-    async fn strike_worker(self, run: &mut Run) {
+    async fn inject_on_worker(self, run: &mut Run) {
         let count = run.workers.len() as u64;
-        let index = usize::try_from(run.random.between(0, count)).expect("it is one of few");
+        let index = usize::try_from(run.random.between(0, count)).expect("index out of range");
         let victim = run.workers[index].plan.name.clone();
         if let Self::KillWorker = self {
             // Stop the worker first, so that it does not keep running after its recorded death.
             run.workers[index].pause();
-            run.tell(KILLED, &victim, true);
+            run.record_fault(KILLED, &victim, true);
             run.workers.remove(index).kill().await;
             run.spawn();
             return;
         }
         let name = format!("{self:?}");
-        run.tell(&name, &victim, true);
+        run.record_fault(&name, &victim, true);
         match self {
             Self::StopWorker(time) => {
                 run.workers[index].pause();
@@ -253,10 +251,10 @@ impl Nemesis {
             }
             _ => {}
         }
-        run.tell(&name, &victim, false);
+        run.record_fault(&name, &victim, false);
     }
 
-    async fn strike_server(self, server: &mut Server) {
+    async fn inject_on_server(self, server: &mut Server) {
         match self {
             Self::StopServer(time) => {
                 server.pause();
@@ -295,11 +293,11 @@ impl Nemesis {
                     .await;
             }
             Self::ShiftClock(seconds) => server.shift_clock(seconds),
-            _ => panic!("{self:?} is no fault of a server"),
+            _ => panic!("{self:?} is not a server fault"),
         }
     }
 
-    async fn strike_proxy(self, proxy: &Proxy, seed: u64) {
+    async fn inject_on_proxy(self, proxy: &Proxy, seed: u64) {
         match self {
             Self::Cut => proxy.cut_all(),
             Self::Delay(lane, time) => {
@@ -322,7 +320,7 @@ impl Nemesis {
                 sleep(Duration::from_secs(1)).await;
                 proxy.calm();
             }
-            _ => panic!("{self:?} is no fault of a proxy"),
+            _ => panic!("{self:?} is not a proxy fault"),
         }
     }
 }

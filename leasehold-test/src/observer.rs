@@ -1,4 +1,4 @@
-//! Looks at the locks on a server without our library.
+//! Inspects the locks on a server without using Leasehold.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use crate::history::event::now;
 use crate::history::{Log, What};
 use crate::worker::LOCKS;
 
-/// Who holds a lock of any kind, each with its TTL in milliseconds. That of a reader is its own:
-/// the lock lives on with others.
-const LOOK: &str = "\
+/// Returns the holders of a lock of any kind, each with its TTL in milliseconds. A reader has its
+/// own TTL, because other readers keep the lock's key alive.
+const LIST_HOLDS: &str = "\
 local kind = redis.call('type', KEYS[1])['ok']
 if kind == 'string' then
     return {{redis.call('get', KEYS[1]), redis.call('pttl', KEYS[1])}}
@@ -30,51 +30,58 @@ for _, field in ipairs(kind == 'hash' and redis.call('hkeys', KEYS[1]) or {}) do
 end
 return holds
 ";
-/// Looks that get no answer in this time are given up.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The time after which the observer reconnects, even if a request is pending.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Looks at every lock that a master has again and again, and tells what it sees, and when the
-/// server kept it
-/// waiting: for a disk, or a processor, as it keeps everybody.
+/// Polls every lock on a master and records its holds. Slow replies are recorded as stalls, because
+/// a server that waits for its disk or a CPU delays the workers too.
 pub(crate) async fn observe(url: String, log: Log) {
-    let mut silent = None;
+    let mut pending_since = None;
     loop {
-        // A server under a fault is none to look at; it comes back.
-        let _ = tokio::time::timeout(PATIENCE * 10, looks(&url, &log, &mut silent)).await;
+        // Errors are expected during a fault. Retry until the server is back.
+        let _ = tokio::time::timeout(
+            RECONNECT_INTERVAL,
+            poll_locks(&url, &log, &mut pending_since),
+        )
+        .await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// `silent`: since when there has been no answer.
-async fn looks(url: &str, log: &Log, silent: &mut Option<u64>) -> RedisResult<()> {
+/// Polls over one connection. `pending_since` is when the oldest request without a reply was sent.
+async fn poll_locks(url: &str, log: &Log, pending_since: &mut Option<u64>) -> RedisResult<()> {
     let client = redis::Client::open(url)?;
     let mut connection = client.get_multiplexed_async_connection().await?;
     let role: Vec<Value> = redis::cmd("ROLE").query_async(&mut connection).await?;
     if role.first() != Some(&Value::BulkString("master".into())) {
-        *silent = None;
+        *pending_since = None;
         return Ok(());
     }
     for _ in 0..100 {
         for lock in LOCKS {
-            let asked = *silent.get_or_insert_with(now);
-            match look(&mut connection, lock, log).await {
-                // Another master has it.
+            let asked = *pending_since.get_or_insert_with(now);
+            match record_holds(&mut connection, lock, log).await {
+                // Another master owns the slot.
                 Err(error) if error.code() == Some("MOVED") || error.code() == Some("ASK") => {}
-                looked => looked?,
+                result => result?,
             }
-            log.tell_delay(asked);
-            *silent = None;
+            log.record_delay(asked);
+            *pending_since = None;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(())
 }
 
-async fn look(connection: &mut MultiplexedConnection, lock: &str, log: &Log) -> RedisResult<()> {
+async fn record_holds(
+    connection: &mut MultiplexedConnection,
+    lock: &str,
+    log: &Log,
+) -> RedisResult<()> {
     let asked = now();
-    let mut look = redis::cmd("EVAL");
-    let holds: Vec<(String, i64)> = look
-        .arg(LOOK)
+    let mut eval = redis::cmd("EVAL");
+    let holds: Vec<(String, i64)> = eval
+        .arg(LIST_HOLDS)
         .arg(1)
         .arg(lock)
         .query_async(connection)

@@ -1,6 +1,6 @@
-//! Processes around lock libraries, this one and others, that do what a test says.
+//! Driver processes that let a test control Leasehold and other lock libraries.
 //!
-//! `interop/README.md` describes what they speak.
+//! `interop/README.md` describes the protocol.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::OpenOptions;
@@ -26,31 +26,31 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// in the driver's launcher because the benchmarks use that too.
 const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData";
 
-/// A library of locks.
+/// A lock library.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Library {
-    /// This one.
+    /// Leasehold itself.
     Leasehold,
-    /// Of Java.
+    /// Redisson (Java).
     Redisson,
     /// An older Redisson, by the name of its build directory, such as `redisson-3.3.2`.
     OldRedisson(&'static str),
-    /// Of Rust.
+    /// rslock (Rust).
     Rslock,
-    /// Of Go.
+    /// Redsync (Go).
     Redsync,
-    /// Of Go.
+    /// redislock (Go).
     Redislock,
-    /// Of Python.
+    /// redis-py (Python).
     RedisPy,
-    /// Of Python.
+    /// Pottery (Python).
     Pottery,
-    /// Of Node.
+    /// Redlock (Node.js).
     Redlock,
 }
 
 impl Library {
-    /// Its word in requests and tables.
+    /// Returns the name used in requests and tables.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -66,8 +66,8 @@ impl Library {
         }
     }
 
-    /// The folder of its driver; none if it is in Rust, as `ours`.
-    fn folder(self) -> Option<&'static str> {
+    /// Returns the directory of the library's driver, or `None` if the Rust driver serves it.
+    fn directory(self) -> Option<&'static str> {
         match self {
             Self::Leasehold | Self::Rslock => None,
             Self::Redisson => Some("java"),
@@ -79,15 +79,15 @@ impl Library {
     }
 }
 
-/// What came of a request, and when, in nanoseconds of the machine's monotonic clock.
+/// A driver's reply. Times are in nanoseconds of the system's monotonic clock.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Answer {
     id: u64,
-    /// Before the library was called.
+    /// When the library call started.
     pub began: u64,
-    /// After it came back.
+    /// When the library call returned.
     pub ended: u64,
-    /// What the library said.
+    /// The call's return value.
     #[serde(default)]
     pub value: Value,
     error: Option<String>,
@@ -101,25 +101,28 @@ pub struct Driver {
     child: Mutex<Child>,
     stdin: Mutex<ChildStdin>,
     pending: Pending,
-    numbers: AtomicU64,
+    next_id: AtomicU64,
 }
 
-/// Those that tests share, since some take seconds to start.
+/// Drivers shared between tests, because some take seconds to start.
 static SHARED: LazyLock<Mutex<BTreeMap<&str, Arc<Driver>>>> = LazyLock::new(Mutex::default);
 
 impl Driver {
-    /// Starts the driver of a library; `ours` is `env!("CARGO_BIN_EXE_peer")`.
+    /// Starts the driver of a library; `rust_driver` is `env!("CARGO_BIN_EXE_peer")`.
     ///
     /// # Panics
     ///
-    /// When it cannot be started, as before `./check interop` has built it.
+    /// If the driver cannot be started, for example because `./check interop` has not built it.
     #[must_use]
-    pub fn start(library: Library, ours: &str) -> Arc<Self> {
+    pub fn start(library: Library, rust_driver: &str) -> Arc<Self> {
         let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/interop");
-        let (program, stderr) = match library.folder() {
-            None => (ours.into(), Stdio::inherit()),
-            // They report each server that a test ends, with a trace.
-            Some(folder) => (target.join(folder).join("driver"), log(&target, folder)),
+        let (program, stderr) = match library.directory() {
+            None => (rust_driver.into(), Stdio::inherit()),
+            // Foreign drivers print a stack trace whenever a test stops a server.
+            Some(directory) => (
+                target.join(directory).join("driver"),
+                log(&target, directory),
+            ),
         };
         let child = Command::new(&program)
             .env("JDK_JAVA_OPTIONS", JVM_OPTIONS)
@@ -129,64 +132,64 @@ impl Driver {
             .spawn();
         let mut child = child.unwrap_or_else(|error| {
             let program = program.display();
-            panic!("{program} does not start ({error}); ./check interop builds it")
+            panic!("cannot start {program} ({error}); ./check interop builds it")
         });
-        let stdin = child.stdin.take().expect("its input is a pipe");
-        let stdout = child.stdout.take().expect("its output is a pipe");
+        let stdin = child.stdin.take().expect("stdin is not piped");
+        let stdout = child.stdout.take().expect("stdout is not piped");
         let pending = Pending::default();
         let waiting = Arc::clone(&pending);
-        std::thread::spawn(move || hand_out(stdout, &waiting));
+        std::thread::spawn(move || dispatch_replies(stdout, &waiting));
         Arc::new(Self {
             child: Mutex::new(child),
             stdin: Mutex::new(stdin),
             pending,
-            numbers: AtomicU64::new(1),
+            next_id: AtomicU64::new(1),
         })
     }
 
-    /// The one that all tests of this process share. It ends with them.
+    /// Returns the driver that all tests in this process share. It exits with the process.
     #[must_use]
-    pub fn shared(library: Library, ours: &str) -> Arc<Self> {
+    pub fn shared(library: Library, rust_driver: &str) -> Arc<Self> {
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
-        let folder = library.folder().unwrap_or_default();
-        let driver = shared.entry(folder);
-        Arc::clone(driver.or_insert_with(|| Self::start(library, ours)))
+        let directory = library.directory().unwrap_or_default();
+        let driver = shared.entry(directory);
+        Arc::clone(driver.or_insert_with(|| Self::start(library, rust_driver)))
     }
 
-    /// Makes a client of the library, whose renewed leases have this TTL.
+    /// Creates a client of the library, whose renewed leases have the given TTL.
     ///
-    /// Several URLs with a space between are independent servers, most of which grant a lock.
+    /// Space-separated URLs are independent servers, a majority of which must grant a lock.
     pub async fn connect(self: &Arc<Self>, library: Library, url: &str, ttl: Duration) -> Peer {
         let peer = Peer {
             driver: Arc::clone(self),
             library,
-            client: self.number(),
+            client: self.allocate_id(),
             actor: 0,
         };
-        let ttl = u64::try_from(ttl.as_millis()).expect("it is short");
+        let ttl = u64::try_from(ttl.as_millis()).expect("TTL out of range");
         let connect = json!({ "do": "connect", "url": url, "ttl": ttl });
-        let connected = peer.ask_within(CONNECT_TIMEOUT, connect).await;
-        connected.expect("the server is there");
+        let connected = peer.request_within(CONNECT_TIMEOUT, connect).await;
+        connected.expect("failed to connect");
         peer
     }
 
-    /// Kills it with SIGKILL, and waits until it is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     ///
     /// # Panics
     ///
-    /// When it cannot be killed.
+    /// If the process cannot be killed.
     pub fn kill(&self) {
         let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
-        child.kill().expect("a child can be killed");
-        child.wait().expect("a child can be waited for");
+        child.kill().expect("failed to kill the child");
+        child.wait().expect("failed to wait for the child");
     }
 
-    /// Stops it without ending it.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
     }
 
-    /// Lets it go on.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }
@@ -196,23 +199,23 @@ impl Driver {
         process::signal(child.id(), signal);
     }
 
-    fn number(&self) -> u64 {
-        self.numbers.fetch_add(1, Ordering::Relaxed)
+    fn allocate_id(&self) -> u64 {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Sends a request. The answer never comes if the driver dies first.
+    /// Sends a request. The receiver fails if the driver exits before it replies.
     fn send(&self, mut request: Value) -> oneshot::Receiver<Answer> {
-        let id = self.number();
+        let id = self.allocate_id();
         request["id"] = id.into();
-        let (sender, answer) = oneshot::channel();
+        let (sender, reply) = oneshot::channel();
         let pending = || self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         pending().insert(id, sender);
         let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
         if stdin.write_all(format!("{request}\n").as_bytes()).is_err() {
-            // It is gone, and so may be who hands out its answers.
+            // The driver has exited, and the thread that dispatches its replies may have too.
             pending().remove(&id);
         }
-        answer
+        reply
     }
 }
 
@@ -225,40 +228,40 @@ impl Drop for Driver {
     }
 }
 
-/// The file to which all drivers of a folder report.
-fn log(target: &Path, folder: &str) -> Stdio {
-    let path = target.join(format!("{folder}.log"));
+/// Opens the log file that all drivers from one directory append to.
+fn log(target: &Path, directory: &str) -> Stdio {
+    let path = target.join(format!("{directory}.log"));
     let file = OpenOptions::new().create(true).append(true).open(path);
     file.map_or_else(|_| Stdio::inherit(), Stdio::from)
 }
 
-/// Gives each answer to who asked, until the driver ends.
-fn hand_out(stdout: ChildStdout, pending: &Pending) {
+/// Dispatches each reply to its caller until the driver exits.
+fn dispatch_replies(stdout: ChildStdout, pending: &Pending) {
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-        let answer: Answer = match serde_json::from_str(&line) {
-            Ok(answer) => answer,
-            Err(error) => panic!("a driver says {line:?}: {error}"),
+        let reply: Answer = match serde_json::from_str(&line) {
+            Ok(reply) => reply,
+            Err(error) => panic!("invalid reply from a driver: {line:?}: {error}"),
         };
         let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(sender) = pending.remove(&answer.id) {
-            let _ = sender.send(answer);
+        if let Some(sender) = pending.remove(&reply.id) {
+            let _ = sender.send(reply);
         }
     }
     let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
     pending.clear();
 }
 
-/// What pottery puts before every name.
-const POTTERY: &str = "redlock:";
+/// The prefix that Pottery adds to every name.
+const POTTERY_PREFIX: &str = "redlock:";
 
-/// What a request is about.
+/// The object that a request operates on, with its options.
 #[derive(Clone, Debug)]
 pub struct Thing {
     request: Value,
 }
 
 impl Thing {
-    /// A lock, a semaphore or whatever else the word for the kind says.
+    /// Names a lock, semaphore or other object of the given kind.
     #[must_use]
     pub fn new(kind: &str, name: &str) -> Self {
         Self {
@@ -266,7 +269,7 @@ impl Thing {
         }
     }
 
-    /// Several locks as one.
+    /// Names a multi-lock.
     #[must_use]
     pub fn several(names: &[&str]) -> Self {
         Self {
@@ -274,13 +277,13 @@ impl Thing {
         }
     }
 
-    /// With a lease that is not renewed, in ms.
+    /// Sets a fixed lease, in milliseconds.
     #[must_use]
     pub fn lease(&self, lease: u64) -> Self {
         self.with("lease", lease)
     }
 
-    /// With one more field of the request.
+    /// Sets another field of the request.
     #[must_use]
     pub fn with(&self, field: &str, value: impl Into<Value>) -> Self {
         let mut request = self.request.clone();
@@ -289,7 +292,7 @@ impl Thing {
     }
 }
 
-/// One who asks for locks, through a client of some library.
+/// A lock owner that uses a client of some library.
 #[derive(Clone, Debug)]
 pub struct Peer {
     driver: Arc<Driver>,
@@ -300,7 +303,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Somebody else who uses the same client.
+    /// Returns another owner on the same client.
     #[must_use]
     pub fn other(&self, actor: u64) -> Self {
         let actor = self.actor + actor;
@@ -310,59 +313,59 @@ impl Peer {
         }
     }
 
-    /// The process in which it is.
+    /// Returns the driver process.
     #[must_use]
     pub fn driver(&self) -> &Driver {
         &self.driver
     }
 
-    /// Asks; the error is what the library said, or that no answer came.
+    /// Sends a raw request and waits for the reply.
     ///
     /// # Errors
     ///
-    /// What the library said.
+    /// If the library returns an error or the driver does not reply.
     pub async fn ask(&self, request: Value) -> Result<Answer, String> {
-        self.ask_within(HANG, request).await
+        self.request_within(HANG, request).await
     }
 
-    async fn ask_within(&self, timeout: Duration, request: Value) -> Result<Answer, String> {
+    async fn request_within(&self, timeout: Duration, request: Value) -> Result<Answer, String> {
         let what = format!("{} {request}", self.library.word());
-        let answer = tokio::time::timeout(timeout, self.send(request)).await;
-        answer.map_err(|_| format!("no answer to {what}"))?
+        let reply = tokio::time::timeout(timeout, self.send(request)).await;
+        reply.map_err(|_| format!("no reply to {what}"))?
     }
 
     async fn send(&self, mut request: Value) -> Result<Answer, String> {
         request["client"] = self.client.into();
         request["actor"] = self.actor.into();
         request["library"] = self.library.word().into();
-        // What others have for a mutex is what this library calls its plain format.
+        // The mutex of other libraries corresponds to Leasehold's plain format.
         if request["kind"] == "plain" && self.library != Library::Leasehold {
             request["kind"] = "mutex".into();
         }
         if self.library == Library::Pottery {
             let name = request["name"].as_str().unwrap_or_default();
-            request["name"] = name.strip_prefix(POTTERY).unwrap_or(name).into();
+            request["name"] = name.strip_prefix(POTTERY_PREFIX).unwrap_or(name).into();
         }
-        let answer = self.driver.send(request).await;
-        let mut answer = answer.map_err(|_| "the process is gone".to_owned())?;
-        match answer.error.take() {
+        let reply = self.driver.send(request).await;
+        let mut reply = reply.map_err(|_| "the driver exited".to_owned())?;
+        match reply.error.take() {
             Some(error) => Err(error),
-            None => Ok(answer),
+            None => Ok(reply),
         }
     }
 
-    /// Ends the client, if its driver can, before the server goes.
+    /// Closes the client, if the driver supports that. Call this before stopping the server.
     pub async fn close(self) {
         let _ = self.ask(json!({ "do": "close" })).await;
     }
 
-    /// Does what the verb says.
+    /// Runs the operation `verb` and returns the reply.
     ///
     /// # Errors
     ///
-    /// What the library said.
-    pub async fn attempt(&self, verb: &str, thing: &Thing) -> Result<Answer, String> {
-        self.ask(thing.with("do", verb).request).await
+    /// If the library returns an error or the driver does not reply.
+    pub async fn attempt(&self, verb: &str, object: &Thing) -> Result<Answer, String> {
+        self.ask(object.with("do", verb).request).await
     }
 
     /// Like [`attempt`](Self::attempt), for a request that stays pending across several steps of a
@@ -371,36 +374,36 @@ impl Peer {
     /// # Errors
     ///
     /// If the library returns an error or the driver exits.
-    pub async fn attempt_unbounded(&self, verb: &str, thing: &Thing) -> Result<Answer, String> {
-        self.send(thing.with("do", verb).request).await
+    pub async fn attempt_unbounded(&self, verb: &str, object: &Thing) -> Result<Answer, String> {
+        self.send(object.with("do", verb).request).await
     }
 
-    /// Does what the verb says; the value of the answer.
+    /// Runs the operation `verb` and returns its value.
     ///
     /// # Panics
     ///
-    /// When the library says that it failed.
-    pub async fn does(&self, verb: &str, thing: &Thing) -> Value {
-        match self.attempt(verb, thing).await {
-            Ok(answer) => answer.value,
-            Err(error) => panic!("{} {verb} {thing:?}: {error}", self.library.word()),
+    /// If the operation fails.
+    pub async fn does(&self, verb: &str, object: &Thing) -> Value {
+        match self.attempt(verb, object).await {
+            Ok(reply) => reply.value,
+            Err(error) => panic!("{} {verb} {object:?}: {error}", self.library.word()),
         }
     }
 
-    /// Waits until it holds: the token, the id of the permit, or true.
-    pub async fn lock(&self, thing: &Thing) -> Value {
-        let held = self.does("lock", thing).await;
-        assert_ne!(held, false, "who waits for ever gets it");
+    /// Acquires the lock, waiting if necessary. Returns the token, the permit ID or `true`.
+    pub async fn lock(&self, object: &Thing) -> Value {
+        let held = self.does("lock", object).await;
+        assert_ne!(held, false, "an acquire without a timeout returned false");
         held
     }
 
-    /// Asks once. Whether it holds now.
-    pub async fn try_lock(&self, thing: &Thing) -> bool {
-        self.does("lock", &thing.with("wait", 0)).await != false
+    /// Tries once to acquire the lock, and returns `true` on success.
+    pub async fn try_lock(&self, object: &Thing) -> bool {
+        self.does("lock", &object.with("wait", 0)).await != false
     }
 
-    /// Gives back what it holds.
-    pub async fn unlock(&self, thing: &Thing) {
-        self.does("unlock", thing).await;
+    /// Releases the lock.
+    pub async fn unlock(&self, object: &Thing) {
+        self.does("unlock", object).await;
     }
 }

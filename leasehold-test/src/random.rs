@@ -1,9 +1,9 @@
-//! Random numbers that a seed repeats.
+//! Reproducible random numbers.
 
 use std::hash::{BuildHasher, Hasher};
 use std::time::Duration;
 
-/// A stream of numbers, the same for the same seed (SplitMix64).
+/// A seeded pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -13,7 +13,7 @@ impl Random {
     ///
     /// # Panics
     ///
-    /// When `SEED` is no number.
+    /// If `SEED` is not a number.
     #[must_use]
     pub fn seeded(what: &str) -> Self {
         let seed = match std::env::var("SEED") {
@@ -27,19 +27,19 @@ impl Random {
         Self(seed)
     }
 
-    /// From the seed given, such as a number of another stream.
+    /// Creates a generator with the given seed.
     #[must_use]
     pub fn fixed(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// What repeats the numbers that come from now on.
+    /// Returns the seed that reproduces the rest of the sequence.
     #[must_use]
     pub fn seed(&self) -> u64 {
         self.0
     }
 
-    /// The next number.
+    /// Returns the next number.
     pub fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -48,24 +48,24 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from `low` to below `high`.
+    /// Returns a number in `low..high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.number() % (high - low)
     }
 
-    /// A time of at most `most`, in microseconds.
-    pub fn up_to(&mut self, most: Duration) -> Duration {
-        let micros = u64::try_from(most.as_micros()).unwrap_or(u64::MAX - 1);
+    /// Returns a duration of at most `max`, with microsecond resolution.
+    pub fn up_to(&mut self, max: Duration) -> Duration {
+        let micros = u64::try_from(max.as_micros()).unwrap_or(u64::MAX - 1);
         Duration::from_micros(self.between(0, micros + 1))
     }
 
-    /// One of the choices.
+    /// Returns a random element of `choices`.
     ///
     /// # Panics
     ///
-    /// When there is none.
+    /// If `choices` is empty.
     pub fn one_of<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         let index = self.number() % choices.len() as u64;
-        &choices[usize::try_from(index).expect("an index fits")]
+        &choices[usize::try_from(index).expect("index out of range")]
     }
 }

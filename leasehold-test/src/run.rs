@@ -1,4 +1,4 @@
-//! One run: workers on a store under a fault, and what their history says.
+//! A chaos run: starts workers on a store, injects faults, and checks the history.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use crate::time::{TEST_TIMEOUT, soon};
 use crate::worker::{COUNTS, HEAP, LATCH, POOL, Plan, Worker};
 use crate::{Fleet, Nemesis, Proxy, Random, Server, observer, soak};
 
-/// How many processes work.
+/// The number of worker processes.
 const WORKERS: u64 = 3;
-/// How late anybody may be on a machine that is busy.
+/// The scheduling delay tolerated on a busy machine.
 const SLACK: Duration = Duration::from_secs(1);
 /// The minimum number of holds in a run.
 const MIN_HOLDS: usize = 300;
@@ -24,17 +24,17 @@ const MIN_HOLDS: usize = 300;
 const PROGRESS_HOLDS: usize = 20;
 /// How often the workers' logs are read while waiting for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a worker may take to end.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The hang guard for connecting, making progress and stopping a worker.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where the locks of a run are.
+/// The store that a run uses.
 #[derive(Debug)]
 pub enum Place {
-    /// On this machine.
+    /// The local store.
     Local(TempDir),
-    /// On a server of its own, to which the workers may get through a proxy.
+    /// A single server, optionally behind a proxy.
     Server(Server, Option<Proxy>),
-    /// On several servers, one of which is the master.
+    /// A replicated deployment.
     Several(Fleet),
 }
 
@@ -48,21 +48,21 @@ impl Place {
     }
 }
 
-/// Workers on a store, with everything that a nemesis needs.
+/// The workers and the store of one chaos run.
 #[derive(Debug)]
 pub struct Run {
-    /// Of all choices.
+    /// The source of all random choices.
     pub random: Random,
     /// The store.
     pub place: Place,
-    /// The processes.
+    /// The worker processes.
     pub workers: Vec<Worker>,
     seed: u64,
     ttl: Duration,
     binary: String,
     dir: PathBuf,
     log: Log,
-    /// Has the counters that the locks guard, and no faults.
+    /// A fault-free server with the counters that the locks protect.
     resource: Server,
     spawned: u64,
     nemesis: Nemesis,
@@ -72,11 +72,11 @@ pub struct Run {
 }
 
 impl Run {
-    /// Starts the workers; `binary` is `env!("CARGO_BIN_EXE_worker")`, `dir` is made anew.
+    /// Starts the workers. `binary` is `env!("CARGO_BIN_EXE_worker")`, and `dir` is recreated.
     ///
     /// # Panics
     ///
-    /// When something cannot be started.
+    /// If a process cannot be started.
     pub async fn start(
         binary: &str,
         dir: &Path,
@@ -88,14 +88,14 @@ impl Run {
         let cell = cell.to_string_lossy();
         let seed = Random::seeded(&cell).seed();
         let _ = std::fs::remove_dir_all(dir);
-        std::fs::create_dir_all(dir).expect("a history can be written");
+        std::fs::create_dir_all(dir).expect("failed to write the history");
         let log = Log::new(dir, "nemesis");
-        let about = What::Run {
+        let parameters = What::Run {
             seed,
             ttl: nanos(nemesis.recovery_time(ttl)),
             slack: nanos(SLACK),
         };
-        log.tell("", 0, about);
+        log.tell("", 0, parameters);
         // Mix in the name, so that one seed gives each cell a different workload.
         let mix = |seed, byte| Random::fixed(seed ^ u64::from(byte)).number();
         let mut random = Random::fixed(cell.bytes().fold(seed, mix));
@@ -122,24 +122,24 @@ impl Run {
         run
     }
 
-    /// A client, once there is a master that takes one.
+    /// Connects a client, retrying until a master is available.
     pub(crate) async fn client(&self) -> leasehold::Client {
         let mut client = None;
-        soon(PATIENCE, "the store is there", async || {
+        soon(STEP_TIMEOUT, "the store accepts connections", async || {
             client = leasehold::Client::connect(&self.url()).await.ok();
             client.is_some()
         })
         .await;
-        client.expect("it was made")
+        client.expect("no client after connecting")
     }
 
-    /// Puts the counts there that the workers change.
+    /// Initializes the semaphore and the latch, and records the initial counts.
     async fn set_counts(&self) {
         let client = self.client().await;
         let permits = client.semaphore(HEAP.0).try_set_permits(HEAP.1).await;
         let latch = client.latch(LATCH.0).try_set(LATCH.1).await;
-        let set = permits.expect("it can be set") && latch.expect("it can be set");
-        assert!(set, "the store is new");
+        let set = permits.expect("semaphore setup failed") && latch.expect("latch setup failed");
+        assert!(set, "the store is not empty");
         client.close().await;
         for (lock, step) in [
             (HEAP.0, HEAP.1.into()),
@@ -157,22 +157,22 @@ impl Run {
         self.log.tell(LATCH.0, 0, What::Changed { step, answered });
     }
 
-    /// Tells what has become of them, and how many permits with leases can be had.
+    /// Records the final counts, and whether all leased permits can be acquired.
     async fn read_counts(&self) {
         let client = self.client().await;
-        let heap = client.semaphore(HEAP.0).available_permits().await;
+        let permits = client.semaphore(HEAP.0).available_permits().await;
         let latch = client.latch(LATCH.0).count().await;
         let pool = client.permit_semaphore(POOL.0);
         let _ = pool.try_set_permits(POOL.1).await;
-        let all = u16::try_from(POOL.1).expect("they are few");
+        let all = u16::try_from(POOL.1).expect("count out of range");
         let all = pool.try_acquire_many_for(all, self.recovery()).await;
-        let had = all.expect("the store answers").map_or(0, |_all| POOL.1);
+        let acquired = all.expect("permit acquire failed").map_or(0, |_all| POOL.1);
         client.close().await;
-        let latch = latch.expect("the store answers");
+        let latch = latch.expect("failed to read the latch");
         for (lock, count) in [
-            (HEAP.0, heap.expect("the store answers")),
+            (HEAP.0, permits.expect("failed to read the semaphore")),
             (LATCH.0, latch.cast_signed()),
-            (POOL.0, had.cast_signed()),
+            (POOL.0, acquired.cast_signed()),
         ] {
             self.log.tell(lock, 0, What::Counted { count });
         }
@@ -198,7 +198,7 @@ impl Run {
         self.workers.push(Worker::spawn(&self.binary, plan));
     }
 
-    /// Where the locks are.
+    /// Returns the URL that the workers connect to.
     #[must_use]
     pub fn url(&self) -> String {
         match &self.place {
@@ -209,8 +209,8 @@ impl Run {
         }
     }
 
-    /// Tells that a fault begins or ends.
-    pub fn tell(&self, name: &str, victim: &str, begins: bool) {
+    /// Records the start or end of a fault.
+    pub fn record_fault(&self, name: &str, victim: &str, begins: bool) {
         let (name, victim) = (name.to_owned(), victim.to_owned());
         self.log.tell(
             "",
@@ -244,17 +244,17 @@ impl Run {
         let outcome = self.inject_faults(goal).await;
         let mut ending = JoinSet::new();
         for worker in std::mem::take(&mut self.workers) {
-            ending.spawn(worker.end(PATIENCE));
+            ending.spawn(worker.end(STEP_TIMEOUT));
         }
         ending.join_all().await;
         observing.shutdown().await;
         drop(machine);
         self.read_counts().await;
         if let Place::Server(_, Some(proxy)) = &self.place {
-            // It keeps connections whose clients are gone.
+            // The proxy keeps half-open connections after their clients have exited.
             proxy.cut_all();
         }
-        let left = self.left().await;
+        let left = self.leftovers().await;
         self.log.tell("", 0, What::Rest { left });
         let verdict = Verdict::of(&History::read(&self.dir));
         if let Err(reason) = outcome {
@@ -311,7 +311,7 @@ impl Run {
     }
 
     async fn wait_for(&mut self, condition: impl Fn(&Tail) -> bool) -> Result<(), &'static str> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         while !condition(&self.tail) {
             if Instant::now() > deadline {
                 return Err("the workers stopped acquiring locks");
@@ -328,25 +328,25 @@ impl Run {
         }
     }
 
-    /// Time for all to recover, and some more in which nothing excuses them.
+    /// Returns the recovery time, plus a period in which the checkers excuse nothing.
     fn recovery(&self) -> Duration {
         self.nemesis.recovery_time(self.ttl) + SLACK * 2
     }
 
-    /// What is left once all leases have run out.
-    async fn left(&self) -> Vec<String> {
+    /// Returns what remains in the store after all leases have expired.
+    async fn leftovers(&self) -> Vec<String> {
         let expiry = Instant::now() + self.ttl + SLACK;
         loop {
             // Only a scan that starts after the expiry can report a leak, however long it takes.
             let expired = Instant::now() > expiry;
             let mut left = vec![];
             match &self.place {
-                Place::Local(_) => left = held(&self.url()).await,
-                Place::Server(server, _) => left = remains(server).await,
-                // What replicas have is what their masters had.
+                Place::Local(_) => left = held_locks(&self.url()).await,
+                Place::Server(server, _) => left = server_leftovers(server).await,
+                // Replicas only mirror their masters.
                 Place::Several(fleet) => {
                     for master in fleet.masters().await {
-                        left.extend(remains(&fleet.servers()[master]).await);
+                        left.extend(server_leftovers(&fleet.servers()[master]).await);
                     }
                 }
             }
@@ -358,15 +358,16 @@ impl Run {
     }
 }
 
-/// Keys, channels and connections of ours at a server, but for the counters of tokens and what is
-/// remembered of requests for a minute.
-async fn remains(server: &Server) -> Vec<String> {
+/// Returns Leasehold's keys, channels and connections on a server, except for those that are meant
+/// to remain: counts, token counters and idempotency keys.
+async fn server_leftovers(server: &Server) -> Vec<String> {
     let mut left = server.keys().await;
     let kept = ["redisson_lock_token:", "leasehold_once:"];
-    let stays = |key: &str| COUNTS.contains(&key) || kept.iter().any(|kept| key.starts_with(kept));
-    left.retain(|key| !stays(key));
+    let is_expected =
+        |key: &str| COUNTS.contains(&key) || kept.iter().any(|kept| key.starts_with(kept));
+    left.retain(|key| !is_expected(key));
     left.extend(server.channels().await);
-    // That of the sentinels.
+    // The sentinels' own channel.
     left.retain(|name| name != "__sentinel__:hello");
     let clients: String = server.query(&["CLIENT", "LIST"]).await;
     let ours = clients
@@ -376,11 +377,14 @@ async fn remains(server: &Server) -> Vec<String> {
     left
 }
 
-/// The locks that are held on this machine.
-async fn held(url: &str) -> Vec<String> {
+/// Returns the names of the held locks in a local store.
+async fn held_locks(url: &str) -> Vec<String> {
     let client = leasehold::Client::connect(url).await;
-    let client = client.expect("the directory is sound");
-    let list = client.list("*").await.expect("the directory can be read");
+    let client = client.expect("failed to open the local store");
+    let list = client
+        .list("*")
+        .await
+        .expect("failed to read the directory");
     let names = list.into_iter().map(|status| status.name);
     names
         .filter(|name| !COUNTS.contains(&name.as_str()))

@@ -1,4 +1,4 @@
-//! A real server on a free loopback port.
+//! A real Redis server on a reserved loopback port.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -17,17 +17,17 @@ use crate::{HANG, Port, clock, process};
 
 /// The argument that makes a server a sentinel.
 pub(crate) const SENTINEL: &str = "--sentinel";
-/// The argument that makes a server a replica, with a host and a port behind it.
+/// The argument that makes a server a replica. A host and a port follow it.
 pub(crate) const REPLICA_OF: &str = "--replicaof";
-/// The argument that gives a server a certificate, and with it a second port.
+/// The argument that sets a server's certificate. Such a server also gets a TLS port.
 pub(crate) const CERTIFICATE: &str = "--tls-cert-file";
-/// Where files are in memory, on most machines.
-const MEMORY: &str = "/dev/shm";
+/// A memory-backed file system on most Linux hosts.
+const TMPFS: &str = "/dev/shm";
 
-/// A `redis-server` of one test: own port, own directory, nothing kept on disk unless asked.
+/// A `redis-server` process with its own port and directory. Persistence is off by default.
 ///
-/// The binary is that of `LEASEHOLD_REDIS_SERVER`, else `redis-server` from the `PATH`.
-/// Dropping it kills the process.
+/// The binary is `LEASEHOLD_REDIS_SERVER`, or `redis-server` from `PATH`. Dropping this kills the
+/// process.
 #[derive(Debug)]
 pub struct Server {
     child: Child,
@@ -38,35 +38,35 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server and waits until it answers.
+    /// Starts a server and waits until it is ready.
     ///
     /// # Panics
     ///
-    /// When there is no server to start, or it does not answer.
+    /// If the binary is missing or the server does not become ready.
     pub async fn start() -> Self {
         Self::start_with(&[]).await
     }
 
-    /// Starts a server with further arguments, as on its command line.
+    /// Starts a server with extra command-line arguments.
     ///
     /// # Panics
     ///
-    /// As [`Server::start`].
+    /// See [`Server::start`].
     pub async fn start_with(args: &[&str]) -> Self {
         Self::launch(args, false).await
     }
 
-    /// Starts a server whose wall clock can be [moved](Server::shift_clock).
+    /// Starts a server whose wall clock can be [shifted](Server::shift_clock).
     ///
     /// # Panics
     ///
-    /// As [`Server::start`]; without libfaketime; with a server that does not bear it, as those
-    /// that are linked against a shared jemalloc.
+    /// See [`Server::start`]. Also if libfaketime is missing or the server is incompatible with it,
+    /// as servers linked against a shared jemalloc are.
     pub async fn start_with_clock(args: &[&str]) -> Self {
         Self::launch(args, true).await
     }
 
-    /// Moves the wall clock of the server by so many seconds.
+    /// Shifts the server's wall clock by `seconds`.
     pub fn shift_clock(&self, seconds: i64) {
         clock::shift(self.dir.path(), seconds);
     }
@@ -96,54 +96,53 @@ impl Server {
         server
     }
 
-    /// The URL for a client.
+    /// Returns the URL that clients connect to.
     #[must_use]
     pub fn url(&self) -> String {
         format!("redis://127.0.0.1:{}/", self.port())
     }
 
-    /// The port on 127.0.0.1.
+    /// Returns the plaintext port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
     }
 
-    /// The port on 127.0.0.1 for those who use the certificate that the server was given, else
-    /// that for everybody.
+    /// Returns the TLS port, or the plaintext port if the server has no certificate.
     #[must_use]
     pub fn secure_port(&self) -> u16 {
         self.tls_port.as_ref().unwrap_or(&self.port).number()
     }
 
-    /// Whether it was given a certificate.
+    /// Returns `true` if the server has a certificate.
     #[must_use]
     pub fn is_secure(&self) -> bool {
         self.tls_port.is_some()
     }
 
-    /// The server's own directory.
+    /// Returns the server's working directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Stops the process without ending it: connections stay, answers do not come.
+    /// Pauses the process with SIGSTOP. Connections stay open but receive no replies.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
     }
 
-    /// Lets a paused process go on.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }
 
-    /// Kills the process as a power cut would.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Starts it again on the same port, killing it first if it runs.
+    /// Restarts the server on the same port, killing it first if it is running.
     ///
     /// # Panics
     ///
@@ -154,27 +153,27 @@ impl Server {
         self.wait_until_ready().await;
     }
 
-    /// Starts it again as a replica of the server on that port, whatever it was before.
+    /// Restarts the server as a replica of the server on `port`.
     ///
     /// # Panics
     ///
-    /// As [`Server::restart`].
+    /// See [`Server::restart`].
     pub async fn restart_as_replica_of(&mut self, port: u16) {
         if let Some(at) = self.args.iter().position(|arg| arg == REPLICA_OF) {
             self.args.drain(at..at + 3);
         }
         let port = port.to_string();
-        let of = [REPLICA_OF, "127.0.0.1", &port];
-        self.args.extend(of.map(str::to_owned));
+        let replica_of = [REPLICA_OF, "127.0.0.1", &port];
+        self.args.extend(replica_of.map(str::to_owned));
         self.restart().await;
     }
 
-    /// Starts it again as after a power cut under `appendfsync everysec`: without what it wrote
-    /// within the last second, which no disk need have.
+    /// Simulates a power failure under `appendfsync everysec`: restarts the server without the
+    /// writes of the last second.
     ///
     /// # Panics
     ///
-    /// As [`Server::restart`]; when it keeps no append-only file.
+    /// See [`Server::restart`]. Also if the server has no append-only file.
     pub async fn restart_without_last_second(&mut self) {
         let dirs = [
             self.dir.path().to_owned(),
@@ -185,50 +184,50 @@ impl Server {
         let logs = entries.map(|entry| entry.path()).filter(is_log);
         let open = |path: PathBuf| File::options().write(true).open(path);
         let logs: Vec<_> = logs
-            .map(|path| open(path).expect("it can be written"))
+            .map(|path| open(path).expect("failed to open the AOF"))
             .collect();
-        assert!(!logs.is_empty(), "the server keeps no append-only file");
-        let length = |log: &File| log.metadata().expect("a file has a length").len();
+        assert!(!logs.is_empty(), "the server has no append-only file");
+        let length = |log: &File| log.metadata().expect("failed to stat the AOF").len();
         let synced: Vec<_> = logs.iter().map(length).collect();
         tokio::time::sleep(Duration::from_millis(950)).await;
         self.kill();
         for (log, length) in logs.iter().zip(synced) {
-            log.set_len(length).expect("it can be cut");
+            log.set_len(length).expect("failed to truncate the AOF");
         }
         self.restart().await;
     }
 
-    /// A connection of the test's own.
+    /// Opens a raw connection for the test.
     ///
     /// # Panics
     ///
-    /// When the server does not take it.
+    /// If the connection fails.
     pub async fn connection(&self) -> MultiplexedConnection {
         let password = self.args.iter().skip_while(|arg| *arg != "--requirepass");
         let login = password.take(2).nth(1);
         let login = login.map_or_else(String::new, |password| format!(":{password}@"));
         let url = format!("redis://{login}127.0.0.1:{}/", self.port());
-        let client = redis::Client::open(url).expect("the URL is well formed");
-        // A machine that is busy with other tests must not fail this one.
-        let patient = AsyncConnectionConfig::new()
+        let client = redis::Client::open(url).expect("invalid URL");
+        // Use long timeouts, because other tests may keep the machine busy.
+        let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(HANG))
             .set_response_timeout(Some(HANG));
         client
-            .get_multiplexed_async_connection_with_config(&patient)
+            .get_multiplexed_async_connection_with_config(&config)
             .await
             .unwrap_or_else(|error| panic!("cannot connect: {error}; log:\n{}", self.log()))
     }
 
-    /// Runs one command, on a connection of its own.
+    /// Runs one command on a new connection.
     ///
     /// # Panics
     ///
-    /// When the command fails, or the reply is of another type.
+    /// If the command fails or the reply has an unexpected type.
     pub async fn query<T: FromRedisValue>(&self, command: &[&str]) -> T {
         ask(&mut self.connection().await, command).await
     }
 
-    /// Whether it says that it is a master; not if it says nothing.
+    /// Returns `true` if the server reports the master role within a second.
     pub async fn is_master(&self) -> bool {
         let role = async {
             let client = redis::Client::open(self.url()).ok()?;
@@ -241,16 +240,16 @@ impl Server {
         role.is_ok_and(|role| role.as_deref() == Some("master"))
     }
 
-    /// Returns once so many replicas have all that this master has.
+    /// Waits until `replicas` replicas have acknowledged all of this master's writes.
     ///
     /// # Panics
     ///
-    /// When they do not get it.
+    /// If they do not catch up in time.
     pub async fn is_replicated_to(&self, replicas: usize) {
         // A replica whose first sync with a new master fails retries only after several seconds.
-        soon(HANG * 2, "the replicas are in step", async || {
+        soon(HANG * 2, "the replicas are in sync", async || {
             let mut connection = self.connection().await;
-            // `WAIT` speaks of what there was at its connection's last command.
+            // `WAIT` covers the replication offset at the connection's last command.
             ask::<String>(&mut connection, &["PING"]).await;
             let wait = ["WAIT", &replicas.to_string(), "100"];
             ask::<usize>(&mut connection, &wait).await >= replicas
@@ -258,7 +257,7 @@ impl Server {
         .await;
     }
 
-    /// Every key but the records of clients, sorted.
+    /// Returns all keys except client records, sorted.
     pub async fn keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self.query(&["KEYS", "*"]).await;
         keys.retain(|key| !key.starts_with("leasehold:client:"));
@@ -266,51 +265,51 @@ impl Server {
         keys
     }
 
-    /// How often a command was called since the server started.
+    /// Returns the number of calls of a command since the server started.
     pub async fn calls(&self, command: &str) -> u64 {
         let info: String = self.query(&["INFO", "commandstats"]).await;
         let prefix = format!("cmdstat_{command}:calls=");
         let count = info.lines().find_map(|line| line.strip_prefix(&prefix));
         let digits = count.and_then(|rest| rest.split(',').next());
-        digits.map_or(0, |digits| digits.parse().expect("a count is a number"))
+        digits.map_or(0, |digits| digits.parse().expect("invalid call count"))
     }
 
-    /// How many connections listen to a channel, whether it has a slot or not.
+    /// Counts the subscribers of a channel, including sharded subscriptions.
     pub async fn subscribers(&self, channel: &str) -> u64 {
         let mut connection = self.connection().await;
         let mut sum = 0;
         for count in ["NUMSUB", "SHARDNUMSUB"] {
-            let mut ask = redis::cmd("PUBSUB");
-            let ask = ask.arg(count).arg(channel);
-            // Old servers have no channels with slots.
-            let reply: RedisResult<(String, u64)> = ask.query_async(&mut connection).await;
+            let mut pubsub = redis::cmd("PUBSUB");
+            let pubsub = pubsub.arg(count).arg(channel);
+            // Servers before Redis 7 have no shard channels.
+            let reply: RedisResult<(String, u64)> = pubsub.query_async(&mut connection).await;
             sum += reply.map_or(0, |(_, count)| count);
         }
         sum
     }
 
-    /// Every channel that somebody listens to, whether it has a slot or not.
+    /// Returns all channels that have subscribers, including shard channels.
     pub async fn channels(&self) -> Vec<String> {
         let mut connection = self.connection().await;
         let mut all = vec![];
         for list in ["CHANNELS", "SHARDCHANNELS"] {
-            let mut ask = redis::cmd("PUBSUB");
-            // Old servers have no channels with slots.
-            let reply = ask.arg(list).query_async(&mut connection).await;
+            let mut pubsub = redis::cmd("PUBSUB");
+            // Servers before Redis 7 have no shard channels.
+            let reply = pubsub.arg(list).query_async(&mut connection).await;
             all.extend(reply.unwrap_or_else(|_| Vec::<String>::new()));
         }
         all
     }
 
-    /// Listens to one channel over a connection of its own.
+    /// Subscribes to a channel on a new connection.
     ///
     /// # Panics
     ///
-    /// When the server does not take it.
+    /// If the connection fails.
     pub async fn listen(&self, channel: &str) -> Listener {
         let stream = TcpStream::connect(("127.0.0.1", self.port()))
             .await
-            .expect("the server takes a connection");
+            .expect("failed to connect");
         let mut listener = Listener(BufReader::new(stream));
         let command = format!(
             "*2\r\n$9\r\nSUBSCRIBE\r\n${}\r\n{channel}\r\n",
@@ -320,7 +319,7 @@ impl Server {
             .0
             .write_all(command.as_bytes())
             .await
-            .expect("the command is sent");
+            .expect("failed to send SUBSCRIBE");
         let kind = listener.array().await;
         assert_eq!(kind, "subscribe");
         listener
@@ -332,7 +331,7 @@ impl Server {
 
     async fn wait_until_ready(&mut self) {
         let started = tokio::time::Instant::now();
-        while !self.answers().await {
+        while !self.is_ready().await {
             if let Ok(Some(status)) = self.child.try_wait() {
                 panic!("the server exited at startup, {status}:\n{}", self.log());
             }
@@ -345,8 +344,8 @@ impl Server {
         }
     }
 
-    /// Whether this very process answers, not another one on the same port.
-    async fn answers(&self) -> bool {
+    /// Returns `true` if this process replies, as opposed to another one on the same port.
+    async fn is_ready(&self) -> bool {
         let info = async {
             let client = redis::Client::open(self.url())?;
             let mut connection = client.get_multiplexed_async_connection().await?;
@@ -358,8 +357,8 @@ impl Server {
         };
         match tokio::time::timeout(Duration::from_secs(2), info).await {
             Ok(Ok(info)) => {
-                let mine = format!("process_id:{}", self.child.id());
-                info.lines().any(|line| line == mine)
+                let own_pid = format!("process_id:{}", self.child.id());
+                info.lines().any(|line| line == own_pid)
             }
             Ok(Err(error)) => error.code() == Some("NOAUTH"),
             Err(_) => false,
@@ -368,13 +367,11 @@ impl Server {
 
     fn log(&self) -> String {
         let log = std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
-        match clock::of(self.dir.path()).is_empty() {
-            true => log,
-            false => {
-                log + "libfaketime is loaded into it, which not every server bears: \
-                       `./check faults` chooses one that does"
-            }
+        if clock::env(self.dir.path()).is_empty() {
+            return log;
         }
+        log + "libfaketime is preloaded, which some servers do not support; \
+               `./check faults` selects one that does"
     }
 }
 
@@ -384,26 +381,26 @@ impl Drop for Server {
     }
 }
 
-/// Who hears what is published on one channel.
+/// A subscription to one channel.
 #[derive(Debug)]
 pub struct Listener(BufReader<TcpStream>);
 
 impl Listener {
-    /// The next message.
+    /// Returns the payload of the next message.
     ///
     /// # Panics
     ///
-    /// When none comes.
+    /// If no message arrives within [`HANG`].
     pub async fn next(&mut self) -> String {
         let wait = tokio::time::timeout(HANG, self.array());
-        let kind = wait.await.expect("a message comes");
+        let kind = wait.await.expect("timed out waiting for a message");
         assert_eq!(kind.split(' ').next(), Some("message"));
         kind.split_once(' ')
             .map(|(_, payload)| payload.to_owned())
-            .expect("a message has a payload")
+            .expect("the message has no payload")
     }
 
-    /// Reads an array of three: its first item, and its last unless that is a number.
+    /// Reads a three-element array. Returns its kind, followed by the payload if it is a message.
     async fn array(&mut self) -> String {
         assert_eq!(self.line().await, "*3");
         let kind = self.item().await;
@@ -427,8 +424,8 @@ impl Listener {
         let mut line = String::new();
         let read = self.0.read_line(&mut line).await;
         assert!(
-            read.expect("the server can be read") > 0,
-            "the server hung up"
+            read.expect("failed to read from the server") > 0,
+            "the server closed the connection"
         );
         line.trim_end().to_owned()
     }
@@ -438,11 +435,11 @@ impl Listener {
 ///
 /// # Panics
 ///
-/// When the command fails, or the reply is of another type.
+/// If the command fails or the reply has an unexpected type.
 pub async fn ask<T: FromRedisValue>(connection: &mut MultiplexedConnection, command: &[&str]) -> T {
     let mut cmd = redis::Cmd::new();
-    for word in command {
-        cmd.arg(word);
+    for arg in command {
+        cmd.arg(arg);
     }
     match cmd.query_async(connection).await {
         Ok(reply) => reply,
@@ -450,10 +447,10 @@ pub async fn ask<T: FromRedisValue>(connection: &mut MultiplexedConnection, comm
     }
 }
 
-/// A directory for a server: one that writes every step is not held up by a disk that is busy.
+/// Creates a server directory, in memory if possible, so that a busy disk does not delay fsync.
 fn directory() -> TempDir {
-    let dir = TempDir::new_in(MEMORY).or_else(|_| TempDir::new());
-    dir.expect("a temporary directory can be made")
+    let dir = TempDir::new_in(TMPFS).or_else(|_| TempDir::new());
+    dir.expect("failed to create a temp directory")
 }
 
 fn spawn(port: u16, args: &[String], dir: &Path) -> Child {
@@ -461,20 +458,20 @@ fn spawn(port: u16, args: &[String], dir: &Path) -> Child {
     let port = port.to_string();
     let mut command = Command::new(&binary);
     if args.iter().any(|arg| arg == SENTINEL) {
-        // A sentinel writes down what it knows, and keeps no keys.
+        // A sentinel needs a writable config file, and stores no keys.
         let file = dir.join("sentinel.conf");
         File::options()
             .append(true)
             .create(true)
             .open(&file)
-            .expect("a file can be made");
+            .expect("failed to create sentinel.conf");
         command.arg(file);
     } else {
         command.args(["--save", "", "--appendonly", "no"]);
     }
     command
         .args(["--port", &port, "--bind", "127.0.0.1"])
-        // In full: some versions open it before they go to their directory.
+        // Use an absolute path: some versions open the log before changing directory.
         .arg("--logfile")
         .arg(dir.join("log"))
         .arg("--dir")
@@ -483,7 +480,7 @@ fn spawn(port: u16, args: &[String], dir: &Path) -> Child {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
-        .envs(clock::of(dir));
+        .envs(clock::env(dir));
     match command.spawn() {
         Ok(child) => child,
         Err(error) => panic!(

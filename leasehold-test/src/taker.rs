@@ -1,4 +1,4 @@
-//! A process that takes a lock and can be stopped and killed.
+//! A lock holder in a separate process, which tests can pause and kill.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,24 +10,24 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use crate::process;
 
-/// How long a line of the process may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The hang guard for one line of output.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long the place of a waiter of `--mixed` outlives it.
-const PLACE: Duration = Duration::from_secs(1);
+/// How long a dead `--mixed` waiter keeps its queue position.
+const WAITER_TTL: Duration = Duration::from_secs(1);
 
-/// A mutex, the write side of a lock, and a mutex with a queue, as one: what `--mixed` takes.
+/// Returns the multi-lock that `--mixed` acquires: a mutex, a write lock and a fair mutex.
 #[must_use]
 pub fn mixed(client: &Client, names: [&str; 3], ttl: Duration) -> MultiLock {
     let members = [
         client.mutex(names[0]).into(),
         Member::Write(client.rw_lock(names[1])),
-        client.fair_mutex(names[2]).keep_place(PLACE).into(),
+        client.fair_mutex(names[2]).keep_place(WAITER_TTL).into(),
     ];
     MultiLock::of(members).ttl(ttl)
 }
 
-/// A running lock-taker: see `src/bin/taker.rs`. Killed when dropped.
+/// A running `src/bin/taker.rs`. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Taker {
     child: Child,
@@ -36,40 +36,40 @@ pub struct Taker {
 }
 
 impl Taker {
-    /// Starts it; `binary` is `env!("CARGO_BIN_EXE_taker")`, `options` go behind URL and name.
+    /// Starts the process. `binary` is `env!("CARGO_BIN_EXE_taker")`, and `options` follow the URL
+    /// and the lock name.
     ///
     /// # Panics
     ///
-    /// When it cannot be started.
+    /// If the process cannot be started.
     #[must_use]
     pub fn spawn(binary: &str, url: &str, name: &str, options: &[&str]) -> Self {
         Self::spawn_by(&[], binary, url, name, options)
     }
 
-    /// Starts it by another program that becomes it, as `setpriv` or `unshare` do, given with its
-    /// own arguments.
+    /// Starts the process through a wrapper command that execs it, such as `setpriv` or `unshare`.
     ///
     /// # Panics
     ///
-    /// When it cannot be started.
+    /// If the process cannot be started.
     #[must_use]
     pub fn spawn_by(
-        starter: &[&str],
+        wrapper: &[&str],
         binary: &str,
         url: &str,
         name: &str,
         options: &[&str],
     ) -> Self {
-        let words = [starter, &[binary, url, name], options].concat();
-        let mut child = Command::new(words[0])
-            .args(&words[1..])
+        let argv = [wrapper, &[binary, url, name], options].concat();
+        let mut child = Command::new(argv[0])
+            .args(&argv[1..])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .expect("the lock-taker can be started");
-        let stdin = child.stdin.take().expect("its input is a pipe");
-        let stdout = child.stdout.take().expect("its output is a pipe");
+            .expect("failed to start the holder");
+        let stdin = child.stdin.take().expect("stdin is not piped");
+        let stdout = child.stdout.take().expect("stdout is not piped");
         let lines = BufReader::new(stdout).lines();
         Self {
             child,
@@ -78,79 +78,79 @@ impl Taker {
         }
     }
 
-    /// Its next line.
+    /// Returns the next line of output.
     ///
     /// # Panics
     ///
-    /// When none comes.
+    /// If the process exits or prints nothing in time.
     pub async fn line(&mut self) -> String {
-        let line = tokio::time::timeout(PATIENCE, self.lines.next_line()).await;
-        let line = line.expect("the lock-taker says something in time");
-        let line = line.expect("the lock-taker can be read");
-        line.expect("the lock-taker goes on")
+        let line = tokio::time::timeout(OUTPUT_TIMEOUT, self.lines.next_line()).await;
+        let line = line.expect("timed out waiting for the holder's output");
+        let line = line.expect("failed to read the holder's output");
+        line.expect("the holder exited")
     }
 
-    /// Waits until it has the lock; the identity of its hold.
+    /// Waits until the process holds the lock, and returns its hold ID.
     ///
     /// # Panics
     ///
-    /// When it says something else.
+    /// If the process reports anything else.
     pub async fn held(&mut self) -> String {
         let line = self.line().await;
         let hold = line.strip_prefix("held ").map(str::to_owned);
-        hold.unwrap_or_else(|| panic!("the lock-taker says {line:?}, not that it holds"))
+        hold.unwrap_or_else(|| panic!("expected the holder to acquire, got {line:?}"))
     }
 
-    /// Tells it to release.
+    /// Requests a release without waiting for it.
     ///
     /// # Panics
     ///
-    /// When it is gone.
+    /// If the process has exited.
     pub async fn tell_release(&mut self) {
-        let told = self.stdin.write_all(b"release\n").await;
-        told.expect("the lock-taker listens");
+        let written = self.stdin.write_all(b"release\n").await;
+        written.expect("failed to write to the holder");
     }
 
-    /// Tells it to release, and waits until it did.
+    /// Requests a release and waits for it.
     ///
     /// # Panics
     ///
-    /// When it says something else.
+    /// If the process reports anything else.
     pub async fn release(&mut self) {
         self.tell_release().await;
         assert_eq!(self.line().await, "released");
     }
 
-    /// Whether it has not ended by itself.
+    /// Returns `true` if the process has not exited.
     ///
     /// # Panics
     ///
-    /// When that cannot be found out.
+    /// If the process status cannot be read.
     pub fn is_running(&mut self) -> bool {
-        let ended = self.child.try_wait().expect("a child can be asked for");
-        ended.is_none()
+        let status = self.child.try_wait().expect("failed to poll the child");
+        status.is_none()
     }
 
-    /// Stops the process without ending it.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
     }
 
-    /// Lets a stopped process go on.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }
 
-    /// Kills it with SIGKILL, and waits until it is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     ///
     /// # Panics
     ///
-    /// When it cannot be killed.
+    /// If the process cannot be killed.
     pub async fn kill(mut self) {
-        self.child.kill().await.expect("a child can be killed");
+        self.child.kill().await.expect("failed to kill the child");
     }
 
     fn signal(&self, signal: Signal) {
-        process::signal(self.child.id().expect("the lock-taker runs"), signal);
+        process::signal(self.child.id().expect("the holder exited"), signal);
     }
 }

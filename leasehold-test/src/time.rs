@@ -30,37 +30,36 @@ pub const LONG: Duration = Duration::from_secs(600);
 /// Timers and expiry times are each rounded up to a millisecond.
 pub const ROUNDING: Duration = Duration::from_millis(5);
 
-/// How long to go on with what finds the more the longer it runs: as many seconds as `SOAK` says,
-/// else this long.
+/// Returns how long a soak test runs: `SOAK` seconds if that is set, otherwise `default`.
 ///
 /// # Panics
 ///
-/// When `SOAK` is no number.
+/// If `SOAK` is not a number.
 #[must_use]
-pub fn soak(usual: Duration) -> Duration {
+pub fn soak(default: Duration) -> Duration {
     match std::env::var("SOAK") {
         Ok(text) => Duration::from_secs(text.parse().expect("SOAK must be a number of seconds")),
-        Err(_) => usual,
+        Err(_) => default,
     }
 }
 
-/// Runs `work`, and ends the test when it hangs.
+/// Runs `work` under the hang guard for a whole test.
 ///
 /// # Panics
 ///
-/// When `work` takes longer than [`TEST_TIMEOUT`].
+/// If `work` takes longer than [`TEST_TIMEOUT`].
 pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
     match tokio::time::timeout(TEST_TIMEOUT, work).await {
         Ok(done) => done,
-        Err(_) => panic!("{what} hangs"),
+        Err(_) => panic!("{what} timed out"),
     }
 }
 
-/// Runs `work` on a thread of its own, and ends the test when it hangs or panics.
+/// Runs `work` on a new thread, under the hang guard for a whole test.
 ///
 /// # Panics
 ///
-/// When `work` panics or takes longer than [`TEST_TIMEOUT`].
+/// If `work` panics or takes longer than [`TEST_TIMEOUT`].
 pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, wait) = std::sync::mpsc::channel();
     let thread = std::thread::spawn(move || {
@@ -68,7 +67,7 @@ pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 
     });
     match wait.recv_timeout(TEST_TIMEOUT) {
         Ok(value) => value,
-        Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("{what} hangs"),
+        Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("{what} timed out"),
         Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => match thread.join() {
             Err(cause) => std::panic::resume_unwind(cause),
             Ok(()) => panic!("{what} ended without a result"),
@@ -85,17 +84,20 @@ pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
     soon(HANG, what, condition).await;
 }
 
-/// The same for what may take so long.
+/// Like [`eventually`], with a custom timeout.
 ///
 /// # Panics
 ///
-/// When it is still false after that time.
-pub async fn soon(longest: Duration, what: &str, mut fact: impl AsyncFnMut() -> bool) {
-    let begun = Instant::now();
-    while !fact().await {
-        assert!(begun.elapsed() < longest, "it never came true that {what}");
+/// If the condition is still false after `timeout`.
+pub async fn soon(timeout: Duration, what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let started = Instant::now();
+    while !condition().await {
+        assert!(
+            started.elapsed() < timeout,
+            "timed out waiting until {what}"
+        );
         // Back off, so that long waits do not take CPU time from the other tests.
-        let backoff = begun.elapsed() / 10;
+        let backoff = started.elapsed() / 10;
         tokio::time::sleep(backoff.clamp(Duration::from_millis(2), Duration::from_millis(50)))
             .await;
     }
@@ -125,14 +127,14 @@ pub fn limit(kind: Kind, expected: Duration) -> Duration {
     }
 }
 
-/// Asserts that an acquire that started at `begun` waited for its timeout.
+/// Asserts that an acquire that started at `started` waited for its timeout.
 #[track_caller]
-pub fn assert_timed_out(kind: Kind, begun: Instant, timeout: Duration) {
+pub fn assert_timed_out(kind: Kind, started: Instant, timeout: Duration) {
     let earliest = match kind {
         Kind::Memory => timeout,
         // The client returns early if less time remains than its last request took.
         Kind::Local | Kind::Redis => timeout / 2,
     };
-    let took = begun.elapsed();
+    let took = started.elapsed();
     assert!(took >= earliest && took < limit(kind, timeout), "{took:?}");
 }

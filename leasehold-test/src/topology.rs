@@ -1,35 +1,36 @@
-//! The one server of a test, reached in one of the ways in which servers are.
+//! A single master, reached through a configurable topology.
 
 use std::ops::{Deref, DerefMut};
 
 use crate::server::SENTINEL;
 use crate::{Cluster, Server};
 
-/// A server and whoever leads to it.
+/// A master, and the replica or sentinel that its topology needs.
 #[derive(Debug)]
 pub struct Site {
     server: Server,
-    /// Its replica, or the sentinel that knows it.
+    /// The replica or the sentinel.
     companion: Option<Server>,
-    kind: String,
+    topology: String,
 }
 
 impl Site {
-    /// A server that is reached as `LEASEHOLD_TOPOLOGY` says: by itself, as a `cluster` of one, as
-    /// one of two of which the other is a replica (`replicas`), or by a `sentinel`.
+    /// Starts a server in the topology that `LEASEHOLD_TOPOLOGY` names: a single-node `cluster`, a
+    /// master with a replica (`replicas`), or a master with a `sentinel`. The default is
+    /// standalone.
     ///
     /// # Panics
     ///
-    /// When it cannot be set up.
+    /// If the setup fails.
     pub async fn start() -> Self {
-        let kind = std::env::var("LEASEHOLD_TOPOLOGY").unwrap_or_default();
-        let (server, companion) = match kind.as_str() {
+        let topology = std::env::var("LEASEHOLD_TOPOLOGY").unwrap_or_default();
+        let (server, companion) = match topology.as_str() {
             "" => (Server::start().await, None),
             "cluster" => (Cluster::of_one(&[]).await, None),
             "replicas" => {
                 let server = Server::start().await;
-                let of = ["--replicaof", "127.0.0.1", &server.port().to_string()];
-                let replica = Server::start_with(&of).await;
+                let replica_of = ["--replicaof", "127.0.0.1", &server.port().to_string()];
+                let replica = Server::start_with(&replica_of).await;
                 (server, Some(replica))
             }
             "sentinel" => {
@@ -40,23 +41,23 @@ impl Site {
                 sentinel.query::<()>(&monitor).await;
                 (server, Some(sentinel))
             }
-            other => panic!("there is no topology {other:?}"),
+            other => panic!("unknown topology {other:?}"),
         };
         Self {
             server,
             companion,
-            kind,
+            topology,
         }
     }
 
-    /// The URL for a client.
+    /// Returns the URL that clients connect to.
     #[must_use]
     pub fn url(&self) -> String {
         let url = self.server.url();
         let other = self.companion.as_ref().map_or(0, Server::port);
-        match self.kind.as_str() {
+        match self.topology.as_str() {
             "cluster" => url.replace("redis:", "redis-cluster:"),
-            // The replica comes first, so that whoever takes it for the master is found out.
+            // List the replica first, to catch a client that assumes the first host is the master.
             "replicas" => url.replace("//", &format!("//127.0.0.1:{other},")),
             "sentinel" => format!("redis-sentinel://127.0.0.1:{other}/locks"),
             _ => url,

@@ -1,4 +1,4 @@
-//! Processes that work under locks at random and tell it in a history.
+//! Worker processes that run a random lock workload and record it in a history.
 
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -11,124 +11,124 @@ use tokio::process::{Child, ChildStdin, Command};
 
 use crate::process;
 
-/// A lock whose holds have no token. Its name, as those of the others, is the same in every run.
+/// A mutex without fencing tokens. All runs use the same lock names.
 pub const BARE: &str = "bare";
-/// A fenced lock.
+/// A fenced mutex.
 pub const FENCED: &str = "fenced";
-/// A fenced lock of the plain format.
+/// A fenced mutex in the plain format.
 pub const PLAIN: &str = "plain";
-/// A fenced lock that goes to who has waited longest.
+/// A fenced fair mutex.
 pub const FAIR: &str = "fair";
-/// A lock with readers, whose writers are fenced.
+/// A read-write lock with fenced writers.
 pub const SHARED: &str = "shared";
-/// A lock without tokens, which some take together with the bare one.
+/// A second mutex without tokens, which the multi-lock acquires together with [`BARE`].
 pub const PAIR: &str = "pair";
 /// All locks.
 pub const LOCKS: [&str; 6] = [BARE, FENCED, PLAIN, FAIR, SHARED, PAIR];
-/// Permits, which are no lock by themselves, and how many there are.
+/// The name and permit count of the semaphore with leased permits.
 pub const POOL: (&str, u64) = ("pool", 3);
-/// Permits without leases, which anybody makes and takes, and how many there are at first.
+/// The name and initial permit count of the semaphore without leases.
 pub const HEAP: (&str, u32) = ("heap", 5);
-/// A latch, and more than anybody counts down.
+/// The name and initial count of a latch that never reaches zero.
 pub const LATCH: (&str, u64) = ("latch", 1 << 40);
-/// What counts, and is there whoever has gone.
+/// The objects that hold a count, whose keys remain after all workers have exited.
 pub const COUNTS: [&str; 3] = [POOL.0, HEAP.0, LATCH.0];
 
-/// What a worker is to do; the argument of `src/bin/worker`.
+/// A worker's configuration, passed as the argument of `src/bin/worker`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
-    /// Its name, which is in every line of its history.
+    /// The worker's name, which appears in each of its events.
     pub name: String,
-    /// Where the locks are.
+    /// The URL of the store.
     pub url: String,
-    /// A healthy server with the counters that the locks guard.
+    /// The URL of a fault-free server with the counters that the locks protect.
     pub resource: String,
     /// The directory of the history.
     pub history: PathBuf,
-    /// Of its random choices.
+    /// The seed for the worker's random choices.
     pub seed: u64,
-    /// How many tasks work.
+    /// The number of tasks.
     pub tasks: u64,
-    /// How many threads they have.
+    /// The number of runtime threads.
     pub threads: usize,
     /// The TTL of all leases.
     pub ttl: Duration,
-    /// Whether some work goes on until its lease would have run out.
+    /// Whether some critical sections run past their initial lease deadline.
     pub outlasts: bool,
 }
 
 /// A running worker. Killed when dropped.
 #[derive(Debug)]
 pub struct Worker {
-    /// What it does.
+    /// The worker's configuration.
     pub plan: Plan,
     child: Child,
     stdin: ChildStdin,
 }
 
 impl Worker {
-    /// Starts it; `binary` is `env!("CARGO_BIN_EXE_worker")`.
+    /// Starts a worker. `binary` is `env!("CARGO_BIN_EXE_worker")`.
     ///
     /// # Panics
     ///
-    /// When it cannot be started.
+    /// If the process cannot be started.
     #[must_use]
     pub fn spawn(binary: &str, plan: Plan) -> Self {
-        let text = serde_json::to_string(&plan).expect("a plan is JSON");
+        let text = serde_json::to_string(&plan).expect("failed to serialize the plan");
         let child = Command::new(binary)
             .arg(text)
             .stdin(Stdio::piped())
             .kill_on_drop(true)
             .spawn();
-        let mut child = child.expect("the worker can be started");
-        let stdin = child.stdin.take().expect("its input is a pipe");
+        let mut child = child.expect("failed to start the worker");
+        let stdin = child.stdin.take().expect("stdin is not piped");
         Self { plan, child, stdin }
     }
 
-    /// Blocks all threads of its runtime for so long.
+    /// Blocks all threads of the worker's runtime for `time`.
     ///
     /// # Panics
     ///
-    /// When it is gone.
+    /// If the process has exited.
     pub async fn block(&mut self, time: Duration) {
         let line = format!("{}\n", time.as_millis());
-        let told = self.stdin.write_all(line.as_bytes()).await;
-        told.expect("the worker listens");
+        let written = self.stdin.write_all(line.as_bytes()).await;
+        written.expect("failed to write to the worker");
     }
 
-    /// Stops the process without ending it.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
     }
 
-    /// Lets a stopped process go on.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }
 
-    /// Kills it with SIGKILL, and waits until it is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     ///
     /// # Panics
     ///
-    /// When it cannot be killed.
+    /// If the process cannot be killed.
     pub async fn kill(mut self) {
-        self.child.kill().await.expect("a child can be killed");
+        self.child.kill().await.expect("failed to kill the child");
     }
 
-    /// Lets it end: every call that has begun goes on to its end. None if it does not in time.
+    /// Stops the worker after its current calls. Returns `None` if it does not exit in time.
     ///
     /// # Panics
     ///
-    /// When it cannot be waited for.
-    pub async fn end(self, patience: Duration) -> Option<ExitStatus> {
+    /// If waiting for the process fails.
+    pub async fn end(self, timeout: Duration) -> Option<ExitStatus> {
         let Self {
             mut child, stdin, ..
         } = self;
         drop(stdin);
-        let ended = tokio::time::timeout(patience, child.wait()).await;
+        let ended = tokio::time::timeout(timeout, child.wait()).await;
         ended
             .ok()
-            .map(|status| status.expect("a child can be waited for"))
+            .map(|status| status.expect("failed to wait for the child"))
     }
 
     fn signal(&self, signal: Signal) {
@@ -136,6 +136,6 @@ impl Worker {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id().expect("the worker runs")
+        self.child.id().expect("the worker exited")
     }
 }

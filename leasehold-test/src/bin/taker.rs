@@ -1,4 +1,4 @@
-//! Takes a lock and holds it: a process for tests to stop and to kill.
+//! Acquires and holds a lock, in a process that tests can pause and kill.
 //!
 //! `taker URL NAME --permit [--ttl MS] [--loop --work FILE --of N]`
 //! `taker URL NAME --read|--write [--ttl MS]`
@@ -6,12 +6,15 @@
 //! [--loop [--work FILE]]`
 //! `taker URL NAME --and NAME,NAME --mixed [--ttl MS] [--loop]`
 //!
-//! Prints `held HOLD_ID`, and `lost` when the hold is lost. A line `release` on standard input
-//! releases, and prints `released` or `lost`. The end of standard input means to hold for ever.
-//! With `--loop` it locks and releases without end, printing `looping` after the first round. If
-//! it has a file to work on, it ends when somebody else does too, or has done with a later token.
-//! With `--permit` it takes a permit of a semaphore, and ends when N others work there, too.
-#![allow(clippy::expect_used, reason = "a tool for tests fails by panicking")]
+//! Prints `held HOLD_ID` after acquiring, and `lost` if the hold is lost. On the input line
+//! `release` it releases and prints `released` or `lost`. If standard input is closed, it holds the
+//! lock forever.
+//!
+//! With `--loop` it acquires and releases forever, and prints `looping` after the first cycle. With
+//! `--work` it panics if another process is using the file, or has written a higher token to it.
+//! With `--permit` it acquires a semaphore permit, and panics if N other processes are already at
+//! work.
+#![allow(clippy::expect_used, reason = "a test helper fails by panicking")]
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -30,9 +33,9 @@ async fn main() {
     let [url, name, options @ ..] = args.as_slice() else {
         unreachable!("usage: taker URL NAME [options]");
     };
-    let has = |option: &str| options.iter().any(|have| have == option);
+    let has = |option: &str| options.iter().any(|arg| arg == option);
     let value = |option: &str| {
-        let at = options.iter().position(|have| have == option)?;
+        let at = options.iter().position(|arg| arg == option)?;
         options.get(at + 1)
     };
     let time = |option: &str| {
@@ -40,28 +43,31 @@ async fn main() {
         millis.map(Duration::from_millis)
     };
     let ttl = time("--ttl").unwrap_or(Duration::from_secs(30));
-    let client = Client::connect(url).await.expect("the store is there");
+    let client = Client::connect(url).await.expect("failed to connect");
     if has("--permit") {
         let semaphore = client.permit_semaphore(name).ttl(ttl);
         if let (Some(path), Some(of)) = (value("--work"), value("--of")) {
-            let of = of.parse().expect("a number of permits");
-            let places: Vec<_> = (0..of)
+            let of = of.parse().expect("invalid number of permits");
+            let slots: Vec<_> = (0..of)
                 .map(|at: u8| open(&format!("{path}.{at}")))
                 .collect();
-            crowd(&semaphore, &places).await;
+            cycle_permits(&semaphore, &slots).await;
         }
-        let permit = semaphore.acquire().await.expect("a permit can be had");
+        let permit = semaphore
+            .acquire()
+            .await
+            .expect("failed to acquire a permit");
         hold(permit).await;
         client.close().await;
         return;
     }
     let work = value("--work").map(|path| open(path));
-    if has("--read") || has("--write") {
-        let lock = client.rw_lock(name).ttl(ttl);
-        return match has("--write") {
-            true => hold(lock.write().await.expect("it may write")).await,
-            false => hold(lock.read().await.expect("it may read")).await,
-        };
+    let lock = || client.rw_lock(name).ttl(ttl);
+    if has("--write") {
+        return hold(lock().write().await.expect("write lock failed")).await;
+    }
+    if has("--read") {
+        return hold(lock().read().await.expect("read lock failed")).await;
     }
 
     if has("--fair") {
@@ -86,56 +92,56 @@ async fn main() {
             Some((two, three)) => mixed(&client, [name, two, three], ttl),
             None => MultiLock::of(names.map(mutex)),
         };
-        several(&locks, has("--loop")).await;
+        run_multi_lock(&locks, has("--loop")).await;
     }
     let mutex = mutex(name);
     if has("--loop") {
-        cycle(&mutex, work.as_ref()).await;
+        cycle_mutex(&mutex, work.as_ref()).await;
     }
-    hold(mutex.lock().await.expect("the lock can be had")).await;
+    hold(mutex.lock().await.expect("failed to acquire the lock")).await;
     client.close().await;
 }
 
-/// Takes several locks: once and for ever, or again and again.
-async fn several(locks: &MultiLock, again: bool) -> ! {
-    let mut told = false;
+/// Acquires several locks and holds them forever, or acquires and releases them in a loop.
+async fn run_multi_lock(locks: &MultiLock, repeat: bool) -> ! {
+    let mut reported = false;
     loop {
-        let guard = locks.lock().await.expect("the locks can be had");
-        if !again {
-            say("held all");
+        let guard = locks.lock().await.expect("failed to acquire the locks");
+        if !repeat {
+            print_line("held all");
             std::future::pending::<()>().await;
         }
         tokio::task::yield_now().await;
-        guard.release().await.expect("nobody takes them away");
-        if !std::mem::replace(&mut told, true) {
-            say("looping");
+        guard.release().await.expect("failed to release the locks");
+        if !std::mem::replace(&mut reported, true) {
+            print_line("looping");
         }
     }
 }
 
-/// Holds until told to release.
+/// Holds the lock until `release` is read from standard input.
 async fn hold<S: Side>(guard: Guard<S>) {
-    say(&format!("held {}", guard.hold_id()));
+    print_line(&format!("held {}", guard.hold_id()));
     let lines = &mut BufReader::new(tokio::io::stdin()).lines();
     tokio::select! {
         biased;
         () = guard.lost() => {
-            say("lost");
+            print_line("lost");
             drop(guard);
-            told(lines).await;
+            wait_for_release(lines).await;
         }
-        () = told(lines) => {
+        () = wait_for_release(lines) => {
             match guard.release().await {
-                Ok(()) => say("released"),
-                Err(Error::Lost(_)) => say("lost"),
-                Err(other) => say(&format!("failed {other}")),
+                Ok(()) => print_line("released"),
+                Err(Error::Lost(_)) => print_line("lost"),
+                Err(other) => print_line(&format!("failed {other}")),
             }
         }
     }
 }
 
-/// Returns when told to release, never at the end of the input.
-async fn told(lines: &mut Lines<BufReader<Stdin>>) {
+/// Waits for the input line `release`. Never returns if standard input is closed first.
+async fn wait_for_release(lines: &mut Lines<BufReader<Stdin>>) {
     while let Ok(Some(line)) = lines.next_line().await {
         if line == "release" {
             return;
@@ -144,49 +150,52 @@ async fn told(lines: &mut Lines<BufReader<Stdin>>) {
     std::future::pending::<()>().await;
 }
 
-/// Locks and releases without end.
-async fn cycle(mutex: &Mutex, work: Option<&File>) -> ! {
-    let mut told = false;
+/// Acquires and releases the mutex forever.
+async fn cycle_mutex(mutex: &Mutex, work: Option<&File>) -> ! {
+    let mut reported = false;
     loop {
-        let guard = mutex.lock().await.expect("the lock can be had");
+        let guard = mutex.lock().await.expect("failed to acquire the lock");
         if let Some(file) = work {
-            // Of a process that is killed these go first, and then those that the store has.
+            // When the process is killed, the kernel releases this lock before those of the store.
             let lock = FlockOperation::NonBlockingLockExclusive;
-            fcntl_lock(file, lock).expect("nobody else works");
+            fcntl_lock(file, lock).expect("another process is in the critical section");
             if let Some(token) = guard.token() {
-                follow(file, token.get());
+                check_token(file, token.get());
             }
         }
         tokio::task::yield_now().await;
         if let Some(file) = work {
-            fcntl_lock(file, FlockOperation::Unlock).expect("the file was locked");
+            fcntl_lock(file, FlockOperation::Unlock).expect("failed to unlock the file");
         }
         match guard.release().await {
             Ok(()) | Err(Error::Lost(_)) => {}
             Err(other) => unreachable!("a release failed: {other}"),
         }
-        if !std::mem::replace(&mut told, true) {
-            say("looping");
+        if !std::mem::replace(&mut reported, true) {
+            print_line("looping");
         }
     }
 }
 
-/// Takes permits and gives them back without end. Each holder works in a place of its own.
-async fn crowd(semaphore: &PermitSemaphore, places: &[File]) -> ! {
-    let mut told = false;
+/// Acquires and releases permits forever. Each holder locks one of the slot files.
+async fn cycle_permits(semaphore: &PermitSemaphore, slots: &[File]) -> ! {
+    let mut reported = false;
     loop {
-        let permit = semaphore.acquire().await.expect("a permit can be had");
+        let permit = semaphore
+            .acquire()
+            .await
+            .expect("failed to acquire a permit");
         let lock = FlockOperation::NonBlockingLockExclusive;
-        let free = places.iter().find(|place| fcntl_lock(place, lock).is_ok());
-        let place = free.expect("there is a place for who has a permit");
+        let free = slots.iter().find(|slot| fcntl_lock(slot, lock).is_ok());
+        let slot = free.expect("more holders than permits");
         tokio::task::yield_now().await;
-        fcntl_lock(place, FlockOperation::Unlock).expect("the place was locked");
+        fcntl_lock(slot, FlockOperation::Unlock).expect("failed to unlock the file");
         match permit.release().await {
             Ok(()) | Err(Error::Lost(_)) => {}
             Err(other) => unreachable!("a release failed: {other}"),
         }
-        if !std::mem::replace(&mut told, true) {
-            say("looping");
+        if !std::mem::replace(&mut reported, true) {
+            print_line("looping");
         }
     }
 }
@@ -194,21 +203,21 @@ async fn crowd(semaphore: &PermitSemaphore, places: &[File]) -> ! {
 fn open(path: &str) -> File {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
-    options.open(path).expect("the file can be opened")
+    options.open(path).expect("failed to open the file")
 }
 
-/// Leaves the token in the file, above the one that is there.
-fn follow(work: &File, token: u64) {
+/// Asserts that `token` exceeds the token in the file, and replaces it.
+fn check_token(work: &File, token: u64) {
     let mut last = [0; 8];
     let _ = work.read_exact_at(&mut last, 0);
     let last = u64::from_be_bytes(last);
-    assert!(token > last, "the token {token} comes after {last}");
+    assert!(token > last, "token {token} does not exceed {last}");
     work.write_all_at(&token.to_be_bytes(), 0)
-        .expect("the file can be written");
+        .expect("failed to write the token");
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     let mut out = std::io::stdout();
-    writeln!(out, "{line}").expect("the test listens");
-    out.flush().expect("the test listens");
+    writeln!(out, "{line}").expect("failed to write to stdout");
+    out.flush().expect("failed to write to stdout");
 }

@@ -1,10 +1,10 @@
-//! Takes a RedLock again and again, and tells when it had it.
+//! Repeatedly acquires a RedLock and reports when it held the lock.
 //!
 //! `voter NAME TTL_MS SEED URL…`
 //!
 //! Prints `+ BEGIN DEADLINE` when it acquires the lock, and `- END TOKEN` when it stops relying on
 //! it. Times are in nanoseconds since boot.
-#![allow(clippy::expect_used, clippy::print_stdout, reason = "a tool for tests")]
+#![allow(clippy::expect_used, clippy::print_stdout, reason = "test helper")]
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ async fn main() {
     let [name, ttl, seed, urls @ ..] = args.as_slice() else {
         unreachable!("usage: voter NAME TTL_MS SEED URL…");
     };
-    let ttl = Duration::from_millis(ttl.parse().expect("a time in ms"));
-    let mut random = Random::fixed(seed.parse().expect("a number"));
+    let ttl = Duration::from_millis(ttl.parse().expect("invalid TTL"));
+    let mut random = Random::fixed(seed.parse().expect("invalid seed"));
     let mut clients = vec![];
     for url in urls {
         let client = Client::builder().lazy().connect(url).await;
-        clients.push(client.expect("the URL is well formed"));
+        clients.push(client.expect("invalid URL"));
     }
     let lock = RedLock::new(&clients, name).ttl(ttl).longest_lease(ttl);
     let lock = lock.fenced();
@@ -33,7 +33,7 @@ async fn main() {
         };
         let lease = guard.lease();
         println!("+ {} {}", now(), nanos(testing::deadline(&lease)));
-        // Mostly short, now and then for some renewals.
+        // Most holds are short. A few last long enough to be renewed.
         let longest = match random.between(0, 20) {
             0 => ttl * 2,
             _ => Duration::from_millis(5),
@@ -41,7 +41,7 @@ async fn main() {
         let work = tokio::time::sleep(random.up_to(longest));
         let _ = lease.while_held(work).await;
         let end = nanos(testing::deadline(&lease));
-        let token = guard.token().expect("it is fenced");
+        let token = guard.token().expect("missing fencing token");
         println!("- {} {token}", now().min(end));
         let _ = guard.release().await;
     }

@@ -1,52 +1,52 @@
-//! Counts that belong to nobody are what all changes make of them.
+//! Checks that each final count equals the sum of its updates.
 
 use std::collections::BTreeMap;
 
 use super::{History, What};
 
-/// What a count may be at the end.
+/// The possible final values of a count.
 #[derive(Clone, Copy, Default)]
 struct Range {
-    least: i64,
-    most: i64,
+    min: i64,
+    max: i64,
 }
 
-/// Counts that are not, at the end, what was there and all that came and went: a request counted
-/// twice or not at all. Only of what a process had under way when it was killed nobody knows.
+/// Finds final counts that differ from the sum of their updates, which means that a request was
+/// applied twice or not at all. Only the updates in flight in a killed process are uncertain.
 #[must_use]
 pub fn miscounts(history: &History) -> Vec<String> {
     let killed = history.killed();
     let mut counts: BTreeMap<&str, Range> = BTreeMap::new();
-    let mut open = BTreeMap::new();
-    let mut wrong = vec![];
+    let mut in_flight = BTreeMap::new();
+    let mut violations = vec![];
     for event in &history.events {
         let call = (event.by.as_str(), event.op);
         let count = counts.entry(&event.lock).or_default();
         match event.what {
             What::Changes { step } => {
-                open.insert(call, (step, event.lock.as_str()));
+                in_flight.insert(call, (step, event.lock.as_str()));
             }
-            // A living process finishes or undoes what it gave up.
+            // A live process completes or undoes its cancelled calls.
             What::Changed { step, answered } if answered || !killed.contains_key(call.0) => {
-                open.remove(&call);
-                count.least += step;
-                count.most += step;
+                in_flight.remove(&call);
+                count.min += step;
+                count.max += step;
             }
-            What::Counted { count: is } => {
-                for (step, _) in open.values().filter(|(_, lock)| *lock == event.lock) {
-                    count.least += step.min(&0);
-                    count.most += step.max(&0);
+            What::Counted { count: actual } => {
+                for (step, _) in in_flight.values().filter(|(_, lock)| *lock == event.lock) {
+                    count.min += step.min(&0);
+                    count.max += step.max(&0);
                 }
-                let Range { least, most } = *count;
-                if !(least..=most).contains(&is) {
+                let Range { min, max } = *count;
+                if !(min..=max).contains(&actual) {
                     let lock = &event.lock;
-                    wrong.push(format!("{lock} is {is}, and should be {least} to {most}"));
+                    violations.push(format!("{lock} is {actual}, expected {min} to {max}"));
                 }
             }
             _ => {}
         }
     }
-    wrong
+    violations
 }
 
 #[cfg(test)]
@@ -55,8 +55,8 @@ mod tests {
     use super::super::sample::{Line, history, killed};
     use super::miscounts;
 
-    /// Three are there, one is taken, and the answer to two that come is awaited by nobody.
-    fn changes(is: i64) -> Vec<Line> {
+    /// Starts at three, acquires one permit, and releases two in a call that is cancelled.
+    fn changes(actual: i64) -> Vec<Line> {
         let changed = |step, answered| What::Changed { step, answered };
         vec![
             (1, "nemesis", 0, changed(3, true)),
@@ -64,32 +64,32 @@ mod tests {
             (3, "a", 1, changed(-1, true)),
             (4, "a", 2, What::Changes { step: 2 }),
             (5, "a", 2, changed(2, false)),
-            (9, "nemesis", 0, What::Counted { count: is }),
+            (9, "nemesis", 0, What::Counted { count: actual }),
         ]
     }
 
     #[test]
-    fn a_count_that_is_not_what_came_and_went_is_found() {
+    fn detects_a_count_that_differs_from_its_updates() {
         assert!(miscounts(&history(changes(4))).is_empty());
-        for is in [2, 3, 5, 6] {
-            assert_eq!(miscounts(&history(changes(is))).len(), 1, "{is}");
+        for actual in [2, 3, 5, 6] {
+            assert_eq!(miscounts(&history(changes(actual))).len(), 1, "{actual}");
         }
     }
 
     #[test]
-    fn what_a_killed_process_had_under_way_may_count_or_not() {
-        let end = |is| {
+    fn in_flight_updates_of_a_killed_process_are_optional() {
+        let end = |actual| {
             history(
-                changes(is)
+                changes(actual)
                     .into_iter()
                     .chain([(8, "nemesis", 1, killed("a"))]),
             )
         };
-        for is in 2..=4 {
-            assert!(miscounts(&end(is)).is_empty(), "{is}");
+        for actual in 2..=4 {
+            assert!(miscounts(&end(actual)).is_empty(), "{actual}");
         }
-        for is in [1, 5] {
-            assert_eq!(miscounts(&end(is)).len(), 1, "{is}");
+        for actual in [1, 5] {
+            assert_eq!(miscounts(&end(actual)).len(), 1, "{actual}");
         }
     }
 }

@@ -1,10 +1,10 @@
-//! What the holds did to the resources that they guard.
+//! Checks the writes to the resources that the locks protect.
 
 use std::collections::BTreeMap;
 
 use super::{Effect, Event, History, What};
 
-/// All changes that were shown a token, or none, in the resource's order.
+/// Returns the fenced or the unfenced writes, in the order in which the resource applied them.
 fn effects(history: &History, fenced: bool) -> Vec<(&Event, &Effect)> {
     let mut effects = vec![];
     for event in &history.events {
@@ -17,15 +17,15 @@ fn effects(history: &History, fenced: bool) -> Vec<(&Event, &Effect)> {
     effects
 }
 
-/// Changes under a token that came after one under a higher token, or that undid another's.
+/// Finds accepted fenced writes that followed a higher token or overwrote another update.
 #[must_use]
 pub fn stale_effects(history: &History) -> Vec<String> {
     let mut highest: BTreeMap<&str, Option<u64>> = BTreeMap::new();
-    let mut wrong = vec![];
+    let mut violations = vec![];
     for (event, effect) in effects(history, true) {
         let last = highest.entry(&event.lock).or_default();
         if effect.accepted && (effect.token < *last || effect.found != effect.base) {
-            wrong.push(format!(
+            violations.push(format!(
                 "{} by {} after {last:?}: {effect:?}",
                 event.lock, event.by
             ));
@@ -34,49 +34,49 @@ pub fn stale_effects(history: &History) -> Vec<String> {
             *last = (*last).max(effect.token);
         }
     }
-    wrong
+    violations
 }
 
-/// How many changes the resource refused, since it had seen a higher token.
+/// Counts the writes that the resource rejected for a stale token.
 #[must_use]
 pub fn refused(history: &History) -> usize {
     let effects = effects(history, true).into_iter();
     effects.filter(|(_, effect)| !effect.accepted).count()
 }
 
-/// Changes of the counter that looks at no token, which undid another's: lost updates.
+/// Finds unfenced writes that overwrote another update.
 #[must_use]
 pub fn lost_updates(history: &History) -> Vec<String> {
-    let undone = |(event, effect): (&Event, &Effect)| {
+    let overwrite = |(event, effect): (&Event, &Effect)| {
         let lost = effect.found != effect.base;
         lost.then(|| format!("{} by {}: {effect:?}", event.lock, event.by))
     };
     let effects = effects(history, false).into_iter();
-    effects.filter_map(undone).collect()
+    effects.filter_map(overwrite).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{effect, history, sound};
+    use super::super::sample::{effect, history, valid_run};
     use super::{lost_updates, stale_effects};
 
     #[test]
-    fn a_stale_effect_that_was_accepted_is_found() {
-        assert!(stale_effects(&history(sound())).is_empty());
-        // In the order of the resource, not in that in which it was told.
+    fn detects_an_accepted_stale_write() {
+        assert!(stale_effects(&history(valid_run())).is_empty());
+        // The resource's order counts, not the order of the events.
         let late = (4, "a", 1, effect(Some(7), 2, 2, 3));
-        let found = stale_effects(&history(sound().into_iter().chain([late])));
+        let found = stale_effects(&history(valid_run().into_iter().chain([late])));
         assert_eq!(found.len(), 1, "{found:?}");
-        let undone = (14, "b", 1, effect(Some(8), 1, 2, 3));
-        let found = stale_effects(&history(sound().into_iter().chain([undone])));
+        let overwrite = (14, "b", 1, effect(Some(8), 1, 2, 3));
+        let found = stale_effects(&history(valid_run().into_iter().chain([overwrite])));
         assert_eq!(found.len(), 1, "{found:?}");
     }
 
     #[test]
-    fn a_lost_update_is_found() {
-        assert!(lost_updates(&history(sound())).is_empty());
-        let undone = (14, "a", 1, effect(None, 1, 2, 2));
-        let found = lost_updates(&history(sound().into_iter().chain([undone])));
+    fn detects_a_lost_update() {
+        assert!(lost_updates(&history(valid_run())).is_empty());
+        let overwrite = (14, "a", 1, effect(None, 1, 2, 2));
+        let found = lost_updates(&history(valid_run().into_iter().chain([overwrite])));
         assert_eq!(found.len(), 1, "{found:?}");
     }
 }

@@ -1,43 +1,43 @@
-//! Calls that got the lock, put together from their events.
+//! Reconstructs successful acquires from their events.
 
 use std::collections::BTreeMap;
 
 use super::{History, Span, What};
 
-/// One call that got the lock, with everything up to its end.
+/// One successful acquire, and everything up to its release.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// The process.
+    /// The process name.
     pub by: String,
-    /// The lock.
+    /// The lock name.
     pub lock: String,
-    /// The number of the call in its process.
+    /// The call's ID within its process.
     pub op: u64,
-    /// The hold; the same for all who entered it.
+    /// The hold ID, which reentrant acquires share.
     pub hold: String,
-    /// Its token.
+    /// The fencing token.
     pub token: Option<u64>,
-    /// When it was asked for.
+    /// When the acquire started.
     pub asked: u64,
-    /// When the guard came.
+    /// When the acquire returned the guard.
     pub since: u64,
-    /// Until when it was valid, as far as the holder has told.
+    /// The last lease deadline that the holder recorded.
     pub until: u64,
-    /// How many such holds there may be at a time.
+    /// The maximum number of concurrent holders.
     pub share: u64,
-    /// When the holder was told that it is lost.
+    /// When the holder was notified of the loss.
     pub lost: Option<u64>,
-    /// When the guard went: by release, by a drop, or with its process.
+    /// When the guard was released or dropped, or its process was killed.
     pub left: Option<u64>,
-    /// When the release was answered with success.
+    /// When the release was acknowledged.
     pub released: Option<u64>,
-    /// Its works: whether it watched the lease, begin and end.
+    /// The critical sections: whether each watched the lease, and its time span.
     pub works: Vec<(bool, Span)>,
 }
 
 impl Entry {
-    /// The time in which the holder says that it holds: from the guard to the first of its end,
-    /// its loss and the end of its validity.
+    /// Returns the span in which the holder considered the hold valid: from the acquire until the
+    /// release, loss or lease deadline, whichever came first.
     #[must_use]
     pub fn claim(&self) -> Span {
         let ends = [Some(self.until), self.lost, self.left];
@@ -45,7 +45,7 @@ impl Entry {
         (self.since, end.unwrap_or(self.since))
     }
 
-    fn goes_on(&mut self, at: u64, what: &What) {
+    fn apply(&mut self, at: u64, what: &What) {
         match what {
             What::Enter { watches } => self.works.push((*watches, (at, u64::MAX))),
             What::Exit => {
@@ -67,11 +67,11 @@ impl Entry {
 }
 
 impl History {
-    /// Every call that got a lock, in the order in which they got it.
+    /// Returns all successful acquires, in order of completion.
     #[must_use]
     pub fn entries(&self) -> Vec<Entry> {
         let mut asked = BTreeMap::new();
-        let mut found = BTreeMap::new();
+        let mut indices = BTreeMap::new();
         let mut entries: Vec<Entry> = vec![];
         for event in &self.events {
             let call = (event.by.as_str(), event.op);
@@ -85,7 +85,7 @@ impl History {
                     until,
                     share,
                 } => {
-                    found.insert(call, entries.len());
+                    indices.insert(call, entries.len());
                     entries.push(Entry {
                         by: event.by.clone(),
                         lock: event.lock.clone(),
@@ -103,8 +103,8 @@ impl History {
                     });
                 }
                 what => {
-                    if let Some(&index) = found.get(&call) {
-                        entries[index].goes_on(event.at, what);
+                    if let Some(&index) = indices.get(&call) {
+                        entries[index].apply(event.at, what);
                     }
                 }
             }

@@ -1,4 +1,4 @@
-//! What a history is made of.
+//! History events, and the log that records them.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,194 +13,195 @@ use serde::{Deserialize, Serialize};
 /// One line of a history.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Event {
-    /// Nanoseconds since boot, sleep included: one clock for all processes of a machine.
+    /// Nanoseconds since boot, including suspend. All processes on a machine share this clock.
     pub at: u64,
-    /// The process that tells it, or `nemesis`, or `observer`.
+    /// The recording process, or `nemesis` or `observer`.
     pub by: String,
-    /// Which lock it is about; empty if none.
+    /// The lock name, or empty.
     pub lock: String,
-    /// Which call of that process it is about; 0 if none.
+    /// The call's ID within its process, or 0.
     pub op: u64,
     /// What happened.
     #[serde(flatten)]
     pub what: What,
 }
 
-/// The share of a hold that bears all of its kind beside it, as a reader does.
+/// The holder limit of a hold that any number of its kind can share, such as a read lock.
 pub const ANY: u64 = u64::MAX;
 
-/// What can happen.
+/// The kind of an event, with its data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum What {
     /// A worker was started.
     Started {
-        /// Its name.
+        /// The worker's name.
         worker: String,
     },
-    /// The lock was asked for.
+    /// An acquire started.
     Asked {
-        /// By which call, and with what lease.
+        /// The acquire method used.
         how: String,
     },
-    /// The call said busy.
+    /// The acquire reported a busy lock.
     Busy,
     /// The call failed.
     Failed {
-        /// With what.
+        /// The error message.
         error: String,
-        /// Whether the same call may succeed later.
+        /// Whether the error is retryable.
         passing: bool,
     },
-    /// The future of the call was dropped before its answer.
+    /// The acquire was cancelled before it completed.
     Dropped,
-    /// The call gave a guard.
+    /// The acquire returned a guard.
     Held {
-        /// The identity of the hold; the same for all who entered it.
+        /// The hold ID, which reentrant acquires share.
         hold: String,
-        /// Its fencing token.
+        /// The fencing token.
         token: Option<u64>,
-        /// Until when it is valid unless it is renewed.
+        /// The lease deadline before any renewal.
         until: u64,
-        /// How many such holds there may be at a time.
+        /// The maximum number of concurrent holders.
         share: u64,
     },
-    /// Work under the hold begins.
+    /// A critical section started.
     Enter {
-        /// Whether it stops when the hold is lost. Who does not look shows what a lease alone is
-        /// worth.
+        /// Whether the work stops when the hold is lost. Work that ignores the loss shows what a
+        /// lease alone guarantees.
         watches: bool,
     },
-    /// Work has changed a resource.
+    /// The holder wrote to a resource.
     Effect(Effect),
-    /// Work under the hold is over.
+    /// A critical section ended.
     Exit,
-    /// The holder was told that the hold is lost.
+    /// The holder was notified that the hold is lost.
     Lost {
-        /// Why.
+        /// The cause of the loss.
         reason: String,
     },
-    /// The guard goes: by `release` or a drop.
+    /// The guard is about to be released or dropped.
     Left {
-        /// Until when the hold was or is valid, renewals included.
+        /// The lease deadline, including renewals.
         until: u64,
     },
-    /// The release was answered.
+    /// The release returned.
     Released {
-        /// None if all was well.
+        /// The error message, if the release failed.
         error: Option<String>,
     },
-    /// A count that belongs to nobody may change.
+    /// An update of a semaphore or latch started.
     Changes {
-        /// By this, or not at all.
+        /// The change in the count if the update takes effect.
         step: i64,
     },
-    /// It has changed, or will.
+    /// An update of a semaphore or latch completed or was cancelled.
     Changed {
-        /// By what.
+        /// The change in the count.
         step: i64,
-        /// Whether the store said so. Else it is what the library promises of a call that was given
-        /// up.
+        /// Whether the store acknowledged the change. If not, the change is what the library
+        /// guarantees for a cancelled call.
         answered: bool,
     },
-    /// A count at the end.
+    /// A count was read at the end of the run.
     Counted {
-        /// What it is.
+        /// The final value.
         count: i64,
     },
-    /// A process has ended as it should; this is what woke its waiters.
+    /// A worker exited normally. The fields count its waiters' wake-ups by cause.
     Ended {
-        /// An announcement.
+        /// Wake-ups by a notification.
         message: u64,
-        /// Announcements that may have been missed.
+        /// Wake-ups because notifications may have been missed.
         gap: u64,
-        /// The time to look where holders announce nothing.
+        /// Wake-ups to poll a lock whose holder publishes no notifications.
         look: u64,
-        /// Nothing but the end of a lease.
+        /// Wake-ups by lease expiry alone.
         timer: u64,
-        /// How many holds, waiters, channels, owners and releases its client still had.
+        /// The number of holds, waiters, channels, owners and releases that remained in the client.
         left: usize,
     },
-    /// What an observer saw at the server, without our library.
+    /// The observer found a hold on the server, without using Leasehold.
     Seen {
-        /// The moment before it asked.
+        /// When the observer sent its request.
         asked: u64,
-        /// One who holds.
+        /// The hold ID.
         hold: String,
-        /// Its TTL in milliseconds, as PTTL says it.
+        /// The hold's TTL in milliseconds, as returned by `PTTL`.
         ttl: i64,
     },
-    /// What was left when all had ended and all leases had run out.
+    /// The store was scanned after all workers had exited and all leases had expired.
     Rest {
-        /// Keys but for counters of tokens, channels, connections.
+        /// The remaining keys (except token counters), channels and connections.
         left: Vec<String>,
     },
-    /// A fault begins or ends.
+    /// A fault started or ended.
     Fault {
-        /// Which.
+        /// The fault's name.
         name: String,
-        /// The process that it hits; empty if none.
+        /// The affected process, or empty.
         victim: String,
-        /// Whether it begins.
+        /// `true` at the start, `false` at the end.
         begins: bool,
     },
-    /// The process that tells this got no processor, or stood still.
+    /// The recording process was paused or starved of CPU time.
     Stalled {
-        /// When it should have gone on.
+        /// When the process should have run.
         since: u64,
     },
-    /// What the checkers must know of the run, and who wants to repeat it.
+    /// The parameters needed to check and reproduce the run.
     Run {
-        /// For the variable `SEED`.
+        /// The value for the `SEED` variable.
         seed: u64,
         /// The time allowed for recovery from a fault, in nanoseconds: normally the lease TTL.
         ttl: u64,
-        /// How late on this machine anybody may be, in nanoseconds.
+        /// The scheduling delay that the checkers tolerate, in nanoseconds.
         slack: u64,
     },
 }
 
-/// One change of a counter that was read before and written after some time.
+/// One read-modify-write of a counter.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Effect {
-    /// The token that was shown; none to the counter that looks at none.
+    /// The fencing token, or `None` for the unfenced counter.
     pub token: Option<u64>,
-    /// Whether the resource took it.
+    /// Whether the resource accepted the write.
     pub accepted: bool,
-    /// What was read.
+    /// The value that was read.
     pub base: u64,
-    /// What was there when it was written over: another number if somebody's update is now lost.
+    /// The value that was overwritten. It differs from `base` if another update was lost.
     pub found: u64,
-    /// The place of this change among all of the resource.
+    /// The sequence number of this write at the resource.
     pub order: u64,
 }
 
-/// Now, as histories count.
+/// Returns the current time in nanoseconds since boot.
 #[must_use]
 pub fn now() -> u64 {
-    let time = clock_gettime(ClockId::CLOCK_BOOTTIME).expect("the machine has a clock");
+    let time = clock_gettime(ClockId::CLOCK_BOOTTIME).expect("failed to read the clock");
     nanos(Duration::from(time))
 }
 
-/// A time as histories count.
+/// Converts a duration to nanoseconds.
 #[must_use]
 pub fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).expect("no test takes centuries")
+    u64::try_from(time.as_nanos()).expect("duration out of range")
 }
 
-/// How often a process looks whether it is late, and from when on it tells.
-const TICK: Duration = Duration::from_millis(20);
-const LATE: Duration = Duration::from_millis(200);
+/// How often a process checks for a stall.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest delay that is recorded as a stall.
+const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
-/// Tells when this process stands still, for as long as the log is in use: on a thread of its own,
-/// so that a runtime which is blocked finds no excuse here.
+/// Records the stalls of this process until the log is dropped. This uses a dedicated thread, so
+/// that a blocked runtime is not excused as a stall.
 pub fn tell_stalls(log: &Arc<Log>) {
     let log = Arc::downgrade(log);
     std::thread::spawn(move || {
         while let Some(log) = log.upgrade() {
-            let due = now() + nanos(TICK);
-            std::thread::park_timeout(TICK);
-            log.tell_delay(due);
+            let due = now() + nanos(STALL_CHECK_INTERVAL);
+            std::thread::park_timeout(STALL_CHECK_INTERVAL);
+            log.record_delay(due);
         }
     });
 }
@@ -214,12 +215,12 @@ pub fn record_cpu_starvation(log: &Arc<Log>) {
     std::thread::spawn(move || {
         let mut previous = run_queue_delays();
         while let Some(log) = log.upgrade() {
-            std::thread::park_timeout(LATE * 2);
+            std::thread::park_timeout(STALL_THRESHOLD * 2);
             let current = run_queue_delays();
             let delays = current.iter().map(|(thread, total)| {
                 total.saturating_sub(previous.get(thread).copied().unwrap_or(0))
             });
-            log.tell_delay(now() - delays.max().unwrap_or(0));
+            log.record_delay(now() - delays.max().unwrap_or(0));
             previous = current;
         }
     });
@@ -239,7 +240,7 @@ fn run_queue_delays() -> BTreeMap<PathBuf, u64> {
         .collect()
 }
 
-/// A file that one teller writes.
+/// The history file of one process.
 #[derive(Debug)]
 pub struct Log {
     by: String,
@@ -247,27 +248,27 @@ pub struct Log {
 }
 
 impl Log {
-    /// A new file in the directory of a history.
+    /// Creates the log of `by` in a history directory.
     ///
     /// # Panics
     ///
-    /// When it cannot be made.
+    /// If the file cannot be created.
     #[must_use]
     pub fn new(dir: &Path, by: &str) -> Self {
         let file = File::options()
             .create_new(true)
             .append(true)
             .open(dir.join(format!("{by}.jsonl")));
-        let file = file.expect("a history can be written");
+        let file = file.expect("failed to write the history");
         let by = by.to_owned();
         Self { by, file }
     }
 
-    /// Writes what happened just now. It is in the file when this returns, so a kill loses nothing.
+    /// Records an event at the current time. The write is unbuffered, so a kill loses nothing.
     ///
     /// # Panics
     ///
-    /// When it cannot be written.
+    /// If the write fails.
     pub fn tell(&self, lock: &str, op: u64, what: What) {
         let event = Event {
             at: now(),
@@ -276,17 +277,17 @@ impl Log {
             op,
             what,
         };
-        let mut line = serde_json::to_vec(&event).expect("an event is JSON");
+        let mut line = serde_json::to_vec(&event).expect("failed to serialize an event");
         line.push(b'\n');
         let written = (&self.file).write_all(&line);
-        written.expect("a history can be written");
-        // On a disk that is busy, this very line may have kept the process from its work.
-        self.tell_delay(event.at);
+        written.expect("failed to write the history");
+        // On a busy disk, this write may itself have stalled the process.
+        self.record_delay(event.at);
     }
 
-    /// Tells of a stall if what began then took so long that somebody is late for it.
-    pub(crate) fn tell_delay(&self, since: u64) {
-        if now() > since + nanos(LATE) {
+    /// Records a stall if more than the threshold has elapsed after `since`.
+    pub(crate) fn record_delay(&self, since: u64) {
+        if now() > since + nanos(STALL_THRESHOLD) {
             self.tell("", 0, What::Stalled { since });
         }
     }

@@ -1,13 +1,13 @@
-//! No more holds of one lock count as valid at a moment than may.
+//! Checks that a lock never has more valid holds than it allows.
 
 use std::collections::BTreeSet;
 
 use super::{Entry, History};
 
-/// Holds that began while others of the lock were valid by their own account, and bore no more.
+/// Finds holds that began while the lock already had its maximum number of valid holds.
 #[must_use]
 pub fn overlaps(history: &History) -> Vec<String> {
-    let mut wrong = vec![];
+    let mut violations = vec![];
     let mut valid: Vec<Entry> = vec![];
     for entry in history.entries() {
         valid.retain(|other| other.claim().1 > entry.since);
@@ -17,11 +17,11 @@ pub fn overlaps(history: &History) -> Vec<String> {
         };
         let holds: BTreeSet<_> = others().map(|other| &other.hold).collect();
         let strictest = others().min_by_key(|other| other.share);
-        // An entry whose claim was over when it got its guard claims nothing.
+        // Ignore a hold that had already expired when its guard was returned.
         if let Some(other) = strictest.filter(|_| entry.claim().1 > entry.since)
             && holds.len() as u64 >= other.share.min(entry.share)
         {
-            wrong.push(format!(
+            violations.push(format!(
                 "{} {} of {} began at {} while {} {} of {} was valid until {}, one of {}",
                 entry.lock,
                 entry.hold,
@@ -36,19 +36,19 @@ pub fn overlaps(history: &History) -> Vec<String> {
         }
         valid.push(entry);
     }
-    wrong
+    violations
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::event::ANY;
-    use super::super::sample::{held, history, killed, left, lost, shared, sound};
+    use super::super::sample::{held, history, killed, left, lost, shared, valid_run};
     use super::overlaps;
 
     #[test]
-    fn two_valid_holds_at_a_time_are_found() {
+    fn detects_two_concurrent_holds() {
         let early = (8, "c", 1, held("c:1", 9, 2_000));
-        let found = overlaps(&history(sound().into_iter().chain([early])));
+        let found = overlaps(&history(valid_run().into_iter().chain([early])));
         assert_eq!(found.len(), 1, "{found:?}");
         let one = [
             (1, "a", 1, held("a:1", 1, 90)),
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_ends_with_its_lease_its_loss_its_guard_and_its_process() {
+    fn a_hold_ends_on_expiry_loss_release_or_kill() {
         let (first, next) = (held("a:1", 1, 90), (50, "b", 1, held("b:1", 2, 99)));
         for (at, end) in [
             (40, lost()),
@@ -73,7 +73,7 @@ mod tests {
             ];
             assert!(overlaps(&history(lines)).is_empty(), "{end:?}");
         }
-        // A renewal that nobody told of before the guard went.
+        // A renewal is only recorded when the guard is released.
         let lines = [
             (1, "a", 1, held("a:1", 1, 40)),
             (60, "a", 1, left(70)),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_enters_twice_overlaps_with_nobody() {
+    fn a_reentrant_acquire_is_not_an_overlap() {
         let lines = [
             (1, "a", 1, held("a:1", 1, 90)),
             (2, "a", 2, held("a:1", 1, 90)),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_hold_at_a_time_as_may_and_no_more() {
+    fn shared_holds_may_overlap_up_to_their_limit() {
         let third = (3, "c", 1, shared("c:1", 2, 90));
         let two = [
             (1, "a", 1, shared("a:1", 2, 90)),

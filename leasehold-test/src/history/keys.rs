@@ -1,15 +1,15 @@
-//! What is at the server, as somebody sees it who does not use our library.
+//! Checks the server state that the observer recorded.
 
 use std::collections::BTreeMap;
 
 use super::{Event, History, What};
 
-/// Holds that were seen without an end, after their release, or renewed after the death of their
-/// process. What others of the same owner had under way may last a little longer.
+/// Finds holds that had no expiry, existed after their release, or were renewed after their process
+/// was killed. Requests of the same owner that were in flight may extend a hold briefly.
 #[must_use]
 pub fn zombies(history: &History) -> Vec<String> {
     let (_, slack) = history.bounds();
-    // When the last who had entered a hold was told that it is released; none if not all were.
+    // When each hold's last release was acknowledged, or `None` if one was not.
     let mut released: BTreeMap<String, Option<u64>> = BTreeMap::new();
     let mut processes = BTreeMap::new();
     for entry in history.entries() {
@@ -20,14 +20,14 @@ pub fn zombies(history: &History) -> Vec<String> {
     let killed = history.killed();
     let killed = |hold| killed.get(processes.get(hold)?.as_str()).copied();
     let mut ends: BTreeMap<&str, u64> = BTreeMap::new();
-    let mut wrong = vec![];
+    let mut violations = vec![];
     for event in &history.events {
         let What::Seen { asked, hold, ttl } = &event.what else {
             continue;
         };
-        let after = |moment: Option<u64>| moment.is_some_and(|at| at + slack < *asked);
-        let why = match u64::try_from(*ttl) {
-            Err(_) => "has no end",
+        let after = |time: Option<u64>| time.is_some_and(|at| at + slack < *asked);
+        let reason = match u64::try_from(*ttl) {
+            Err(_) => "has no expiry",
             Ok(_) if after(released.get(hold).copied().flatten()) => "was released",
             Ok(millis) if after(killed(hold)) => {
                 // The server read the TTL at some point between the request and the reply.
@@ -35,16 +35,16 @@ pub fn zombies(history: &History) -> Vec<String> {
                 if earliest <= *ends.entry(hold).or_insert(latest) + slack {
                     continue;
                 }
-                "is renewed, and its process is dead"
+                "was renewed after its process was killed"
             }
             Ok(_) => continue,
         };
-        wrong.push(format!("{} {hold}, seen at {asked}, {why}", event.lock));
+        violations.push(format!("{} {hold}, seen at {asked}, {reason}", event.lock));
     }
-    wrong
+    violations
 }
 
-/// What was left when all was over, at the store and in the clients.
+/// Finds what remained in the store and in the clients after the run.
 #[must_use]
 pub fn leaks(history: &History) -> Vec<String> {
     let left = |event: &Event| match &event.what {
@@ -58,7 +58,7 @@ pub fn leaks(history: &History) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::super::What;
-    use super::super::sample::{Line, history, killed, ms, sound};
+    use super::super::sample::{Line, history, killed, ms, valid_run};
     use super::{leaks, zombies};
 
     fn seen(at: u64, hold: &str, ttl: i64) -> Line {
@@ -68,38 +68,38 @@ mod tests {
     }
 
     fn found(lines: &[Line]) -> usize {
-        zombies(&history(sound().into_iter().chain(lines.to_vec()))).len()
+        zombies(&history(valid_run().into_iter().chain(lines.to_vec()))).len()
     }
 
     #[test]
-    fn a_hold_that_is_there_after_its_release_is_found() {
+    fn detects_a_hold_that_outlives_its_release() {
         assert_eq!(found(&[seen(8, "a:1", 900), seen(16, "b:1", 900)]), 0);
         assert_eq!(found(&[seen(150, "a:1", 800)]), 1);
     }
 
     #[test]
-    fn a_hold_without_an_end_is_found() {
+    fn detects_a_hold_without_expiry() {
         assert_eq!(found(&[seen(8, "a:1", -1)]), 1);
     }
 
     #[test]
-    fn a_hold_that_is_renewed_after_the_death_of_its_process_is_found() {
-        let mut lines = sound();
-        // Died without an answer to its release.
+    fn detects_a_renewal_after_the_process_was_killed() {
+        let mut lines = valid_run();
+        // The process was killed before its release was acknowledged.
         lines.retain(|(at, ..)| *at != 16);
         lines.push((17, "nemesis", 0, killed("b")));
-        let dies = [seen(200, "b:1", 800), seen(500, "b:1", 500)];
+        let expiring = [seen(200, "b:1", 800), seen(500, "b:1", 500)];
         assert_eq!(
-            zombies(&history(lines.iter().cloned().chain(dies))).len(),
+            zombies(&history(lines.iter().cloned().chain(expiring))).len(),
             0
         );
-        let lives = [seen(200, "b:1", 800), seen(500, "b:1", 900)];
-        assert_eq!(zombies(&history(lines.into_iter().chain(lives))).len(), 1);
+        let renewed = [seen(200, "b:1", 800), seen(500, "b:1", 900)];
+        assert_eq!(zombies(&history(lines.into_iter().chain(renewed))).len(), 1);
     }
 
     #[test]
-    fn what_is_left_is_found() {
-        assert!(leaks(&history(sound())).is_empty());
+    fn detects_leaked_keys() {
+        assert!(leaks(&history(valid_run())).is_empty());
         let left = vec!["x".to_owned()];
         assert_eq!(
             leaks(&history([(99, "nemesis", 0, What::Rest { left })])),

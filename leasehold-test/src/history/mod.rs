@@ -1,7 +1,7 @@
-//! Histories: what several processes say that they did, and what can be told from it.
+//! Event histories recorded by several processes, and the checkers that validate them.
 //!
-//! Every process writes one line for each event. The checkers are functions of the whole, so a
-//! history that was kept can be judged again.
+//! Every process writes one line per event. The checkers are pure functions of the merged history,
+//! so a saved history can be checked again.
 
 mod counts;
 mod effects;
@@ -32,33 +32,33 @@ pub use verdict::Verdict;
 pub use waits::{idle, timers, wrong_answers};
 pub use work::overruns;
 
-/// The name of the fault that ends a process.
+/// The name of the fault that kills a process.
 pub const KILLED: &str = "killed";
 
-/// Everything that was told of one run, in the order of time.
+/// All events of one run, in chronological order.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// The events.
     pub events: Vec<Event>,
 }
 
-/// From when to when, in nanoseconds since boot.
+/// A start and an end time, in nanoseconds since boot.
 pub type Span = (u64, u64);
 
-/// Who stands still only when the whole machine does.
+/// The name of the recorder whose stalls count as stalls of the whole machine.
 pub const MACHINE: &str = "machine";
 
-/// One strike of a nemesis, or of the machine.
+/// One injected fault or recorded stall.
 #[derive(Clone, Copy, Debug)]
 pub struct Fault<'a> {
-    /// The process that stood still; empty if the fault hit the store.
+    /// The affected process, or empty if the fault affected the store.
     victim: &'a str,
-    /// From its begin to its end.
+    /// When the fault started and ended.
     pub span: Span,
 }
 
 impl Fault<'_> {
-    /// Whether this process stood still meanwhile.
+    /// Returns `true` if this fault paused `process`.
     #[must_use]
     pub fn stops(&self, process: &str) -> bool {
         self.victim == process || self.victim == MACHINE
@@ -66,50 +66,51 @@ impl Fault<'_> {
 }
 
 impl History {
-    /// Puts events in their order.
+    /// Creates a history, sorting the events by time.
     #[must_use]
     pub fn new(mut events: Vec<Event>) -> Self {
         events.sort_by_key(|event| event.at);
         Self { events }
     }
 
-    /// Reads every file of a directory. The last line of a process that was killed may be torn.
+    /// Reads all logs in a directory. Ignores an incomplete last line, which a killed process may
+    /// leave.
     ///
     /// # Panics
     ///
-    /// When a file cannot be read, or a line in its midst is no event.
+    /// If a file cannot be read or contains an invalid event.
     #[must_use]
     pub fn read(dir: &Path) -> Self {
-        let files = std::fs::read_dir(dir).expect("a history is a directory");
+        let files = std::fs::read_dir(dir).expect("failed to open the history");
         let mut events = Vec::new();
         for file in files {
-            let path = file.expect("the directory can be read").path();
-            let text = std::fs::read_to_string(&path).expect("a history can be read");
-            let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
+            let path = file.expect("failed to read an entry").path();
+            let text = std::fs::read_to_string(&path).expect("failed to read a log");
+            let complete = text.rsplit_once('\n').map_or("", |(complete, _)| complete);
             let parse = |line| match serde_json::from_str::<Event>(line) {
                 Ok(event) => event,
                 Err(error) => panic!("{}: {error}: {line}", path.display()),
             };
-            events.extend(whole.lines().map(parse));
+            events.extend(complete.lines().map(parse));
         }
         Self::new(events)
     }
 
-    /// The TTL of the run's leases and how late anybody may be.
+    /// Returns the run's recovery time and tolerated scheduling delay.
     ///
     /// # Panics
     ///
-    /// When the history does not say it.
+    /// If the history has no `Run` event.
     #[must_use]
     pub fn bounds(&self) -> (u64, u64) {
         let bounds = self.events.iter().find_map(|event| match event.what {
             What::Run { ttl, slack, .. } => Some((ttl, slack)),
             _ => None,
         });
-        bounds.expect("a history says its TTL")
+        bounds.expect("the history has no Run event")
     }
 
-    /// The processes that were killed, and when.
+    /// Returns the killed processes, with the time of each kill.
     #[must_use]
     pub fn killed(&self) -> BTreeMap<&str, u64> {
         let killed = self.events.iter().filter_map(|event| match &event.what {
@@ -119,7 +120,7 @@ impl History {
         killed.collect()
     }
 
-    /// Every fault, in the order in which they began. One that does not end is an instant.
+    /// Returns all faults, ordered by start time. A fault without an end event has zero length.
     #[must_use]
     pub fn faults(&self) -> Vec<Fault<'_>> {
         let mut faults: Vec<Fault<'_>> = vec![];

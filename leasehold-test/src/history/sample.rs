@@ -1,10 +1,10 @@
-//! Small histories for the tests of the checkers: one lock, a TTL of a second, a slack of a tenth.
+//! Builds small histories for testing the checkers: one lock, a TTL of 1 s and a slack of 100 ms.
 
 use super::event::nanos;
 use super::{Effect, Event, History, KILLED, What};
 use std::time::Duration;
 
-/// An event: at which millisecond, by whom, in which call.
+/// An event with its time in milliseconds, process and call ID.
 pub(crate) type Line = (u64, &'static str, u64, What);
 
 pub(crate) fn ms(millis: u64) -> u64 {
@@ -43,7 +43,7 @@ pub(crate) fn held(hold: &str, token: u64, until: u64) -> What {
     }
 }
 
-/// One of several holds that there may be at a time.
+/// Returns the acquire event of a shared hold.
 pub(crate) fn shared(hold: &str, share: u64, until: u64) -> What {
     let (hold, token, until) = (hold.to_owned(), None, ms(until));
     What::Held {
@@ -63,7 +63,7 @@ pub(crate) fn released() -> What {
 }
 
 pub(crate) fn lost() -> What {
-    let reason = "it ran out".to_owned();
+    let reason = "the lease expired".to_owned();
     What::Lost { reason }
 }
 
@@ -89,8 +89,8 @@ pub(crate) fn effect(token: Option<u64>, base: u64, found: u64, order: u64) -> W
     })
 }
 
-/// Two who hold one after the other, as it should be.
-pub(crate) fn sound() -> Vec<Line> {
+/// Returns a correct run in which two processes hold the lock in turn.
+pub(crate) fn valid_run() -> Vec<Line> {
     vec![
         (1, "a", 1, asked()),
         (2, "b", 1, asked()),

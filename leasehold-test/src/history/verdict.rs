@@ -1,4 +1,4 @@
-//! All checkers together.
+//! Runs all checkers and summarizes their results.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use super::{
     stale_effects, timers, wrong_answers, zombies,
 };
 
-/// What finds violations in a history.
+/// A function that returns the violations in a history.
 type Checker = fn(&History) -> Vec<String>;
 
 /// Every checker, with its name.
@@ -21,36 +21,38 @@ const CHECKERS: [(&str, Checker); 11] = [
     ("leaks", leaks),
     ("counts", miscounts),
     ("answers", wrong_answers),
-    // Only where nothing fails are these violations.
+    // These two are violations only in a run without faults.
     ("timers", timers),
     ("lost", lost_updates),
 ];
 
-/// What the checkers say of a history.
+/// The results of checking a history.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// How many calls asked for a lock.
+    /// The number of acquire calls.
     pub calls: usize,
-    /// How many got it.
+    /// The number of successful acquires.
     pub holds: usize,
-    /// How often a process got no processor.
+    /// The number of recorded stalls.
     pub stalls: usize,
     /// The number of injected faults.
     pub faults: usize,
-    /// How many changes were refused for their token.
+    /// The number of writes rejected for a stale token.
     pub refused: usize,
-    /// The violations by the name of their checker.
+    /// The violations, by checker name.
     pub violations: Vec<(&'static str, Vec<String>)>,
 }
 
 impl Verdict {
-    /// Judges a history.
+    /// Runs every checker on a history.
     #[must_use]
     pub fn of(history: &History) -> Self {
         let asked = |what: &What| matches!(what, What::Asked { .. });
         let held = |what: &What| matches!(what, What::Held { .. });
         let stalled = |what: &What| matches!(what, What::Stalled { .. });
-        let count = |is: fn(&What) -> bool| history.events.iter().filter(|e| is(&e.what)).count();
+        let count = |predicate: fn(&What) -> bool| {
+            history.events.iter().filter(|e| predicate(&e.what)).count()
+        };
         Self {
             calls: count(asked),
             holds: count(held),
@@ -61,25 +63,25 @@ impl Verdict {
         }
     }
 
-    /// What one checker found.
+    /// Returns the violations that one checker found.
     ///
     /// # Panics
     ///
-    /// When there is no such checker.
+    /// If there is no such checker.
     #[must_use]
     pub fn found_by(&self, checker: &str) -> &[String] {
         let named = self.violations.iter().find(|(name, _)| *name == checker);
-        &named.expect("the checker has this name").1
+        &named.expect("unknown checker").1
     }
 
-    /// The head of a table of verdicts.
+    /// Returns the header of the results table.
     #[must_use]
     pub fn head() -> String {
         let names = CHECKERS.map(|(name, _)| format!("  {name}")).concat();
         format!("{:<44}  faults  calls  holds  refused  stalls{names}", "")
     }
 
-    /// A row of that table.
+    /// Formats this verdict as a row of the results table.
     #[must_use]
     pub fn row(&self, cell: &str) -> String {
         let count = |(name, found): &(&str, Vec<_>)| {
@@ -99,7 +101,7 @@ impl Verdict {
     }
 }
 
-/// The first violations that each checker found.
+/// Lists the first five violations of each checker.
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, found) in self

@@ -1,54 +1,56 @@
-//! Who no longer holds stops working.
+//! Checks that a holder stops working when its hold ends.
 
 use super::{History, Span};
 
-/// Guards that came after the end of their lease, and works that watched their lease and went on
-/// after its end: for longer than this machine may be late, without the time in which their process
-/// stood still.
+/// Finds guards that were returned after their lease expired, and critical sections that watched
+/// their lease but continued after it ended. Both are allowed the slack, plus any time in which
+/// their process was paused.
 ///
-/// So each overlap of two works is one of two claims, or is over this soon.
+/// So if two critical sections overlap, either their holds overlap too or the overlap is brief.
 #[must_use]
 pub fn overruns(history: &History) -> Vec<String> {
     let (_, slack) = history.bounds();
     let faults = history.faults();
-    let mut wrong = vec![];
+    let mut violations = vec![];
     for entry in history.entries() {
-        let runs = |from: u64, to: u64| {
+        let running_time = |from: u64, to: u64| {
             let stops = faults.iter().filter(|fault| fault.stops(&entry.by));
-            let still = stops.map(|fault| common(fault.span, (from, to)));
-            to.saturating_sub(from).saturating_sub(still.sum())
+            let paused = stops.map(|fault| intersection(fault.span, (from, to)));
+            to.saturating_sub(from).saturating_sub(paused.sum())
         };
         let (lock, hold, by) = (&entry.lock, &entry.hold, &entry.by);
-        if runs(entry.until, entry.since) > slack {
-            wrong.push(format!("{lock} {hold} of {by} came after its end"));
+        if running_time(entry.until, entry.since) > slack {
+            violations.push(format!(
+                "{lock} {hold} of {by} was returned after it expired"
+            ));
         }
         let end = entry.claim().1;
         let watched = entry.works.iter().filter(|(watches, _)| *watches);
         for (_, (_, exit)) in watched.filter(|(_, work)| work.1 < u64::MAX) {
-            if runs(end, *exit) > slack {
-                wrong.push(format!(
+            if running_time(end, *exit) > slack {
+                violations.push(format!(
                     "{lock} {hold} of {by} ended at {end} and worked until {exit}"
                 ));
             }
         }
     }
-    wrong
+    violations
 }
 
-/// How long two spans have in common.
-fn common(one: Span, two: Span) -> u64 {
+/// Returns the length of the intersection of two spans.
+fn intersection(one: Span, two: Span) -> u64 {
     one.1.min(two.1).saturating_sub(one.0.max(two.0))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::What;
-    use super::super::sample::{fault, held, history, left, sound};
+    use super::super::sample::{fault, held, history, left, valid_run};
     use super::overruns;
 
     #[test]
-    fn work_after_the_end_of_its_lease_is_found() {
-        assert!(overruns(&history(sound())).is_empty());
+    fn detects_work_after_lease_expiry() {
+        assert!(overruns(&history(valid_run())).is_empty());
         let run = |watches| {
             vec![
                 (1, "a", 1, held("a:1", 1, 100)),
@@ -67,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_that_comes_after_its_end_is_found() {
+    fn detects_a_guard_returned_after_expiry() {
         let late = |at| history([(at, "a", 1, held("a:1", 1, 100))]);
         assert_eq!(overruns(&late(300)).len(), 1);
         assert!(overruns(&late(150)).is_empty());

@@ -1,4 +1,4 @@
-//! One connection through the proxy: a pipe for requests and a pipe for replies.
+//! Forwards one proxied connection, with one pipe for requests and one for replies.
 
 use std::collections::VecDeque;
 use std::io;
@@ -9,33 +9,33 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::plan::{End, Plan, Plans, Point};
+use super::plan::{Disconnect, Plan, Plans, Point};
 use super::resp;
 
-/// How one direction of a connection passes on what comes.
+/// How one direction of a connection forwards its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Pace {
-    /// At once.
+    /// Immediately.
     #[default]
     Free,
-    /// So much later.
+    /// After the given delay.
     Delayed(Duration),
-    /// So many bytes a second.
+    /// At the given number of bytes per second.
     Slow(u32),
-    /// Not before the pace changes.
+    /// Not until the setting changes.
     Stopped,
 }
 
-/// The requests without a reply, oldest first, each with what is planned for its reply.
+/// The requests in flight, oldest first, each with the fault planned for its reply.
 #[derive(Default)]
-struct Unanswered(Mutex<VecDeque<Option<Plan>>>);
+struct InFlight(Mutex<VecDeque<Option<Plan>>>);
 
-impl Unanswered {
-    fn asked(&self, plan: Option<Plan>) {
+impl InFlight {
+    fn push(&self, plan: Option<Plan>) {
         self.lock().push_back(plan);
     }
 
-    fn answered(&self) -> Option<Plan> {
+    fn pop(&self) -> Option<Plan> {
         self.lock().pop_front().flatten()
     }
 
@@ -44,48 +44,48 @@ impl Unanswered {
     }
 }
 
-/// Passes on everything until the connection ends, for both or for one of them.
-pub(super) async fn pass(
+/// Forwards traffic until one or both sides of the connection are closed.
+pub(super) async fn forward(
     number: usize,
     plans: Arc<Plans>,
     (requests, replies): (watch::Receiver<Pace>, watch::Receiver<Pace>),
     (mut client, mut server): (TcpStream, TcpStream),
 ) {
-    let unanswered = Unanswered::default();
+    let in_flight = InFlight::default();
     let end = {
         let (from_client, to_client) = client.split();
         let (from_server, to_server) = server.split();
         let requests = Pipe::new(from_client, to_server, requests);
         let replies = Pipe::new(from_server, to_client, replies);
         tokio::select! {
-            end = requests.pass_requests(number, &plans, &unanswered) => end,
-            end = replies.pass_replies(&unanswered) => end,
+            end = requests.forward_requests(number, &plans, &in_flight) => end,
+            end = replies.forward_replies(&in_flight) => end,
         }
     };
-    match end.unwrap_or(End::Cut) {
-        End::Cut => {}
-        End::CutClient => {
+    match end.unwrap_or(Disconnect::Cut) {
+        Disconnect::Cut => {}
+        Disconnect::CutClient => {
             drop(client);
-            ignore(server).await;
+            drain(server).await;
         }
-        End::CutServer => {
+        Disconnect::CutServer => {
             drop(server);
-            ignore(client).await;
+            drain(client).await;
         }
     }
 }
 
-/// Stays connected, and says nothing.
-async fn ignore(mut who: TcpStream) {
-    let _ = tokio::io::copy(&mut who, &mut tokio::io::sink()).await;
+/// Keeps the connection open and discards its input.
+async fn drain(mut stream: TcpStream) {
+    let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
 }
 
 struct Pipe<R, W> {
     from: R,
     to: W,
     pace: watch::Receiver<Pace>,
-    /// What has come and is no whole frame yet.
-    rest: Vec<u8>,
+    /// Received bytes that do not form a complete frame yet.
+    buffer: Vec<u8>,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
@@ -94,23 +94,23 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
             from,
             to,
             pace,
-            rest: Vec::new(),
+            buffer: Vec::new(),
         }
     }
 
-    async fn pass_requests(
+    async fn forward_requests(
         mut self,
         connection: usize,
         plans: &Plans,
-        unanswered: &Unanswered,
-    ) -> io::Result<End> {
+        in_flight: &InFlight,
+    ) -> io::Result<Disconnect> {
         let mut count = 0;
         while let Some(frames) = self.frames().await? {
-            // What meets no fault goes on in one piece, as it came.
+            // Forward unaffected requests in one write, to preserve pipelining.
             let mut ready = Vec::new();
             for frame in frames {
                 count += 1;
-                match plans.judge(connection, count, &frame) {
+                match plans.fault_for(connection, count, &frame) {
                     Some(plan) if plan.point != Point::AfterExecution => {
                         let half = if plan.point == Point::HalfSent {
                             frame.len() / 2
@@ -119,67 +119,67 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
                         };
                         ready.extend(&frame[..half]);
                         self.to.write_all(&ready).await?;
-                        unanswered.asked(None);
-                        if let Some(end) = plan.strike().await {
+                        in_flight.push(None);
+                        if let Some(end) = plan.fire().await {
                             return Ok(end);
                         }
                         ready = frame[half..].to_vec();
                     }
                     plan => {
                         ready.extend(plan.as_ref().map_or(&*frame, |plan| plan.request(&frame)));
-                        unanswered.asked(plan);
+                        in_flight.push(plan);
                     }
                 }
             }
             self.to.write_all(&ready).await?;
         }
-        // The server ends the connection when it has answered what came before.
+        // The server closes the connection after replying to the earlier requests.
         self.to.shutdown().await?;
         std::future::pending().await
     }
 
-    async fn pass_replies(mut self, unanswered: &Unanswered) -> io::Result<End> {
+    async fn forward_replies(mut self, in_flight: &InFlight) -> io::Result<Disconnect> {
         while let Some(frames) = self.frames().await? {
             let mut ready = Vec::new();
             for frame in frames {
-                let answered = (!resp::is_message(&frame)).then(|| unanswered.answered());
-                let Some(plan) = answered.flatten() else {
+                let popped = (!resp::is_message(&frame)).then(|| in_flight.pop());
+                let Some(plan) = popped.flatten() else {
                     ready.extend(frame);
                     continue;
                 };
                 self.reply(&ready).await;
-                if let Some(end) = plan.strike().await {
+                if let Some(end) = plan.fire().await {
                     return Ok(end);
                 }
                 ready = plan.reply(frame);
             }
             self.reply(&ready).await;
         }
-        Ok(End::Cut)
+        Ok(Disconnect::Cut)
     }
 
-    /// A client that is gone must not keep the server from what it was still sent.
+    /// Ignores write errors, so that the server still receives the requests of a closed client.
     async fn reply(&mut self, frames: &[u8]) {
         let _ = self.to.write_all(frames).await;
     }
 
-    /// The whole frames of what comes next, when their time has come. None at the end.
+    /// Reads once, applies the delay, and returns the complete frames, or `None` at EOF.
     async fn frames(&mut self) -> io::Result<Option<Vec<Vec<u8>>>> {
-        let read = self.from.read_buf(&mut self.rest).await?;
+        let read = self.from.read_buf(&mut self.buffer).await?;
         if read == 0 {
             return Ok(None);
         }
         self.wait(read).await;
         let (mut frames, mut begin) = (Vec::new(), 0);
-        while let Some(length) = resp::frame(&self.rest[begin..]) {
-            frames.push(self.rest[begin..begin + length].to_vec());
+        while let Some(length) = resp::frame(&self.buffer[begin..]) {
+            frames.push(self.buffer[begin..begin + length].to_vec());
             begin += length;
         }
-        self.rest.drain(..begin);
+        self.buffer.drain(..begin);
         Ok(Some(frames))
     }
 
-    /// Lets as much time go by as so many bytes need.
+    /// Waits for as long as the current setting delays `bytes` bytes.
     async fn wait(&mut self, bytes: usize) {
         let mut pace = self.pace.clone();
         loop {

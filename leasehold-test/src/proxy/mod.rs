@@ -1,7 +1,7 @@
-//! A proxy between clients and a server, for faults at a chosen point.
+//! A TCP proxy that injects faults between clients and a server.
 //!
-//! A fault is aimed at a request, and strikes it before the server sees it, half way, or once it
-//! was executed:
+//! A fault targets one request, and fires before the server receives it, halfway through sending
+//! it, or after the server has executed it:
 //!
 //! ```no_run
 //! # async fn example(server: leasehold_test::Server) {
@@ -15,13 +15,12 @@
 //! # }
 //! ```
 //!
-//! A reply is never taken out of a stream that goes on: what comes after it is kept back, too. Else
-//! each later reply would answer the wrong request, which no client can notice.
+//! The proxy never drops a reply from a stream that continues: it also withholds everything after
+//! it. Otherwise each later reply would match the wrong request, which no client can detect.
 //!
-//! It reads the protocol, so it is for connections without TLS. Who listens to channels through it
-//! must speak RESP3.
+//! The proxy parses RESP, so it does not support TLS. Subscribers must use RESP3.
 
-mod pass;
+mod forward;
 mod plan;
 mod resp;
 
@@ -35,19 +34,19 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use plan::{Plan, Plans};
 
-pub use pass::Pace;
+pub use forward::Pace;
 pub use plan::{Aim, Fault, Point, Then};
 
-/// One direction of the connections.
+/// A direction of traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lane {
     /// From the clients to the server.
     Requests,
-    /// From the server to the clients, with what is published.
+    /// From the server to the clients, including pub/sub messages.
     Replies,
 }
 
-/// An address that leads to a server. Dropping it cuts every connection.
+/// A proxy for one server. Dropping it closes every connection.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -64,13 +63,13 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Connections {
-    /// How new ones begin.
+    /// The initial settings of new connections.
     requests: Pace,
     replies: Pace,
-    made: Vec<Connection>,
+    accepted: Vec<Connection>,
 }
 
-/// A connection that was made. It may have ended.
+/// An accepted connection, which may have closed since.
 #[derive(Debug)]
 struct Connection {
     requests: watch::Sender<Pace>,
@@ -79,15 +78,17 @@ struct Connection {
 }
 
 impl Proxy {
-    /// Leads to the server on this port of the loopback interface.
+    /// Starts a proxy for the server on the given loopback port.
     ///
     /// # Panics
     ///
-    /// When no port can be had.
+    /// If no port can be bound.
     pub async fn start(port: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await;
-        let listener = listener.expect("a port can be had");
-        let address = listener.local_addr().expect("a bound port is known");
+        let listener = listener.expect("failed to bind a port");
+        let address = listener
+            .local_addr()
+            .expect("failed to get the bound address");
         let shared = Arc::new(Shared {
             target: AtomicU16::new(port),
             plans: Arc::default(),
@@ -102,86 +103,85 @@ impl Proxy {
         }
     }
 
-    /// The URL for a client. Its first connection is for commands, the second one for
-    /// announcements, made when it first waits.
+    /// Returns the URL that clients connect to. A client's first connection carries commands. Its
+    /// second carries pub/sub, and is opened when the client first waits.
     #[must_use]
     pub fn url(&self) -> String {
         format!("redis://{}/", self.address)
     }
 
-    /// The port on 127.0.0.1 that the proxy listens on.
+    /// Returns the loopback port that the proxy listens on.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.address.port()
     }
 
-    /// Strikes one request that is yet to come.
+    /// Schedules a fault for a future request.
     pub fn plan(&self, aim: Aim, point: Point, then: Then) -> Fault {
         self.shared.plans.add(Plan::new(aim, point, then))
     }
 
-    /// Answers one request by an error, such as `ERR not now`. The server does not see it.
+    /// Replies to a future request with an error, such as `ERR not now`, instead of forwarding it.
     pub fn refuse(&self, aim: Aim, error: &str) -> Fault {
-        self.shared.plans.add(Plan::refusal(aim, error))
+        self.shared.plans.add(Plan::rejection(aim, error))
     }
 
-    /// From now on strikes one in so many requests at random, on all connections, but none that
-    /// loads a script. Which ones, and how, depends on the seed and on the place of a request in
-    /// its connection, on nothing else.
+    /// Injects random faults into one in `one_in` requests on all connections, except for script
+    /// loads. The faults depend only on the seed and on each request's position in its connection.
     pub fn disturb(&self, seed: u64, one_in: u64) {
         self.shared.plans.disturb(seed, one_in);
     }
 
-    /// Forgets every fault that has not fired, and the random ones. What has fired stays as it is.
+    /// Cancels all pending and random faults. Faults that have already fired stay in effect.
     pub fn calm(&self) {
         self.shared.plans.clear();
     }
 
-    /// How one direction of all connections is from now on, of new ones, too.
+    /// Sets how traffic flows in one direction, on all current and future connections.
     pub fn pace(&self, lane: Lane, pace: Pace) {
         let mut connections = self.shared.connections();
         match lane {
             Lane::Requests => connections.requests = pace,
             Lane::Replies => connections.replies = pace,
         }
-        for connection in &connections.made {
+        for connection in &connections.accepted {
             connection.pace(lane, pace);
         }
     }
 
-    /// How one direction of one connection is from now on. The first that was made is 0.
+    /// Sets how traffic flows in one direction of one connection. Connections are numbered from 0.
     ///
     /// # Panics
     ///
-    /// When there is no such connection.
+    /// If the connection does not exist.
     pub fn pace_of(&self, connection: usize, lane: Lane, pace: Pace) {
-        self.shared.connections().made[connection].pace(lane, pace);
+        self.shared.connections().accepted[connection].pace(lane, pace);
     }
 
-    /// Cuts a connection. The first that was made is 0.
+    /// Closes a connection. Connections are numbered from 0.
     ///
     /// # Panics
     ///
-    /// When there is no such connection.
+    /// If the connection does not exist.
     pub fn cut(&self, connection: usize) {
-        self.shared.connections().made[connection].task.abort();
+        self.shared.connections().accepted[connection].task.abort();
     }
 
-    /// Cuts every connection.
+    /// Closes every connection.
     pub fn cut_all(&self) {
-        for connection in &self.shared.connections().made {
+        for connection in &self.shared.connections().accepted {
             connection.task.abort();
         }
     }
 
-    /// How many connections were made.
+    /// Returns the number of connections accepted so far.
     #[must_use]
     pub fn connections(&self) -> usize {
-        self.shared.connections().made.len()
+        self.shared.connections().accepted.len()
     }
 
-    /// New connections lead to another port from now on, or nowhere if it is 0; those that are
-    /// there stay.
+    /// Forwards new connections to another port, or closes them if it is 0. Existing connections
+    /// are not affected.
     pub fn point_at(&self, port: u16) {
         self.shared.target.store(port, Ordering::SeqCst);
     }
@@ -205,21 +205,21 @@ impl Connection {
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
-    let mut passing = JoinSet::new();
+    let mut forwarding = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         let mut connections = shared.connections();
         let (requests, request_pace) = watch::channel(connections.requests);
         let (replies, reply_pace) = watch::channel(connections.replies);
-        let (number, plans) = (connections.made.len(), Arc::clone(&shared.plans));
+        let (number, plans) = (connections.accepted.len(), Arc::clone(&shared.plans));
         let port = shared.target.load(Ordering::SeqCst);
-        let task = passing.spawn(async move {
-            // Where no server listens, the client sees the end of its connection.
+        let task = forwarding.spawn(async move {
+            // If no server is listening, the client sees its connection close.
             if let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await {
                 let _ = (client.set_nodelay(true), server.set_nodelay(true));
-                pass::pass(number, plans, (request_pace, reply_pace), (client, server)).await;
+                forward::forward(number, plans, (request_pace, reply_pace), (client, server)).await;
             }
         });
-        connections.made.push(Connection {
+        connections.accepted.push(Connection {
             requests,
             replies,
             task,

@@ -1,4 +1,4 @@
-//! What a fault is aimed at, and where it strikes.
+//! Selects the requests that faults apply to, and defines what the faults do.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,56 +8,56 @@ use tokio::sync::watch;
 
 use crate::Random;
 
-/// How long a test waits for a fault to strike.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Sent in place of a request that the proxy answers: so the order of the replies stays.
-const STAND_IN: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+/// The hang guard for a fault to fire.
+const FIRE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Sent instead of a request that the proxy rejects, to keep the replies in order.
+const PLACEHOLDER: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-/// Which request a fault waits for: the next one that fits, unless told otherwise.
+/// Selects the request that triggers a fault: by default, the next one that matches.
 #[derive(Clone)]
 pub struct Aim {
-    fits: Arc<Fits>,
+    predicate: Arc<Predicate>,
     connection: Option<usize>,
     nth: usize,
     repeats: bool,
 }
 
-type Fits = dyn Fn(&[String]) -> bool + Send + Sync;
+type Predicate = dyn Fn(&[String]) -> bool + Send + Sync;
 
-/// Where on its way a request is struck.
+/// The stage of a request at which a fault fires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Point {
-    /// The server sees nothing of it.
+    /// Before the server receives any of the request.
     BeforeExecution,
-    /// Half of its bytes have reached the server, which therefore does not run it.
+    /// After the server has received half of the request, so that it cannot execute it.
     HalfSent,
-    /// The server has run it. This reply, and what comes after it, are kept from the client.
+    /// After the server has executed the request. The fault affects its reply and all later ones.
     AfterExecution,
 }
 
-/// What happens at that point.
+/// The effect of a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Then {
-    /// Both ends see the end of the connection.
+    /// Closes both sides of the connection.
     Cut,
-    /// The client sees the end of the connection; the server believes that the client is there.
+    /// Closes the client's side only, leaving the server with a half-open connection.
     CutClient,
-    /// The server sees the end of the connection; the client believes that the server is there.
+    /// Closes the server's side only, leaving the client with a half-open connection.
     CutServer,
-    /// Nothing more passes in this direction, and nobody is told. [`Fault::resume`] ends it.
+    /// Silently withholds all traffic in this direction until [`Fault::resume`].
     Mute,
-    /// What is struck passes later, and so does what comes after it.
+    /// Delays the affected frame, and therefore everything after it.
     Delay(Duration),
 }
 
-/// How a connection ended.
-pub(super) enum End {
+/// Which sides of a connection to close.
+pub(super) enum Disconnect {
     Cut,
     CutClient,
     CutServer,
 }
 
-/// A fault that was planned. Dropping this leaves the plan as it is.
+/// A handle to a scheduled fault. Dropping it does not cancel the fault.
 #[derive(Clone, Debug)]
 pub struct Fault(Arc<watch::Sender<Stage>>);
 
@@ -65,95 +65,96 @@ pub struct Fault(Arc<watch::Sender<Stage>>);
 enum Stage {
     Planned,
     Fired,
-    Over,
+    Resumed,
 }
 
-/// One planned fault.
+/// A scheduled fault.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    aim: Aim,
+    target: Aim,
     pub(super) point: Point,
-    then: Then,
-    /// What the client hears in place of the server, which then sees nothing of the request.
+    action: Then,
+    /// The error to send to the client instead of forwarding the request.
     error: Option<String>,
     fault: Fault,
 }
 
-/// Everything that is planned for the connections of one proxy.
+/// All scheduled faults of one proxy.
 #[derive(Debug, Default)]
 pub(super) struct Plans(Mutex<Planned>);
 
 #[derive(Debug, Default)]
 struct Planned {
-    aimed: Vec<Plan>,
-    /// A seed, and how many requests there are for one fault.
+    targeted: Vec<Plan>,
+    /// The seed for random faults, and the average number of requests per fault.
     random: Option<(u64, u64)>,
 }
 
 impl Aim {
-    /// Any request.
+    /// Matches any request.
     #[must_use]
     pub fn any() -> Self {
         Self::fitting(|_| true)
     }
 
-    /// Requests whose words this is true of. The first word is the command, as it was sent.
+    /// Matches requests whose arguments satisfy the predicate. The first argument is the command
+    /// name, as sent.
     #[must_use]
-    pub fn fitting(fits: impl Fn(&[String]) -> bool + Send + Sync + 'static) -> Self {
+    pub fn fitting(predicate: impl Fn(&[String]) -> bool + Send + Sync + 'static) -> Self {
         Self {
-            fits: Arc::new(fits),
+            predicate: Arc::new(predicate),
             connection: None,
             nth: 1,
             repeats: false,
         }
     }
 
-    /// A command, such as `SUBSCRIBE`.
+    /// Matches a command, such as `SUBSCRIBE`.
     #[must_use]
     pub fn command(name: &str) -> Self {
         let name = name.to_owned();
-        Self::fitting(move |words| words[0].eq_ignore_ascii_case(&name))
+        Self::fitting(move |args| args[0].eq_ignore_ascii_case(&name))
     }
 
-    /// A call of one of leasehold's scripts, such as `mutex_release`.
+    /// Matches a call of one of Leasehold's scripts, such as `mutex_release`.
     ///
     /// # Panics
     ///
-    /// When there is no such script.
+    /// If there is no such script.
     #[must_use]
     pub fn script(name: &str) -> Self {
         let mut scripts = leasehold::testing::scripts();
         let text = scripts.find_map(|(known, text)| (known == name).then_some(text));
         let text = text.unwrap_or_else(|| panic!("there is no script {name:?}"));
         let hash = redis::Script::new(text).get_hash().to_owned();
-        Self::fitting(move |words| words[0] == "EVALSHA" && words[1] == hash)
+        Self::fitting(move |args| args[0] == "EVALSHA" && args[1] == hash)
     }
 
-    /// Only those of one connection; the first that was made is 0.
+    /// Matches only on one connection. Connections are numbered from 0.
     #[must_use]
     pub fn on(mut self, connection: usize) -> Self {
         self.connection = Some(connection);
         self
     }
 
-    /// The `nth` that fits from now on; 1 is the next.
+    /// Selects the `nth` matching request from now on, where 1 is the next.
     #[must_use]
     pub fn nth(mut self, nth: usize) -> Self {
         self.nth = nth;
         self
     }
 
-    /// Also matches every later request that fits, until [`Proxy::calm`](super::Proxy::calm).
+    /// Also selects every later matching request, until [`Proxy::calm`](super::Proxy::calm).
     #[must_use]
     pub fn repeating(mut self) -> Self {
         self.repeats = true;
         self
     }
 
-    /// Whether this is the request that was waited for.
-    fn hits(&mut self, connection: usize, words: &[String]) -> bool {
-        let here = self.connection.is_none_or(|only| only == connection);
-        if !here || !(self.fits)(words) {
+    /// Counts the request if it matches, and returns `true` if it triggers the fault.
+    fn observe(&mut self, connection: usize, args: &[String]) -> bool {
+        let same_connection = self.connection.is_none_or(|only| only == connection);
+        if !same_connection || !(self.predicate)(args) {
             return false;
         }
         self.nth = self.nth.saturating_sub(1);
@@ -171,25 +172,25 @@ impl fmt::Debug for Aim {
 }
 
 impl Fault {
-    /// Returns when the fault has struck.
+    /// Waits until the fault has fired.
     ///
     /// # Panics
     ///
-    /// When it does not.
+    /// If it does not fire in time.
     pub async fn fired(&self) {
-        let fired = tokio::time::timeout(PATIENCE, self.reached(Stage::Fired)).await;
-        fired.expect("the request that a fault is aimed at comes");
+        let fired = tokio::time::timeout(FIRE_TIMEOUT, self.reached(Stage::Fired)).await;
+        fired.expect("timed out waiting for the fault's target request");
     }
 
-    /// Whether the fault has struck.
+    /// Returns `true` if the fault has fired.
     #[must_use]
     pub fn has_fired(&self) -> bool {
         *self.0.borrow() >= Stage::Fired
     }
 
-    /// Lets pass what [`Then::Mute`] keeps back, even if nobody is there any more to take it.
+    /// Forwards what [`Then::Mute`] has withheld, even if one side has disconnected since.
     pub fn resume(&self) {
-        self.advance(Stage::Over);
+        self.advance(Stage::Resumed);
     }
 
     fn advance(&self, to: Stage) {
@@ -199,38 +200,38 @@ impl Fault {
     async fn reached(&self, wanted: Stage) {
         let mut stages = self.0.subscribe();
         let reached = stages.wait_for(|stage| *stage >= wanted).await;
-        reached.expect("this fault is its own sender");
+        reached.expect("the fault owns the sender");
     }
 }
 
 impl Plan {
-    pub(super) fn new(aim: Aim, point: Point, then: Then) -> Self {
+    pub(super) fn new(target: Aim, point: Point, action: Then) -> Self {
         Self {
-            aim,
+            target,
             point,
-            then,
+            action,
             error: None,
             fault: Fault(Arc::new(watch::Sender::new(Stage::Planned))),
         }
     }
 
-    pub(super) fn refusal(aim: Aim, error: &str) -> Self {
-        let nothing = Then::Delay(Duration::ZERO);
+    pub(super) fn rejection(target: Aim, error: &str) -> Self {
+        let no_delay = Then::Delay(Duration::ZERO);
         Self {
             error: Some(error.to_owned()),
-            ..Self::new(aim, Point::AfterExecution, nothing)
+            ..Self::new(target, Point::AfterExecution, no_delay)
         }
     }
 
-    /// What the server gets for a request.
+    /// Returns the bytes to send to the server for a request.
     pub(super) fn request<'a>(&self, frame: &'a [u8]) -> &'a [u8] {
         match self.error {
-            Some(_) => STAND_IN,
+            Some(_) => PLACEHOLDER,
             None => frame,
         }
     }
 
-    /// What the client gets for a reply.
+    /// Returns the bytes to send to the client for a reply.
     pub(super) fn reply(&self, frame: Vec<u8>) -> Vec<u8> {
         match &self.error {
             Some(error) => format!("-{error}\r\n").into(),
@@ -238,14 +239,14 @@ impl Plan {
         }
     }
 
-    /// Lets it happen. Returns how the connection ends, if it does.
-    pub(super) async fn strike(&self) -> Option<End> {
+    /// Fires the fault. Returns which sides of the connection to close, if any.
+    pub(super) async fn fire(&self) -> Option<Disconnect> {
         self.fault.advance(Stage::Fired);
-        match self.then {
-            Then::Cut => return Some(End::Cut),
-            Then::CutClient => return Some(End::CutClient),
-            Then::CutServer => return Some(End::CutServer),
-            Then::Mute => self.fault.reached(Stage::Over).await,
+        match self.action {
+            Then::Cut => return Some(Disconnect::Cut),
+            Then::CutClient => return Some(Disconnect::CutClient),
+            Then::CutServer => return Some(Disconnect::CutServer),
+            Then::Mute => self.fault.reached(Stage::Resumed).await,
             Then::Delay(time) => tokio::time::sleep(time).await,
         }
         None
@@ -253,10 +254,10 @@ impl Plan {
 }
 
 impl Plans {
-    /// Adds a fault; who plans it can wait for it.
+    /// Schedules a fault and returns its handle.
     pub(super) fn add(&self, plan: Plan) -> Fault {
         let fault = plan.fault.clone();
-        self.lock().aimed.push(plan);
+        self.lock().targeted.push(plan);
         fault
     }
 
@@ -268,29 +269,31 @@ impl Plans {
         *self.lock() = Planned::default();
     }
 
-    /// What is planned for a request, the `count`th of its connection.
-    pub(super) fn judge(&self, connection: usize, count: u64, request: &[u8]) -> Option<Plan> {
+    /// Returns the fault, if any, for the `count`th request of a connection.
+    pub(super) fn fault_for(&self, connection: usize, count: u64, request: &[u8]) -> Option<Plan> {
         let mut planned = self.lock();
-        if !planned.aimed.is_empty() {
-            let words = super::resp::words(request);
-            let mut aimed = planned.aimed.iter_mut();
-            // Each one counts for itself, so none may be left out.
-            let hits = aimed.position(|plan| plan.aim.hits(connection, &words));
-            for plan in aimed {
-                plan.aim.hits(connection, &words);
+        if !planned.targeted.is_empty() {
+            let args = super::resp::args(request);
+            let mut targeted = planned.targeted.iter_mut();
+            // Each fault counts matches independently, so the rest must see this request too.
+            let hit = targeted.position(|plan| plan.target.observe(connection, &args));
+            for plan in targeted {
+                plan.target.observe(connection, &args);
             }
-            if let Some(index) = hits {
-                return Some(match planned.aimed[index].aim.repeats {
-                    true => planned.aimed[index].clone(),
-                    false => planned.aimed.remove(index),
+            if let Some(index) = hit {
+                return Some(if planned.targeted[index].target.repeats {
+                    planned.targeted[index].clone()
+                } else {
+                    planned.targeted.remove(index)
                 });
             }
         }
         let (seed, one_in) = planned.random?;
-        // Each connection begins with dozens of them: hardly one would ever be made.
-        if super::resp::words(request)
+        // Every connection starts by loading dozens of scripts, so almost none would get
+        // established.
+        if super::resp::args(request)
             .first()
-            .is_some_and(|word| word == "SCRIPT")
+            .is_some_and(|name| name == "SCRIPT")
         {
             return None;
         }
@@ -302,10 +305,10 @@ impl Plans {
     }
 }
 
-/// A fault that depends on nothing but the seed and which request this is.
+/// Returns a fault that depends only on the seed and the request's position.
 fn random(seed: u64, one_in: u64, connection: u64, count: u64) -> Option<Plan> {
-    let place = Random::fixed(connection << 32 | count).number();
-    let mut random = Random::fixed(seed ^ place);
+    let position = Random::fixed(connection << 32 | count).number();
+    let mut random = Random::fixed(seed ^ position);
     if random.between(0, one_in) > 0 {
         return None;
     }
@@ -315,9 +318,9 @@ fn random(seed: u64, one_in: u64, connection: u64, count: u64) -> Option<Plan> {
         Point::HalfSent,
         Point::AfterExecution,
     ];
-    let ends = [Then::Cut, Then::CutServer, Then::Mute, Then::Delay(delay)];
-    let (point, then) = (*random.one_of(&points), *random.one_of(&ends));
-    Some(Plan::new(Aim::any(), point, then))
+    let actions = [Then::Cut, Then::CutServer, Then::Mute, Then::Delay(delay)];
+    let (point, action) = (*random.one_of(&points), *random.one_of(&actions));
+    Some(Plan::new(Aim::any(), point, action))
 }
 
 #[cfg(test)]
@@ -325,13 +328,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_repeats_its_faults() {
+    fn the_same_seed_produces_the_same_faults() {
         let run = |seed, connection| {
             let plans = Plans::default();
             plans.disturb(seed, 10);
             let fault = |count| {
-                let plan = plans.judge(connection, count, b"*0\r\n")?;
-                Some((count, plan.point, plan.then))
+                let plan = plans.fault_for(connection, count, b"*0\r\n")?;
+                Some((count, plan.point, plan.action))
             };
             (0..1_000).filter_map(fault).collect::<Vec<_>>()
         };

@@ -1,6 +1,6 @@
-//! Where a frame of the protocol ends. What it says is looked at for requests alone.
+//! Minimal RESP parsing: frame boundaries, and the arguments of requests.
 
-/// The length of the first frame, once all of it is there.
+/// Returns the length of the first frame, or `None` if it is incomplete.
 pub(super) fn frame(bytes: &[u8]) -> Option<usize> {
     let mut end = 0;
     let mut open = 1_usize;
@@ -11,11 +11,11 @@ pub(super) fn frame(bytes: &[u8]) -> Option<usize> {
         end += line + 2;
         open -= 1;
         match kind {
-            // A length of -1 is how old servers say nothing.
+            // RESP2 encodes null as a length of -1.
             b'$' | b'=' | b'!' => end += length.map_or(0, |length| length + 2),
             b'*' | b'~' | b'>' => open += length.unwrap_or(0),
             b'%' => open += 2 * length.unwrap_or(0),
-            // An attribute comes before what it is about.
+            // An attribute precedes the value that it describes.
             b'|' => open += 2 * length.unwrap_or(0) + 1,
             _ => {}
         }
@@ -23,9 +23,9 @@ pub(super) fn frame(bytes: &[u8]) -> Option<usize> {
     (end <= bytes.len()).then_some(end)
 }
 
-/// The words of a request, which is an array of texts.
-pub(super) fn words(request: &[u8]) -> Vec<String> {
-    let mut words = Vec::new();
+/// Returns the arguments of a request, which is an array of bulk strings.
+pub(super) fn args(request: &[u8]) -> Vec<String> {
+    let mut args = Vec::new();
     let mut rest = request;
     while let Some(line) = rest.windows(2).position(|pair| pair == b"\r\n") {
         let length = match rest.first() {
@@ -35,14 +35,14 @@ pub(super) fn words(request: &[u8]) -> Vec<String> {
                 continue;
             }
         };
-        let word = &rest[line + 2..][..length];
-        words.push(String::from_utf8_lossy(word).into_owned());
+        let arg = &rest[line + 2..][..length];
+        args.push(String::from_utf8_lossy(arg).into_owned());
         rest = &rest[line + 2 + length + 2..];
     }
-    words
+    args
 }
 
-/// Whether a frame from a server answers nothing: it was published to somebody who listens.
+/// Returns `true` if a frame from the server is a pub/sub message instead of a reply.
 pub(super) fn is_message(frame: &[u8]) -> bool {
     let kinds: [&[u8]; 3] = [b"message", b"pmessage", b"smessage"];
     let kind = frame.split(|byte| *byte == b'\n').nth(2);
@@ -59,8 +59,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_ends_where_its_last_part_does() {
-        for whole in [
+    fn a_frame_is_complete_only_with_its_last_byte() {
+        for complete in [
             "+OK\r\n",
             ":-2\r\n",
             "$-1\r\n",
@@ -74,22 +74,26 @@ mod tests {
             ">3\r\n$9\r\nsubscribe\r\n$1\r\nx\r\n:1\r\n",
             "=7\r\ntxt:abc\r\n",
         ] {
-            for end in 0..whole.len() {
-                assert_eq!(frame(&whole.as_bytes()[..end]), None, "{whole:?} to {end}");
+            for end in 0..complete.len() {
+                assert_eq!(
+                    frame(&complete.as_bytes()[..end]),
+                    None,
+                    "{complete:?} to {end}"
+                );
             }
-            let more = format!("{whole}+next\r\n");
-            assert_eq!(frame(more.as_bytes()), Some(whole.len()), "{whole:?}");
+            let more = format!("{complete}+next\r\n");
+            assert_eq!(frame(more.as_bytes()), Some(complete.len()), "{complete:?}");
         }
     }
 
     #[test]
-    fn a_request_has_words() {
+    fn parses_the_arguments_of_a_request() {
         let request = b"*3\r\n$3\r\nSET\r\n$2\r\n\r\n\r\n$0\r\n\r\n";
-        assert_eq!(words(request), ["SET", "\r\n", ""]);
+        assert_eq!(args(request), ["SET", "\r\n", ""]);
     }
 
     #[test]
-    fn what_is_published_answers_nothing() {
+    fn a_published_message_is_not_a_reply() {
         let push =
             |kind: &str| format!(">3\r\n${}\r\n{kind}\r\n$1\r\nx\r\n$1\r\n0\r\n", kind.len());
         assert!(is_message(push("message").as_bytes()));

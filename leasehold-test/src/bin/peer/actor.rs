@@ -1,4 +1,4 @@
-//! One who asks for locks, as a thread of Redisson does: it enters again what it holds.
+//! A reentrant lock owner, the equivalent of a Redisson thread.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -10,44 +10,45 @@ use crate::counts;
 use crate::held::Held;
 use crate::request::{Failure, Request};
 
-/// How often one asks again who is not told.
-const SPIN: Backoff = Backoff::exponential(Duration::from_millis(1), Duration::from_millis(128), 2);
+/// The polling backoff of a spin lock.
+const SPIN_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(1), Duration::from_millis(128), 2);
 
 pub(crate) struct Actor {
     client: Client,
     ttl: Duration,
     owner: Owner,
-    /// With the kind and the name of each.
+    /// The guards, each with its lock's kind and name.
     held: Mutex<Vec<((String, String), Held)>>,
 }
 
-/// Takes a lock in the way that fits how long to wait.
-async fn take<G>(
+/// Acquires a lock with the method that matches the requested wait time.
+async fn acquire<G>(
     wait: Option<Duration>,
     lock: impl Future<Output = Result<G>>,
-    once: impl Future<Output = Result<Option<G>>>,
-    within: impl Future<Output = Result<Option<G>>>,
+    try_once: impl Future<Output = Result<Option<G>>>,
+    try_for: impl Future<Output = Result<Option<G>>>,
 ) -> Result<Option<G>> {
     match wait {
         None => lock.await.map(Some),
-        Some(Duration::ZERO) => once.await,
-        Some(_) => within.await,
+        Some(Duration::ZERO) => try_once.await,
+        Some(_) => try_for.await,
     }
 }
 
-/// Takes a lock by its three methods, on the terms of the request.
-macro_rules! take {
+/// Acquires a lock with the request's lease and wait time, given its three acquire methods.
+macro_rules! acquire {
     (
         $actor:ident, $request:ident, $handle:expr,
-        $lock:ident $once:ident $within:ident, $held:path
+        $lock:ident $try_once:ident $try_for:ident, $held:path
     ) => {{
         let handle = match $request.lease() {
             Some(lease) => $handle.fixed_lease(lease),
             None => $handle.ttl($actor.ttl),
         };
         let wait = $request.wait();
-        let within = handle.$within(wait.unwrap_or_default());
-        let guard = take(wait, handle.$lock(), handle.$once(), within).await?;
+        let try_for = handle.$try_for(wait.unwrap_or_default());
+        let guard = acquire(wait, handle.$lock(), handle.$try_once(), try_for).await?;
         guard.map($held)
     }};
 }
@@ -69,13 +70,13 @@ impl Actor {
                     return Ok(false.into());
                 };
                 let value = held.value();
-                self.keep(request, held);
+                self.store_guard(request, held);
                 Ok(value)
             }
             "unlock" => {
                 let held = self
-                    .give_back(request)
-                    .ok_or("this actor does not hold it")?;
+                    .remove_guard(request)
+                    .ok_or("this actor does not hold the lock")?;
                 held.release().await?;
                 Ok(Value::Null)
             }
@@ -83,7 +84,7 @@ impl Actor {
             "force_unlock" => Ok(self.force_unlock(request).await?.into()),
             "locked" => Ok(self.locked(request).await?.into()),
             "holds" => Ok(self.holds(request).await?.into()),
-            "left" => self.left(request).await,
+            "left" => self.remaining_ttl(request).await,
             "stats" => {
                 let stats = leasehold::testing::stats(&self.client);
                 let timer_wakeups = stats.woken_by_timer + stats.woken_to_look;
@@ -98,80 +99,80 @@ impl Actor {
         Ok(match request.kind.as_str() {
             "mutex" | "plain" | "fenced" | "spin" => {
                 let mutex = self.mutex(request);
-                take!(self, request, mutex, lock try_lock try_lock_for, Held::Mutex)
+                acquire!(self, request, mutex, lock try_lock try_lock_for, Held::Mutex)
             }
             "fair" => {
                 let mutex = client.fair_mutex(name).owner(owner);
-                let mutex = match request.place() {
-                    Some(place) => mutex.keep_place(place),
+                let mutex = match request.waiter_ttl() {
+                    Some(ttl) => mutex.keep_place(ttl),
                     None => mutex,
                 };
-                take!(self, request, mutex, lock try_lock try_lock_for, Held::Mutex)
+                acquire!(self, request, mutex, lock try_lock try_lock_for, Held::Mutex)
             }
             "read" => {
                 let lock = client.rw_lock(name).owner(owner);
-                take!(self, request, lock, read try_read try_read_for, Held::Read)
+                acquire!(self, request, lock, read try_read try_read_for, Held::Read)
             }
             "write" => {
                 let lock = client.rw_lock(name).owner(owner);
-                take!(self, request, lock, write try_write try_write_for, Held::Write)
+                acquire!(self, request, lock, write try_write try_write_for, Held::Write)
             }
             "multi" => {
                 let lock = client.multi_lock(&request.names);
-                take!(self, request, lock, lock try_lock try_lock_for, Held::Several)
+                acquire!(self, request, lock, lock try_lock try_lock_for, Held::Multi)
             }
             "permits" => {
                 let permits = client.permit_semaphore(name);
-                take!(self, request, permits, acquire try_acquire try_acquire_for, Held::Permit)
+                acquire!(self, request, permits, acquire try_acquire try_acquire_for, Held::Permit)
             }
             "semaphore" => {
                 let semaphore = client.semaphore(name);
                 let wait = request.wait();
-                let had = match wait {
+                let acquired = match wait {
                     None => semaphore.acquire().await.map(|()| true),
                     Some(Duration::ZERO) => semaphore.try_acquire().await,
                     Some(wait) => semaphore.try_acquire_for(wait).await,
                 };
-                had?.then(|| Held::Bare(semaphore))
+                acquired?.then(|| Held::Unleased(semaphore))
             }
-            kind => return Err(format!("unsupported: to lock a {kind}").into()),
+            kind => return Err(format!("unsupported: lock on {kind}").into()),
         })
     }
 
     fn mutex(&self, request: &Request) -> leasehold::Mutex {
         let mutex = self.client.mutex(&request.name);
         match request.kind.as_str() {
-            // This format has no owners.
+            // The plain format has no owners.
             "plain" => mutex.wire(Wire::Plain),
             "fenced" => mutex.owner(&self.owner).fenced(),
-            "spin" => mutex.owner(&self.owner).wait(Wait::Poll(SPIN)),
+            "spin" => mutex.owner(&self.owner).wait(Wait::Poll(SPIN_BACKOFF)),
             _ => mutex.owner(&self.owner),
         }
     }
 
-    fn keep(&self, request: &Request, held: Held) {
+    fn store_guard(&self, request: &Request, held: Held) {
         let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         all.push((key(request), held));
     }
 
-    /// Takes out what it got last of this, or the permit that is named.
-    fn give_back(&self, request: &Request) -> Option<Held> {
+    /// Removes the most recent guard for the requested lock, or the guard of the requested permit.
+    fn remove_guard(&self, request: &Request) -> Option<Held> {
         let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let permit = request.permit.as_deref();
-        let last = all.iter().rposition(|(of, held)| {
-            *of == key(request) && permit.is_none_or(|permit| held.value() == permit)
+        let last = all.iter().rposition(|(held_key, held)| {
+            *held_key == key(request) && permit.is_none_or(|permit| held.value() == permit)
         });
         last.map(|at| all.remove(at).1)
     }
 
     async fn extend(&self, request: &Request) -> Result<Value, Failure> {
-        let lease = request.lease().ok_or("for how long?")?;
+        let lease = request.lease().ok_or("missing lease")?;
         let held = self
-            .give_back(request)
-            .ok_or("this actor does not hold it")?;
+            .remove_guard(request)
+            .ok_or("this actor does not hold the lock")?;
         let extended = held.extend(lease).await;
-        self.keep(request, held);
-        match extended.ok_or("unsupported: to extend this kind")? {
+        self.store_guard(request, held);
+        match extended.ok_or("unsupported: extend on this kind")? {
             Ok(()) => Ok(true.into()),
             Err(Error::Lost(_)) => Ok(false.into()),
             Err(error) => Err(error.into()),
@@ -210,21 +211,22 @@ impl Actor {
         })
     }
 
-    async fn left(&self, request: &Request) -> Result<Value, Failure> {
+    async fn remaining_ttl(&self, request: &Request) -> Result<Value, Failure> {
         let status = self.client.status(&request.name).await?;
-        let left = status.map(|status| status.remaining);
-        Ok(match left {
+        let remaining_ttl = status.map(|status| status.remaining);
+        Ok(match remaining_ttl {
             None => (-2).into(),
             Some(None) => (-1).into(),
-            Some(Some(left)) => u64::try_from(left.as_millis())?.into(),
+            Some(Some(remaining_ttl)) => u64::try_from(remaining_ttl.as_millis())?.into(),
         })
     }
 }
 
 fn key(request: &Request) -> (String, String) {
-    let name = match request.names.is_empty() {
-        true => request.name.clone(),
-        false => request.names.join(" "),
+    let name = if request.names.is_empty() {
+        request.name.clone()
+    } else {
+        request.names.join(" ")
     };
     (request.kind.clone(), name)
 }

@@ -1,4 +1,4 @@
-//! What belongs to nobody: permits to give, latches, counters.
+//! Requests on objects without an owner: semaphores, latches and counters.
 
 use leasehold::Client;
 use serde_json::Value;
@@ -10,7 +10,7 @@ pub(crate) async fn serve(client: &Client, request: &Request) -> Result<Value, F
     let (semaphore, permits) = (client.semaphore(name), client.permit_semaphore(name));
     let (latch, counter) = (client.latch(name), client.counter(name));
     let float = client.float_counter(name);
-    let real = || request.value.as_ref().and_then(serde_json::Number::as_f64);
+    let float_value = || request.value.as_ref().and_then(serde_json::Number::as_f64);
     Ok(match (request.kind.as_str(), request.verb.as_str()) {
         ("semaphore", "set") => semaphore.try_set_permits(request.number()?).await?.into(),
         ("semaphore", "add") => {
@@ -45,14 +45,16 @@ pub(crate) async fn serve(client: &Client, request: &Request) -> Result<Value, F
         }
         ("counter", "get") => counter.load().await?.into(),
         ("float", "set") => {
-            float.store(real().ok_or("what number?")?).await?;
+            float
+                .store(float_value().ok_or("missing or invalid value")?)
+                .await?;
             Value::Null
         }
         ("float", "add") => {
-            let number = real().ok_or("what number?")?;
+            let number = float_value().ok_or("missing or invalid value")?;
             (float.fetch_add(number).await? + number).into()
         }
         ("float", "get") => float.load().await?.into(),
-        (kind, verb) => return Err(format!("unsupported: to {verb} a {kind}").into()),
+        (kind, verb) => return Err(format!("unsupported: {verb} on {kind}").into()),
     })
 }

@@ -1,5 +1,5 @@
-//! This library as a driver, and rslock: does what the lines of its input say.
-//! `interop/README.md` describes them.
+//! The interop driver for Leasehold and rslock. It executes the requests on standard input, in the
+//! protocol that `interop/README.md` describes.
 
 mod actor;
 mod counts;
@@ -21,7 +21,7 @@ use actor::Actor;
 use request::{Failure, Request};
 use rslock::Rslock;
 
-/// Who has asked so far, by the numbers of client and actor.
+/// The clients and actors created so far, by ID.
 #[derive(Default)]
 struct Actors {
     clients: Mutex<HashMap<u64, (Client, Duration)>>,
@@ -31,14 +31,14 @@ struct Actors {
 
 impl Actors {
     async fn connect(&self, request: &Request) -> Result<Value, Failure> {
-        let url = request.url.as_deref().ok_or("where to connect to?")?;
+        let url = request.url.as_deref().ok_or("missing url")?;
         let client = Client::connect(url).await?;
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         clients.insert(request.client, (client, request.ttl()));
         Ok(Value::Null)
     }
 
-    /// Closes a client, which gives back what its actors hold, and forgets them all.
+    /// Closes a client, which releases its locks, and removes its actors.
     async fn close(&self, request: &Request) {
         let clients = || self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         let client = clients().remove(&request.client);
@@ -51,9 +51,7 @@ impl Actors {
 
     fn actor(&self, request: &Request) -> Result<Arc<Actor>, Failure> {
         let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        let (client, ttl) = clients
-            .get(&request.client)
-            .ok_or("there is no such client")?;
+        let (client, ttl) = clients.get(&request.client).ok_or("unknown client")?;
         let mut actors = self.actors.lock().unwrap_or_else(PoisonError::into_inner);
         let actor = actors.entry((request.client, request.actor));
         Ok(Arc::clone(
@@ -77,12 +75,12 @@ impl Actors {
 }
 
 fn now() -> u64 {
-    let time = clock_gettime(ClockId::CLOCK_MONOTONIC).expect("the machine has a clock");
+    let time = clock_gettime(ClockId::CLOCK_MONOTONIC).expect("failed to read the clock");
     nanos(time.into())
 }
 
 #[tokio::main]
-#[expect(clippy::print_stdout, reason = "answers go there")]
+#[expect(clippy::print_stdout, reason = "replies are written to stdout")]
 async fn main() {
     let actors = Arc::new(Actors::default());
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
@@ -97,16 +95,16 @@ async fn main() {
         let actors = Arc::clone(&actors);
         tokio::spawn(async move {
             let began = now();
-            let answer = actors.serve(&request).await;
+            let result = actors.serve(&request).await;
             let ended = now();
             let mut line = json!({ "id": request.id, "began": began, "ended": ended });
-            match answer {
+            match result {
                 Ok(value) => line["value"] = value,
                 Err(error) => line["error"] = error.to_string().into(),
             }
             println!("{line}");
         });
     }
-    // Nothing is released: whatever is held ends as that of a process that died.
+    // Exit without releasing, so that held locks expire as after a crash.
     std::process::exit(0);
 }

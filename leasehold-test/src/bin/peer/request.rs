@@ -1,4 +1,4 @@
-//! One line of the input.
+//! A request, parsed from one line of input.
 
 use std::time::Duration;
 
@@ -38,30 +38,30 @@ fn mutex() -> String {
 }
 
 impl Request {
-    /// The TTL of renewed leases; for `connect`.
+    /// Returns the TTL of renewed leases, which `connect` sets.
     pub(crate) fn ttl(&self) -> Duration {
         Duration::from_millis(self.ttl.unwrap_or(30_000))
     }
 
-    /// How long to wait; none is for ever.
+    /// Returns the acquire timeout, or `None` to wait indefinitely.
     pub(crate) fn wait(&self) -> Option<Duration> {
         self.wait.map(Duration::from_millis)
     }
 
-    /// The lease that is not renewed.
+    /// Returns the duration of a fixed lease.
     pub(crate) fn lease(&self) -> Option<Duration> {
         self.lease.map(Duration::from_millis)
     }
 
-    /// How long a place in a queue outlives a sign of life.
-    pub(crate) fn place(&self) -> Option<Duration> {
+    /// Returns how long a waiter keeps its queue position after its last heartbeat.
+    pub(crate) fn waiter_ttl(&self) -> Option<Duration> {
         self.place.map(Duration::from_millis)
     }
 
-    /// The number that goes with the verb.
+    /// Returns the request's integer argument.
     pub(crate) fn number<T: TryFrom<i64>>(&self) -> Result<T, Failure> {
         let value = self.value.as_ref().and_then(Number::as_i64);
-        let value = value.ok_or("what number?")?;
-        T::try_from(value).map_err(|_| "the number does not fit".into())
+        let value = value.ok_or("missing or invalid value")?;
+        T::try_from(value).map_err(|_| "value out of range".into())
     }
 }

@@ -1,4 +1,4 @@
-//! rslock, another library of locks in Rust.
+//! The adapter for rslock, another Rust lock library.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use crate::request::{Failure, Request};
 
-/// Who holds: the numbers of client and actor, and the name of the lock.
+/// The client ID, actor ID and lock name of a hold.
 type Hold = (u64, u64, String);
 
-/// Its clients and what they hold.
+/// The rslock clients and the locks that they hold.
 #[derive(Default)]
 pub(crate) struct Rslock {
     clients: Mutex<HashMap<u64, Client>>,
@@ -23,32 +23,36 @@ pub(crate) struct Rslock {
 #[derive(Clone)]
 struct Client {
     all: LockManager,
-    /// The same servers one by one, to look at what they have.
-    each: Vec<LockManager>,
+    /// One manager per server, for inspecting the servers individually.
+    per_server: Vec<LockManager>,
     ttl: Duration,
 }
 
 impl Client {
     fn new(urls: &str, ttl: Duration) -> Self {
         let all = LockManager::new(urls.split(' ').collect());
-        let each = urls.split(' ').map(|url| LockManager::new(vec![url]));
-        let each = each.collect();
-        Self { all, each, ttl }
+        let per_server = urls.split(' ').map(|url| LockManager::new(vec![url]));
+        let per_server = per_server.collect();
+        Self {
+            all,
+            per_server,
+            ttl,
+        }
     }
 
-    /// Whether most servers have the lock. The library waits half a second for an answer, and
-    /// tests may stop its process for longer.
-    async fn has(&self, lock: &Lock) -> bool {
-        let mut have = 0;
-        for server in &self.each {
+    /// Returns `true` if a majority of the servers has the lock. Queries are retried, because
+    /// rslock times out after 500 ms and tests may pause this process for longer.
+    async fn is_held(&self, lock: &Lock) -> bool {
+        let mut count = 0;
+        for server in &self.per_server {
             let value = loop {
                 if let Ok(value) = server.query_redis_for_key_value(&lock.resource).await {
                     break value;
                 }
             };
-            have += usize::from(value.as_ref() == Some(&lock.val));
+            count += usize::from(value.as_ref() == Some(&lock.val));
         }
-        have > self.each.len() / 2
+        count > self.per_server.len() / 2
     }
 }
 
@@ -68,7 +72,7 @@ impl Rslock {
     pub(crate) async fn serve(&self, request: &Request) -> Result<Value, Failure> {
         match request.verb.as_str() {
             "connect" => {
-                let urls = request.url.as_deref().ok_or("where to connect to?")?;
+                let urls = request.url.as_deref().ok_or("missing url")?;
                 let client = Client::new(urls, request.ttl());
                 self.clients().insert(request.client, client);
                 Ok(Value::Null)
@@ -82,30 +86,32 @@ impl Rslock {
             "lock" if request.kind == "mutex" => Ok(self.lock(request).await?.into()),
             "extend" => Ok(self.extend(request).await?.into()),
             "unlock" => self.unlock(request).await.map(|()| Value::Null),
-            verb => Err(format!("unsupported: to {verb} a {}", request.kind).into()),
+            verb => Err(format!("unsupported: {verb} on {}", request.kind).into()),
         }
     }
 
     fn client(&self, request: &Request) -> Result<Client, Failure> {
         let client = self.clients().get(&request.client).cloned();
-        Ok(client.ok_or("there is no such client")?)
+        Ok(client.ok_or("unknown client")?)
     }
 
-    /// Whether it holds now. The library itself waits for a few tries at a time.
+    /// Returns `true` if the lock was acquired. Loops, because rslock only retries a few times.
     async fn lock(&self, request: &Request) -> Result<bool, Failure> {
         let Client { mut all, ttl, .. } = self.client(request)?;
         if request.wait() == Some(Duration::ZERO) {
             all.set_retry(1, Duration::ZERO);
         }
         let ttl = request.lease().unwrap_or(ttl);
-        let end = request.wait().map(|wait| Instant::now() + wait);
+        let deadline = request.wait().map(|wait| Instant::now() + wait);
         loop {
             match all.lock(request.name.as_str(), ttl).await {
                 Ok(lock) => {
                     self.holds().insert(hold(request), lock);
                     return Ok(true);
                 }
-                Err(LockError::Unavailable) if end.is_some_and(|end| end <= Instant::now()) => {
+                Err(LockError::Unavailable)
+                    if deadline.is_some_and(|deadline| deadline <= Instant::now()) =>
+                {
                     return Ok(false);
                 }
                 Err(LockError::Unavailable) => {}
@@ -130,16 +136,17 @@ impl Rslock {
         }
     }
 
-    /// The library does not say what a release came to, so the servers are looked at before.
+    /// Releases the lock. rslock does not report the result, so this checks the servers first.
     async fn unlock(&self, request: &Request) -> Result<(), Failure> {
         let client = self.client(request)?;
         let lock = self.holds().remove(&hold(request));
-        let lock = lock.ok_or("this actor does not hold it")?;
-        let had = client.has(&lock).await;
+        let lock = lock.ok_or("this actor does not hold the lock")?;
+        let was_held = client.is_held(&lock).await;
         lock.release().await;
-        match had {
-            true => Ok(()),
-            false => Err("most servers no longer had it".into()),
+        if was_held {
+            Ok(())
+        } else {
+            Err("a majority of the servers no longer had the lock".into())
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One call for a lock, from its first word to its last, told in the history.
+//! Performs one acquire and release, and records each step in the history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,77 +12,77 @@ use leasehold_test::history::{Log, What};
 use leasehold_test::worker::POOL;
 use tokio::time::timeout;
 
-/// The ways to ask for a lock.
+/// The ways to acquire a lock.
 #[derive(Clone, Copy, Debug)]
-enum How {
+enum AcquireMode {
     Lock,
     Try,
     For(Duration),
-    /// The future is dropped after this time.
-    Dropped(Duration),
+    /// Drops the future after this timeout.
+    Cancelled(Duration),
 }
 
-/// The ways to give it back.
+/// The ways to release a lock.
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum ReleaseMode {
     Release,
-    /// The future is dropped after this time.
-    Dropped(Duration),
+    /// Drops the future after this timeout.
+    Cancelled(Duration),
     Drop,
 }
 
-/// What gives guards to those who ask.
-pub(crate) trait Door: Sync {
+/// A common interface to all locks that return a guard.
+pub(crate) trait Lockable: Sync {
     type Side: Side;
-    /// How many may be inside.
-    const SHARE: u64 = 1;
+    /// The maximum number of concurrent holders.
+    const MAX_HOLDERS: u64 = 1;
 
     fn lock(&self) -> impl Future<Output = Result<Guard<Self::Side>>> + Send;
-    fn once(&self) -> impl Future<Output = Result<Option<Guard<Self::Side>>>> + Send;
-    fn within(
+    fn try_once(&self) -> impl Future<Output = Result<Option<Guard<Self::Side>>>> + Send;
+    fn try_for(
         &self,
         wait: Duration,
     ) -> impl Future<Output = Result<Option<Guard<Self::Side>>>> + Send;
 }
 
-macro_rules! doors {
-    ($([$($o:ident: $order:ident)?] $door:ty: $side:ty, $share:expr,
-        |$this:ident| $inner:expr => $lock:ident $once:ident $within:ident;)*) => {$(
-        impl$(<$o: $order>)? Door for $door {
+macro_rules! impl_lockable {
+    ($([$($o:ident: $order:ident)?] $lockable:ty: $side:ty, $share:expr,
+        |$this:ident| $inner:expr => $lock:ident $try_once:ident $try_for:ident;)*) => {$(
+        impl$(<$o: $order>)? Lockable for $lockable {
             type Side = $side;
-            const SHARE: u64 = $share;
+            const MAX_HOLDERS: u64 = $share;
 
             async fn lock(&self) -> Result<Guard<$side>> {
                 let $this = self;
                 $inner.$lock().await
             }
 
-            async fn once(&self) -> Result<Option<Guard<$side>>> {
+            async fn try_once(&self) -> Result<Option<Guard<$side>>> {
                 let $this = self;
-                $inner.$once().await
+                $inner.$try_once().await
             }
 
-            async fn within(&self, wait: Duration) -> Result<Option<Guard<$side>>> {
+            async fn try_for(&self, wait: Duration) -> Result<Option<Guard<$side>>> {
                 let $this = self;
-                $inner.$within(wait).await
+                $inner.$try_for(wait).await
             }
         }
     )*};
 }
 
-/// The side of a read-write lock that several may have.
+/// The shared side of a read-write lock.
 pub(crate) struct Reader(pub(crate) RwLock);
-/// The side that one has alone.
+/// The exclusive side of a read-write lock.
 pub(crate) struct Writer(pub(crate) RwLock);
 
-doors! {
+impl_lockable! {
     [O: Order] Mutex<O>: guard::Exclusive, 1, |it| it => lock try_lock try_lock_for;
     [] Reader: Reading, ANY, |it| it.0 => read try_read try_read_for;
     [] Writer: Writing, 1, |it| it.0 => write try_write try_write_for;
     [] PermitSemaphore: Leased, POOL.1, |it| it => acquire try_acquire try_acquire_for;
 }
 
-/// One call that asks for a lock, as the history knows it.
+/// One acquire call, as identified in the history.
 pub(crate) struct Call {
     pub(crate) log: Arc<Log>,
     pub(crate) lock: &'static str,
@@ -94,47 +94,47 @@ impl Call {
         self.log.tell(self.lock, self.op, what);
     }
 
-    pub(crate) async fn ask<D: Door>(
+    pub(crate) async fn acquire<D: Lockable>(
         &self,
-        door: &D,
+        lockable: &D,
         random: &mut Random,
     ) -> Option<Guard<D::Side>> {
-        let how = match random.between(0, 8) {
-            0 => How::Try,
-            // Less than this may be over before any answer, which is an error: only from a fifth of
-            // a second on is a stall told.
-            1 | 2 => How::For(Duration::from_millis(random.between(300, 1_000))),
-            3 | 4 => How::Dropped(random.up_to(Duration::from_millis(50))),
-            _ => How::Lock,
+        let mode = match random.between(0, 8) {
+            0 => AcquireMode::Try,
+            // A shorter timeout could expire before the first reply, which is an error, during a
+            // stall that is too short to be recorded (under 200 ms).
+            1 | 2 => AcquireMode::For(Duration::from_millis(random.between(300, 1_000))),
+            3 | 4 => AcquireMode::Cancelled(random.up_to(Duration::from_millis(50))),
+            _ => AcquireMode::Lock,
         };
-        let mut asking = Asking {
+        let mut cancel_guard = CancelGuard {
             call: self,
-            answered: false,
+            completed: false,
         };
         self.tell(What::Asked {
-            how: format!("{how:?}"),
+            how: format!("{mode:?}"),
         });
-        let answer = match how {
-            How::Lock => door.lock().await.map(Some),
-            How::Try => door.once().await,
-            How::For(time) => door.within(time).await,
-            How::Dropped(time) => timeout(time, door.lock()).await.ok()?.map(Some),
+        let result = match mode {
+            AcquireMode::Lock => lockable.lock().await.map(Some),
+            AcquireMode::Try => lockable.try_once().await,
+            AcquireMode::For(time) => lockable.try_for(time).await,
+            AcquireMode::Cancelled(time) => timeout(time, lockable.lock()).await.ok()?.map(Some),
         };
-        asking.answered = true;
-        self.tell(match &answer {
+        cancel_guard.completed = true;
+        self.tell(match &result {
             Ok(None) => What::Busy,
-            Ok(Some(guard)) => held(guard, D::SHARE),
+            Ok(Some(guard)) => acquired_event(guard, D::MAX_HOLDERS),
             Err(error) => What::Failed {
                 error: error.to_string(),
                 passing: error.is_retryable(),
             },
         });
-        answer.ok().flatten()
+        result.ok().flatten()
     }
 }
 
-/// What is told of a fresh hold.
-pub(crate) fn held<S: Side>(guard: &Guard<S>, share: u64) -> What {
+/// Returns the event for a newly acquired guard.
+pub(crate) fn acquired_event<S: Side>(guard: &Guard<S>, share: u64) -> What {
     What::Held {
         hold: guard.hold_id().to_string(),
         token: guard.token().map(Token::get),
@@ -143,72 +143,72 @@ pub(crate) fn held<S: Side>(guard: &Guard<S>, share: u64) -> What {
     }
 }
 
-/// Tells that a call was dropped.
-struct Asking<'a> {
+/// Records a cancellation if it is dropped before the call completes.
+struct CancelGuard<'a> {
     call: &'a Call,
-    answered: bool,
+    completed: bool,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
-        if !self.answered {
+        if !self.completed {
             self.call.tell(What::Dropped);
         }
     }
 }
 
-/// Tells that work is over, done or dropped.
-pub(crate) struct Exit<'a>(pub(crate) &'a Call);
+/// Records the end of the critical section, whether it completed or was cancelled.
+pub(crate) struct ExitGuard<'a>(pub(crate) &'a Call);
 
-impl Drop for Exit<'_> {
+impl Drop for ExitGuard<'_> {
     fn drop(&mut self) {
         self.0.tell(What::Exit);
     }
 }
 
-/// A guard whose end is told before it comes.
-pub(crate) struct Held<'a, S: Side> {
+/// A guard that records its release before releasing.
+pub(crate) struct RecordedGuard<'a, S: Side> {
     pub(crate) guard: Option<Guard<S>>,
     pub(crate) call: &'a Call,
 }
 
-impl<S: Side> Held<'_, S> {
+impl<S: Side> RecordedGuard<'_, S> {
     pub(crate) fn guard(&self) -> &Guard<S> {
-        self.guard.as_ref().expect("it goes with its guard")
+        self.guard.as_ref().expect("the guard was already released")
     }
 
-    /// Tells that the guard goes now.
-    fn leaves(&mut self) -> Option<Guard<S>> {
+    /// Records that the guard is about to be released, and returns it.
+    fn take_guard(&mut self) -> Option<Guard<S>> {
         let guard = self.guard.take()?;
         let until = nanos(testing::deadline(&guard.lease()));
         self.call.tell(What::Left { until });
         Some(guard)
     }
 
-    pub(crate) async fn end(mut self, random: &mut Random) {
-        let end = match random.between(0, 6) {
-            0 => End::Drop,
-            1 => End::Dropped(random.up_to(Duration::from_millis(2))),
-            _ => End::Release,
+    pub(crate) async fn release(mut self, random: &mut Random) {
+        let mode = match random.between(0, 6) {
+            0 => ReleaseMode::Drop,
+            1 => ReleaseMode::Cancelled(random.up_to(Duration::from_millis(2))),
+            _ => ReleaseMode::Release,
         };
-        let (Some(guard), call) = (self.leaves(), self.call) else {
+        let (Some(guard), call) = (self.take_guard(), self.call) else {
             return;
         };
-        let answer = match end {
-            End::Drop => return,
-            End::Release => guard.release().await,
-            End::Dropped(time) => match timeout(time, guard.release()).await {
-                Ok(answer) => answer,
+        let result = match mode {
+            ReleaseMode::Drop => return,
+            ReleaseMode::Release => guard.release().await,
+            ReleaseMode::Cancelled(time) => match timeout(time, guard.release()).await {
+                Ok(result) => result,
                 Err(_) => return,
             },
         };
-        let error = answer.err().map(|error| error.to_string());
+        let error = result.err().map(|error| error.to_string());
         call.tell(What::Released { error });
     }
 }
 
-impl<S: Side> Drop for Held<'_, S> {
+impl<S: Side> Drop for RecordedGuard<'_, S> {
     fn drop(&mut self) {
-        drop(self.leaves());
+        drop(self.take_guard());
     }
 }

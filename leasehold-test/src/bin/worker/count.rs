@@ -1,4 +1,4 @@
-//! Changing what belongs to nobody: the permits of a semaphore without leases, and a latch.
+//! Updates the objects that have no owner: a semaphore without leases, and a latch.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use tokio::time::timeout;
 
 use crate::call::Call;
 
-/// One request, told with what comes of it.
+/// One update, which records its outcome when dropped.
 struct Change<'a> {
     call: &'a Call,
-    /// By what the count changes if nobody ever hears of the outcome.
+    /// The change in the count. Until a reply arrives, this is the effect of a cancelled call.
     step: i64,
     answered: bool,
 }
 
 impl<'a> Change<'a> {
-    /// Tells what may come of it at most, and keeps what does if the future is dropped.
-    fn begin(call: &'a Call, most: i64, dropped: i64) -> Self {
-        call.tell(What::Changes { step: most });
-        let (step, answered) = (dropped, false);
+    /// Records the largest possible change. `if_cancelled` applies if the future is dropped.
+    fn begin(call: &'a Call, max_delta: i64, if_cancelled: i64) -> Self {
+        call.tell(What::Changes { step: max_delta });
+        let (step, answered) = (if_cancelled, false);
         Self {
             call,
             step,
@@ -30,12 +30,12 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Takes the answer: what it says that was done.
-    fn judge(&mut self, answer: Result<i64>) {
-        match answer {
+    /// Stores the outcome, given the change that the store reported.
+    fn complete(&mut self, result: Result<i64>) {
+        match result {
             Ok(step) => (self.step, self.answered) = (step, step != 0),
             Err(error) => {
-                // What was certainly not done is not done later.
+                // A request that certainly did not execute has no effect later either.
                 self.step *= i64::from(error.outcome_is_unknown());
                 self.call.tell(What::Failed {
                     error: error.to_string(),
@@ -53,43 +53,43 @@ impl Drop for Change<'_> {
     }
 }
 
-/// Takes some permits, or makes some: each so often that there are always a few.
+/// Acquires or releases a few permits, with equal probability.
 pub(crate) async fn permits(client: &Client, call: &Call, random: &mut Random) {
     let semaphore = client.semaphore(HEAP.0);
-    let permits = u32::try_from(random.between(1, 4)).expect("they are few");
-    let many = i64::from(permits);
-    let moment = random.up_to(Duration::from_millis(10));
-    // A call that is dropped takes nothing, and gives what it was to give.
+    let permits = u32::try_from(random.between(1, 4)).expect("count out of range");
+    let delta = i64::from(permits);
+    let cancel_after = random.up_to(Duration::from_millis(10));
+    // A cancelled acquire takes no permits, and a cancelled release still completes.
     if random.between(0, 2) == 0 {
-        let mut change = Change::begin(call, many, many);
-        let giving = semaphore.release_many(permits);
-        if let Ok(given) = timeout(moment / 5, giving).await {
-            change.judge(given.map(|()| many));
+        let mut change = Change::begin(call, delta, delta);
+        let release = semaphore.release_many(permits);
+        if let Ok(released) = timeout(cancel_after / 5, release).await {
+            change.complete(released.map(|()| delta));
         }
         return;
     }
-    let mut change = Change::begin(call, -many, 0);
-    let taken = match random.between(0, 3) {
+    let mut change = Change::begin(call, -delta, 0);
+    let acquired = match random.between(0, 3) {
         0 => semaphore.try_acquire_many(permits).await,
         1 => {
-            // Less than this may be over before any answer, which is an error.
+            // A shorter timeout could expire before the first reply, which is an error.
             let wait = Duration::from_secs(1);
             semaphore.try_acquire_many_for(permits, wait).await
         }
-        _ => match timeout(moment, semaphore.acquire_many(permits)).await {
-            Ok(taken) => taken.map(|()| true),
+        _ => match timeout(cancel_after, semaphore.acquire_many(permits)).await {
+            Ok(acquired) => acquired.map(|()| true),
             Err(_) => return,
         },
     };
-    change.judge(taken.map(|taken| if taken { -many } else { 0 }));
+    change.complete(acquired.map(|acquired| if acquired { -delta } else { 0 }));
 }
 
-/// Counts down a latch that nobody will see open.
+/// Counts down a latch that never reaches zero.
 pub(crate) async fn latch(client: &Client, call: &Call, random: &mut Random) {
     let latch = client.latch(LATCH.0);
     let mut change = Change::begin(call, -1, -1);
-    let counting = timeout(random.up_to(Duration::from_millis(4)), latch.count_down());
-    if let Ok(counted) = counting.await {
-        change.judge(counted.map(|()| -1));
+    let count_down = timeout(random.up_to(Duration::from_millis(4)), latch.count_down());
+    if let Ok(counted) = count_down.await {
+        change.complete(counted.map(|()| -1));
     }
 }

@@ -1,10 +1,10 @@
-//! Works under locks at random, and tells everything in a history: see `leasehold_test::worker`.
+//! Runs a random lock workload and records it in a history. See `leasehold_test::worker`.
 //!
-//! `worker PLAN`, where the plan is JSON. A line on standard input with a number blocks the runtime
-//! for so many milliseconds. The end of standard input ends the work.
+//! `worker PLAN` runs the JSON plan. A number on standard input blocks the runtime for that many
+//! milliseconds. Closing standard input stops the workload.
 //!
-//! `worker check DIR` judges a history that was kept.
-#![allow(clippy::expect_used, clippy::print_stdout, reason = "a tool for tests")]
+//! `worker check DIR` checks a saved history.
+#![allow(clippy::expect_used, clippy::print_stdout, reason = "test helper")]
 
 mod call;
 mod count;
@@ -33,10 +33,12 @@ fn main() {
         println!("{}\n{}\n{verdict}", Verdict::head(), verdict.row(&dir));
         return;
     }
-    let plan: Plan = serde_json::from_str(&first).expect("the plan can be read");
+    let plan: Plan = serde_json::from_str(&first).expect("invalid plan");
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(plan.threads).enable_all().build();
-    runtime.expect("a runtime can be made").block_on(run(plan));
+    runtime
+        .expect("failed to build the runtime")
+        .block_on(run(plan));
 }
 
 async fn run(plan: Plan) {
@@ -60,21 +62,21 @@ async fn run(plan: Plan) {
     let work = Work::new(client.clone(), log, plan).await;
     let mut tasks = JoinSet::new();
     for number in 0..work.plan.tasks {
-        tasks.spawn(work.clone().go_on(number));
+        tasks.spawn(work.clone().run_locks(number));
     }
-    tasks.spawn(work.clone().count());
+    tasks.spawn(work.clone().run_counts());
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {
-        let time = Duration::from_millis(line.parse().expect("a line is a number"));
+        let time = Duration::from_millis(line.parse().expect("invalid duration"));
         for _ in 0..threads {
             tokio::spawn(async move { block(time) });
         }
     }
-    work.end();
+    work.stop();
     while let Some(ended) = tasks.join_next().await {
-        ended.expect("no task panics");
+        ended.expect("a task panicked");
     }
-    // What nobody awaits is still under way.
+    // Wait for background releases to finish.
     let mut stats = testing::stats(&client);
     for _ in 0..100 {
         if stats.left() == 0 {
@@ -94,13 +96,13 @@ async fn run(plan: Plan) {
     work.log.tell("", 0, ended);
 }
 
-/// Keeps its thread from all other work, as user code may that knows no better.
-#[expect(clippy::disallowed_methods, reason = "this is the fault")]
+/// Blocks a runtime thread, as badly behaved user code might.
+#[expect(clippy::disallowed_methods, reason = "blocking is the injected fault")]
 fn block(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// Connects, although the server may be under a fault at this moment.
+/// Connects, retrying while a fault affects the server.
 async fn connect(builder: &leasehold::ClientBuilder, url: &str) -> Client {
     loop {
         match builder.clone().connect(url).await {

@@ -1,4 +1,4 @@
-//! Taking locks in every way, working, and giving them back in every way.
+//! The workload: acquires and releases every kind of lock through every API.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,30 +12,31 @@ use leasehold_test::history::{Log, What};
 use leasehold_test::worker::{BARE, FAIR, FENCED, HEAP, LATCH, PAIR, PLAIN, POOL, Plan, SHARED};
 use tokio::time::sleep;
 
-use crate::call::{Call, Door, Exit, Held, Reader, Writer, held};
+use crate::call::{Call, ExitGuard, Lockable, Reader, RecordedGuard, Writer, acquired_event};
 use crate::count;
 use crate::resource::Resource;
 
-/// So much later a lease is over for all.
-const MOMENT: Duration = Duration::from_millis(50);
+/// The time after its local deadline by which a lease has also expired on the server.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
 
 /// Limits ordinary work under a lock, so that a long TTL does not slow the run.
 const MAX_WORK: Duration = Duration::from_millis(750);
 
-/// How those ask who do not wait to be told.
-const POLL: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(50), 2);
+/// The backoff of waiters that poll instead of subscribing.
+const POLL_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(5), Duration::from_millis(50), 2);
 
-/// What the tasks of a worker share.
+/// The state that a worker's tasks share.
 #[derive(Clone)]
 pub(crate) struct Work {
     pub(crate) plan: Plan,
     pub(crate) log: Arc<Log>,
     client: Client,
-    /// Shared by the tasks.
+    /// A reentrant owner that all tasks share.
     owner: Owner,
     resource: Resource,
     ops: Arc<AtomicU64>,
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
 }
 
 impl Work {
@@ -48,78 +49,80 @@ impl Work {
             client,
             resource,
             ops: Arc::default(),
-            over: Arc::default(),
+            stopped: Arc::default(),
         }
     }
 
-    /// Lets every task end after what it does.
-    pub(crate) fn end(&self) {
-        self.over.store(true, Ordering::SeqCst);
+    /// Makes every task exit after its current operation.
+    pub(crate) fn stop(&self) {
+        self.stopped.store(true, Ordering::SeqCst);
     }
 
-    /// One task.
-    pub(crate) async fn go_on(mut self, number: u64) {
+    /// Runs one task of random lock operations.
+    pub(crate) async fn run_locks(mut self, number: u64) {
         let mut random = Random::fixed(self.plan.seed ^ (number << 32));
-        // Some are in a hurry.
+        // A third of the tasks never pause.
         let pause = Duration::from_millis(15 * (number % 3));
-        while !self.over.load(Ordering::SeqCst) {
+        while !self.stopped.load(Ordering::SeqCst) {
             match random.between(0, 12) {
-                0..6 => self.take_mutex(&mut random).await,
+                0..6 => self.use_mutex(&mut random).await,
                 6 | 7 => {
                     let mutex = self.client.fair_mutex(FAIR).fenced();
-                    // Dead waiters are passed by within a TTL. Where none dies, who is not woken
-                    // must not find out by itself so soon that nobody sees it.
-                    let place = self.plan.ttl * if self.plan.outlasts { 1 } else { 3 };
-                    let mutex = mutex.ttl(self.plan.ttl).keep_place(place);
-                    self.take(FAIR, &mutex, None, &mut random).await;
+                    // The queue entry of a dead waiter must expire within a TTL. Without faults,
+                    // use a longer waiter TTL, so that a heartbeat does not hide a lost wake-up.
+                    let waiter_ttl = self.plan.ttl * if self.plan.outlasts { 1 } else { 3 };
+                    let mutex = mutex.ttl(self.plan.ttl).keep_place(waiter_ttl);
+                    self.use_exclusive(FAIR, &mutex, None, &mut random).await;
                 }
                 8 => self.write(&mut random).await,
                 9 => {
                     let reader = Reader(self.client.rw_lock(SHARED).ttl(self.plan.ttl));
-                    self.visit(SHARED, &reader, &mut random).await;
+                    self.use_shared(SHARED, &reader, &mut random).await;
                 }
-                10 => self.borrow(&mut random).await,
-                _ => self.take_two(&mut random).await,
+                10 => self.use_permit(&mut random).await,
+                _ => self.use_multi_lock(&mut random).await,
             }
             sleep(random.up_to(pause)).await;
         }
     }
 
-    /// One more task, for what belongs to nobody, and for permits, of which somebody always has
-    /// one when a process dies.
-    pub(crate) async fn count(self) {
+    /// Runs the task that updates the semaphore and the latch. It also acquires leased permits, so
+    /// that a killed process is likely to hold one.
+    pub(crate) async fn run_counts(self) {
         let mut random = Random::fixed(!self.plan.seed);
-        while !self.over.load(Ordering::SeqCst) {
+        while !self.stopped.load(Ordering::SeqCst) {
             count::permits(&self.client, &self.call(HEAP.0), &mut random).await;
             count::latch(&self.client, &self.call(LATCH.0), &mut random).await;
-            self.borrow(&mut random).await;
+            self.use_permit(&mut random).await;
         }
     }
 
-    async fn take_mutex(&mut self, random: &mut Random) {
+    async fn use_mutex(&mut self, random: &mut Random) {
         let lock = *random.one_of(&[BARE, FENCED, PLAIN, PAIR]);
         let mutex = self.mutex(lock, random);
         match random.between(0, 8) {
             0 if lock != PLAIN => {
                 let mutex = mutex.owner(&self.client.owner());
-                self.take(lock, &mutex, Some(&mutex), random).await;
+                self.use_exclusive(lock, &mutex, Some(&mutex), random).await;
             }
             1 if lock != PLAIN => {
                 let mutex = mutex.owner(&self.owner);
-                self.visit(lock, &mutex, random).await;
+                self.use_shared(lock, &mutex, random).await;
             }
-            _ => self.take(lock, &mutex, None, random).await,
+            _ => self.use_exclusive(lock, &mutex, None, random).await,
         }
     }
 
-    /// Writes, and now and then goes on as a reader.
+    /// Acquires the write lock, and sometimes downgrades it.
     async fn write(&mut self, random: &mut Random) {
         let lock = self.client.rw_lock(SHARED).ttl(self.plan.ttl).fenced();
         if random.between(0, 3) > 0 {
-            return self.take(SHARED, &Writer(lock), None, random).await;
+            return self
+                .use_exclusive(SHARED, &Writer(lock), None, random)
+                .await;
         }
         let (writing, reading) = (self.call(SHARED), self.call(SHARED));
-        let Some(writer) = writing.ask(&Writer(lock), random).await else {
+        let Some(writer) = writing.acquire(&Writer(lock), random).await else {
             return;
         };
         reading.tell(What::Asked {
@@ -129,8 +132,8 @@ impl Work {
         writing.tell(What::Left { until });
         match writer.downgrade().await {
             Ok(reader) => {
-                reading.tell(held(&reader, Reader::SHARE));
-                self.look_around(&reading, reader, random).await;
+                reading.tell(acquired_event(&reader, Reader::MAX_HOLDERS));
+                self.hold_shared(&reading, reader, random).await;
             }
             Err(error) => {
                 reading.tell(What::Dropped);
@@ -140,17 +143,17 @@ impl Work {
         }
     }
 
-    /// Takes a permit. Whoever is first says how many there are, and again after a loss.
-    async fn borrow(&self, random: &mut Random) {
+    /// Acquires a leased permit, first creating the semaphore if it is missing or was lost.
+    async fn use_permit(&self, random: &mut Random) {
         let pool = self.client.permit_semaphore(POOL.0).ttl(self.plan.ttl);
-        // Without an answer somebody else may have set it.
+        // If this fails, another worker may still have set the permits.
         let _ = pool.try_set_permits(POOL.1).await;
-        self.visit(POOL.0, &pool, random).await;
+        self.use_shared(POOL.0, &pool, random).await;
     }
 
-    /// Takes two locks at once, in either order. It is told of each as of a call by itself, but
-    /// only once both are had: while one is busy, the other is not waited for.
-    async fn take_two(&self, random: &mut Random) {
+    /// Acquires two locks together, in either order. Each is recorded as a separate call, and only
+    /// after both are acquired: while one is busy, the worker is not waiting for the other.
+    async fn use_multi_lock(&self, random: &mut Random) {
         let names = *random.one_of(&[[BARE, PAIR], [PAIR, BARE]]);
         let both = self.client.multi_lock(names).ttl(self.plan.ttl);
         let wait = Duration::from_millis(random.between(100, 1_000));
@@ -192,7 +195,7 @@ impl Work {
             mutex = mutex.wire(Wire::Plain);
         }
         if random.between(0, 10) == 0 {
-            mutex = mutex.wait(Wait::Poll(POLL));
+            mutex = mutex.wait(Wait::Poll(POLL_BACKOFF));
         }
         let ttl = self.plan.ttl;
         match random.between(0, 3) {
@@ -202,26 +205,26 @@ impl Work {
         }
     }
 
-    /// Takes what others may have at the same time, as readers do and tasks that share an owner. So
-    /// it touches nothing that the lock guards.
-    async fn visit(&self, lock: &'static str, door: &impl Door, random: &mut Random) {
+    /// Acquires a hold that can be shared, as by readers or by tasks with the same owner. It
+    /// therefore does not touch the protected resource.
+    async fn use_shared(&self, lock: &'static str, lockable: &impl Lockable, random: &mut Random) {
         let call = self.call(lock);
-        if let Some(guard) = call.ask(door, random).await {
-            self.look_around(&call, guard, random).await;
+        if let Some(guard) = call.acquire(lockable, random).await {
+            self.hold_shared(&call, guard, random).await;
         }
     }
 
-    async fn look_around<S: Side>(&self, call: &Call, guard: Guard<S>, random: &mut Random) {
+    async fn hold_shared<S: Side>(&self, call: &Call, guard: Guard<S>, random: &mut Random) {
         let guard = Some(guard);
-        let held = Held { guard, call };
+        let held = RecordedGuard { guard, call };
         call.tell(What::Enter { watches: false });
-        sleep(self.spell(random)).await;
+        sleep(self.work_duration(random)).await;
         call.tell(What::Exit);
-        held.end(random).await;
+        held.release(random).await;
     }
 
-    /// How long work takes that a lease outlasts.
-    fn spell(&self, random: &mut Random) -> Duration {
+    /// Returns a random work duration that is shorter than any lease.
+    fn work_duration(&self, random: &mut Random) -> Duration {
         match random.between(0, 100) {
             0..7 => random.up_to(MAX_WORK.min(self.plan.ttl / 4)),
             _ => random.up_to(Duration::from_millis(10)),
@@ -236,19 +239,19 @@ impl Work {
         }
     }
 
-    /// Takes a lock, works, and gives it back; enters once more by `again` in between.
-    async fn take(
+    /// Acquires a lock, works and releases it. Re-enters through `reenter` in between, if given.
+    async fn use_exclusive(
         &mut self,
         lock: &'static str,
-        door: &impl Door,
-        again: Option<&Mutex>,
+        lockable: &impl Lockable,
+        reenter: Option<&Mutex>,
         random: &mut Random,
     ) {
         let call = self.call(lock);
-        let Some(guard) = call.ask(door, random).await else {
+        let Some(guard) = call.acquire(lockable, random).await else {
             return;
         };
-        let held = Held {
+        let held = RecordedGuard {
             guard: Some(guard),
             call: &call,
         };
@@ -257,8 +260,8 @@ impl Work {
         if watches {
             let work = async {
                 self.work(&held, watches, random).await;
-                if let Some(mutex) = again {
-                    Box::pin(self.take(lock, mutex, None, random)).await;
+                if let Some(mutex) = reenter {
+                    Box::pin(self.use_exclusive(lock, mutex, None, random)).await;
                     self.work(&held, watches, random).await;
                 }
             };
@@ -267,40 +270,46 @@ impl Work {
                 call.tell(What::Lost { reason });
             }
         } else {
-            let told = async {
+            let record_loss = async {
                 lease.lost().await;
                 call.tell(What::Lost {
-                    reason: "told to who does not look".to_owned(),
+                    reason: "reported to a holder that ignores it".to_owned(),
                 });
                 std::future::pending::<()>().await;
             };
             tokio::select! {
                 biased;
-                () = told => {}
+                () = record_loss => {}
                 () = self.work(&held, watches, random) => {}
             }
         }
-        held.end(random).await;
+        held.release(random).await;
     }
 
-    /// Reads the counters of a lock, and writes them after a while.
-    async fn work<S: Side>(&mut self, held: &Held<'_, S>, watches: bool, random: &mut Random) {
+    /// Reads the lock's counters, and writes them after a delay.
+    async fn work<S: Side>(
+        &mut self,
+        held: &RecordedGuard<'_, S>,
+        watches: bool,
+        random: &mut Random,
+    ) {
         let (call, token) = (held.call, held.guard().token().map(Token::get));
         call.tell(What::Enter { watches });
-        let _exit = Exit(call);
-        let open = self.resource.read(call.lock, None).await;
-        let guarded = match token {
+        let _exit = ExitGuard(call);
+        let unfenced = self.resource.read(call.lock, None).await;
+        let with_token = match token {
             Some(_) => self.resource.read(call.lock, token).await,
             None => None,
         };
-        // A fixed lease runs out in this time, and a renewed one must not.
+        // A fixed lease expires during this sleep, and a renewed lease must not.
         let outlasts = self.plan.outlasts && random.between(0, 100) == 0;
-        sleep(match outlasts {
-            true => held.guard().lease().remaining() + MOMENT,
-            false => self.spell(random),
+        sleep(if outlasts {
+            held.guard().lease().remaining() + EXPIRY_MARGIN
+        } else {
+            self.work_duration(random)
         })
         .await;
-        for (token, base) in [(token, guarded), (None, open)] {
+        for (token, base) in [(token, with_token), (None, unfenced)] {
             if let Some(base) = base {
                 let effect = self.resource.write(call.lock, token, base).await;
                 call.tell(What::Effect(effect));
