@@ -1,8 +1,8 @@
-//! The style of this repository as tests: what a reviewer would otherwise have to look for.
+//! Tests that enforce the repository's source conventions.
 //!
-//! Sources are read as text. `source::clean` blanks what is not code, so that a rule cannot trip
-//! over a comment or a string. Each rule in `rules` is a function from a text to its violations,
-//! and has a test in `proof` that shows it a violation.
+//! Sources are read as text. `source::clean` blanks comments and strings, so that they cannot
+//! trigger a rule. Each rule in `rules` maps a text to its violations, and has a test in `proof`
+//! that shows that it detects one.
 
 mod proof;
 mod rules;
@@ -11,20 +11,20 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rules::{
-    BESIDE, LAYERS, NO_TWIN, UPWARDS, dependencies, foreign_types, found, functions, guards,
-    included_scripts, is_case, links, may_use, module_path, named_tests, other_locks,
-    public_methods, roots, script_header, strange_words, tests_of_suites, too_long_a_file,
-    too_wide, used_modules,
+    ASYNC_ONLY, LAYERS, UNLAYERED, UPWARD_DEPENDENCIES, dependencies, forbidden_words,
+    foreign_types, found, functions, guards, included_scripts, is_case, links, may_use,
+    module_path, named_tests, other_locks, public_methods, roots, script_header, tests_of_suites,
+    too_long, too_wide, used_modules,
 };
 use source::{blank, clean, each, files, read, repository};
 
-/// Where the thread of a blocking client is made.
-const THREAD: &str = "blocking/driver.rs";
-/// A module by whose name `redis::` can be meant without meaning the crate.
+/// The file that spawns the blocking client's thread.
+const BLOCKING_DRIVER: &str = "blocking/driver.rs";
+/// Files in which `redis::` refers to a module instead of the crate.
 const REDIS_IS_A_MODULE: [&str; 1] = ["store/mod.rs"];
 
 #[test]
-fn arrows_between_layers_point_down() {
+fn layers_depend_only_on_lower_layers() {
     each("leasehold/src", "rs", |path, text| {
         let module = module_path(path);
         let Some(from) = module.first().filter(|_| path != "lib.rs") else {
@@ -37,28 +37,28 @@ fn arrows_between_layers_point_down() {
 }
 
 #[test]
-fn every_exception_to_the_arrows_is_needed() {
-    let mut arrows = BTreeSet::new();
+fn every_layering_exception_is_needed() {
+    let mut edges = BTreeSet::new();
     for (path, text) in files("leasehold/src", "rs") {
         let module = module_path(&path);
         for to in used_modules(&clean(&text), &module) {
-            arrows.insert((module.first().cloned().unwrap_or_default(), to));
+            edges.insert((module.first().cloned().unwrap_or_default(), to));
         }
     }
-    for (from, to, _) in UPWARDS {
+    for (from, to, _) in UPWARD_DEPENDENCIES {
         assert!(
-            arrows.contains(&(from.to_owned(), to.to_owned())),
-            "{from} no longer uses {to}: strike the exception"
+            edges.contains(&(from.to_owned(), to.to_owned())),
+            "{from} no longer uses {to}: remove the exception"
         );
     }
 }
 
 #[test]
-fn every_module_has_a_place_among_the_layers() {
+fn every_module_belongs_to_a_layer() {
     for (path, _) in files("leasehold/src", "rs") {
         let top = module_path(&path).first().cloned();
         let known = |top: &String| {
-            LAYERS.contains(&top.as_str()) || BESIDE.contains(&top.as_str()) || path == "lib.rs"
+            LAYERS.contains(&top.as_str()) || UNLAYERED.contains(&top.as_str()) || path == "lib.rs"
         };
         assert!(top.as_ref().is_none_or(known), "{path} is in no layer");
     }
@@ -78,7 +78,7 @@ fn the_redis_crate_is_used_under_store_redis_only() {
 fn tasks_are_spawned_under_engine_store_and_client_only() {
     each("leasehold/src", "rs", |path, text| {
         let top = module_path(path).first().cloned().unwrap_or_default();
-        if ["engine", "store", "client"].contains(&top.as_str()) || path == THREAD {
+        if ["engine", "store", "client"].contains(&top.as_str()) || path == BLOCKING_DRIVER {
             return vec![];
         }
         found(
@@ -89,20 +89,20 @@ fn tasks_are_spawned_under_engine_store_and_client_only() {
 }
 
 #[test]
-fn the_engine_has_its_locks_and_tasks_from_one_place() {
+fn the_engine_uses_only_the_sync_module_for_locks_and_tasks() {
     each("leasehold/src/engine", "rs", |_, text| {
         other_locks(&clean(text))
     });
 }
 
 #[test]
-fn names_get_their_prefix_in_one_place() {
-    // A handle that made a name itself would leave the client's prefix out.
+fn handles_do_not_construct_names() {
+    // A handle that constructed a name itself would omit the client's prefix.
     each("leasehold/src", "rs", |path, text| {
-        let face = ["lock/", "blocking/"]
+        let is_handle = ["lock/", "blocking/"]
             .iter()
             .any(|top| path.starts_with(top));
-        if !face {
+        if !is_handle {
             return vec![];
         }
         found(&clean(text), &["Name::new"])
@@ -155,7 +155,7 @@ fn every_script_is_included_exactly_once() {
 }
 
 #[test]
-fn every_script_says_what_it_takes_and_replies() {
+fn every_script_documents_its_arguments_and_reply() {
     each("leasehold/src/op/lua", "lua", |_, text| script_header(text));
 }
 
@@ -166,9 +166,12 @@ fn every_script_guards_its_first_call_and_probes_for_a_replica() {
 
 #[test]
 fn files_are_short() {
-    each(".", "rs", |path, text| match path.contains("/tests/") {
-        true => vec![],
-        false => too_long_a_file(&clean(text)),
+    each(".", "rs", |path, text| {
+        if path.contains("/tests/") {
+            vec![]
+        } else {
+            too_long(&clean(text))
+        }
     });
 }
 
@@ -224,7 +227,7 @@ fn public_signatures_name_no_foreign_type() {
     });
 }
 
-/// The public methods of a type, in the façade for threads or outside it.
+/// Returns the public methods of a type in the blocking or the async API.
 fn methods(of: &str, blocking: bool) -> BTreeSet<String> {
     let files = files("leasehold/src", "rs").into_iter();
     let here = files.filter(|(path, _)| path.starts_with("blocking/") == blocking);
@@ -233,7 +236,7 @@ fn methods(of: &str, blocking: bool) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_public_method_has_a_twin_for_threads() {
+fn every_public_method_has_a_blocking_equivalent() {
     for of in [
         "Client",
         "ClientBuilder",
@@ -249,26 +252,26 @@ fn every_public_method_has_a_twin_for_threads() {
         "MultiLock",
         "MultiGuard",
     ] {
-        let (all, twins) = (methods(of, false), methods(of, true));
-        assert!(all.len() > 3, "the methods of {of} are found");
+        let (all, blocking_methods) = (methods(of, false), methods(of, true));
+        assert!(all.len() > 3, "found too few methods of {of}");
         for method in &all {
-            let excused = NO_TWIN.iter().any(|(a, b, _)| (*a, *b) == (of, method));
+            let exempt = ASYNC_ONLY.iter().any(|(a, b, _)| (*a, *b) == (of, method));
             assert!(
-                twins.contains(method) || excused,
+                blocking_methods.contains(method) || exempt,
                 "blocking::{of} has no {method}"
             );
             assert!(
-                !twins.contains(method) || !excused,
-                "blocking::{of} has {method}: strike the exception"
+                !blocking_methods.contains(method) || !exempt,
+                "blocking::{of} has {method}: remove the exception"
             );
         }
-        for (_, method, _) in NO_TWIN.iter().filter(|(type_, ..)| *type_ == of) {
+        for (_, method, _) in ASYNC_ONLY.iter().filter(|(type_, ..)| *type_ == of) {
             assert!(all.contains(*method), "{of} has no {method} any more");
         }
     }
 }
 
-/// Names of tests that no source has.
+/// Returns the given test names that no source file defines.
 fn missing_tests(named: &[String]) -> Vec<&String> {
     assert!(!named.is_empty());
     let sources: String = files(".", "rs").into_iter().map(|(_, text)| text).collect();
@@ -290,15 +293,15 @@ fn the_table_of_bug_cases_is_exact() {
     let named = tests_of_suites(&read("docs/bug-cases.md"));
     assert_eq!(missing_tests(&named), Vec::<&String>::new());
     let page = read("leasehold-test/redisson.md");
-    let like = tests_of_suites(&page);
-    assert_eq!(missing_tests(&like), Vec::<&String>::new());
+    let redisson_tests = tests_of_suites(&page);
+    assert_eq!(missing_tests(&redisson_tests), Vec::<&String>::new());
     let mut unnamed = vec![];
     for (path, text) in files("leasehold-test/tests/redis/bug_cases", "rs") {
-        let facts = functions(&clean(&text))
+        let cases = functions(&clean(&text))
             .into_iter()
             .filter(|name| is_case(name));
         unnamed.extend(
-            facts
+            cases
                 .filter(|name| !named.contains(name))
                 .map(|name| (path.clone(), name)),
         );
@@ -309,7 +312,7 @@ fn the_table_of_bug_cases_is_exact() {
 #[test]
 fn every_file_that_a_page_links_to_exists() {
     for (path, text) in files(".", "md") {
-        // Pages that rustdoc reads have its own links, which it checks.
+        // Rustdoc checks the links of the pages that it includes.
         if path.starts_with("leasehold/src/") {
             continue;
         }
@@ -321,10 +324,10 @@ fn every_file_that_a_page_links_to_exists() {
 }
 
 #[test]
-fn the_project_speaks_of_itself_alone() {
+fn no_file_contains_forbidden_words() {
     for extension in ["rs", "lua", "md", "toml"] {
-        each(".", extension, |_, text| strange_words(text));
+        each(".", extension, |_, text| forbidden_words(text));
     }
     let script = read("check");
-    assert_eq!(strange_words(&script), Vec::<String>::new());
+    assert_eq!(forbidden_words(&script), Vec::<String>::new());
 }

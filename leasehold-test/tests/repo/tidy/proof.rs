@@ -1,14 +1,14 @@
-//! Each rule finds a violation.
+//! Shows that each rule detects a violation.
 
 use super::rules::{
-    dependencies, foreign_types, functions, guards, included_scripts, is_case, links, may_use,
-    named_tests, other_locks, public_methods, roots, script_header, strange_words, tests_of_suites,
-    too_long_a_file, too_wide, used_modules,
+    dependencies, forbidden_words, foreign_types, functions, guards, included_scripts, is_case,
+    links, may_use, named_tests, other_locks, public_methods, roots, script_header,
+    tests_of_suites, too_long, too_wide, used_modules,
 };
 use super::source::{clean, code_lines};
 
 #[test]
-fn cleaning_leaves_the_code_and_nothing_else() {
+fn cleaning_removes_comments_and_strings() {
     let text = "let a = 'x'; // redis::x\n/* todo!() /* in */ */\n\
                 let b = r#\"a \"q\" .unwrap()\"#;\n\
                 /// doc\n\nfn f<'a>(s: &'a str) { g(\"fn no() {\") }\n";
@@ -28,7 +28,7 @@ fn cleaning_drops_test_modules() {
 }
 
 #[test]
-fn an_arrow_upwards_is_found() {
+fn detects_an_upward_dependency() {
     let module = ["op".to_owned(), "mutex".to_owned()];
     let code = "use crate::engine::Core;\nuse crate::{model::Name, store};\n\
                 fn f(x: super::super::lock::M) {}\n\
@@ -47,7 +47,7 @@ fn an_arrow_upwards_is_found() {
 }
 
 #[test]
-fn a_lock_from_elsewhere_is_found() {
+fn detects_locks_and_tasks_that_bypass_the_sync_module() {
     assert_eq!(other_locks("use std::sync::{Arc, Mutex};").len(), 1);
     assert_eq!(other_locks("fn f() { tokio::spawn(g()); }").len(), 1);
     let good = "use std::sync::Arc;\nuse crate::sync::Mutex;\nuse tokio::sync::watch;";
@@ -55,7 +55,7 @@ fn a_lock_from_elsewhere_is_found() {
 }
 
 #[test]
-fn the_crate_is_told_from_the_module() {
+fn distinguishes_the_redis_crate_from_the_module() {
     assert_eq!(roots("use redis::Value;", "redis").len(), 1);
     assert_eq!(roots("fn f() -> redis::Value {}", "redis").len(), 1);
     assert_eq!(roots("use ::redis::Value;", "redis").len(), 1);
@@ -64,15 +64,15 @@ fn the_crate_is_told_from_the_module() {
 }
 
 #[test]
-fn long_files_and_lines_are_found() {
-    assert!(too_long_a_file(&"x;\n".repeat(700)).is_empty());
-    assert_eq!(too_long_a_file(&"x;\n".repeat(701)).len(), 1);
+fn detects_long_files_and_lines() {
+    assert!(too_long(&"x;\n".repeat(700)).is_empty());
+    assert_eq!(too_long(&"x;\n".repeat(701)).len(), 1);
     assert!(too_wide(&"x".repeat(100)).is_empty());
     assert_eq!(too_wide(&"x".repeat(101)).len(), 1);
 }
 
 #[test]
-fn bad_scripts_are_found() {
+fn detects_bad_scripts() {
     let good = "-- Do.\n-- KEYS[1]  a\n-- reply    1\n\
          local probe = redis.pcall('hdel', KEYS[1], 'leasehold:probe')\n";
     assert!(script_header(good).is_empty() && guards(good).is_empty());
@@ -84,13 +84,13 @@ fn bad_scripts_are_found() {
         1
     );
     assert!(guards("local x = redis.pcall('getex', KEYS[1])").is_empty());
-    let lasting = "local x = redis.pcall('getex', KEYS[1], 'EX', 9)";
-    assert_eq!(guards(lasting).len(), 1);
+    let with_expiry = "local x = redis.pcall('getex', KEYS[1], 'EX', 9)";
+    assert_eq!(guards(with_expiry).len(), 1);
     assert_eq!(included_scripts("include_str!(\"lua/a.lua\")"), ["a.lua"]);
 }
 
 #[test]
-fn foreign_types_are_found() {
+fn detects_foreign_types() {
     let foreign =
         dependencies("[dependencies]\nredis.workspace = true\nserde_json = \"1\"\n[x]\nstd = 1\n");
     assert_eq!(foreign, ["redis", "serde_json"].map(str::to_owned).into());
@@ -101,7 +101,7 @@ fn foreign_types_are_found() {
 }
 
 #[test]
-fn public_methods_are_found() {
+fn extracts_public_methods() {
     let code = "impl M {\n    pub async fn a(&self) {\n pub_fn b }\n    pub(crate) fn c() {}\n    \
                 fn d() {}\n    pub const fn e() {}\n}\nimpl Debug for M {\n    pub fn f() {}\n}\n\
                 impl M {\n    pub fn g(self) {}\n}\nimpl N {\n    pub fn h() {}\n}\n";
@@ -112,14 +112,14 @@ fn public_methods_are_found() {
 }
 
 #[test]
-fn strange_words_are_found() {
+fn detects_forbidden_words() {
     let one = ["see issue ", "#12"].concat();
-    assert_eq!(strange_words(&one).len(), 1);
-    assert!(strange_words("a lock over a network").is_empty());
+    assert_eq!(forbidden_words(&one).len(), 1);
+    assert!(forbidden_words("a lock over a network").is_empty());
 }
 
 #[test]
-fn names_of_tests_and_links_are_found() {
+fn extracts_test_names_and_links() {
     let page = "`not_a_test`\n## Test index\n| x | `a_b_c`, `appendonly` `Mutex::lock_for_ever` |";
     assert_eq!(named_tests(page), ["a_b_c"]);
     assert_eq!(

@@ -9,22 +9,27 @@ pub(crate) const LAYERS: [&str; 7] = [
     "blocking", "lock", "client", "engine", "store", "op", "model",
 ];
 
-/// Arrows that go upwards, and why they may.
-pub(crate) const UPWARDS: [(&str, &str, &str); 1] = [(
+/// The permitted dependencies on a higher layer, each with its reason.
+pub(crate) const UPWARD_DEPENDENCIES: [(&str, &str, &str); 1] = [(
     "client",
     "lock",
-    "a client makes the handles and lists what is held, so it names the faces; it calls none",
+    "the client creates handles and lists holds, so it names the handle types but never calls them",
 )];
 
-/// Modules that are no layer: what they may use is said in [`may_use`].
-pub(crate) const BESIDE: [&str; 6] = ["error", "manual", "planted", "platform", "sync", "testing"];
+/// Modules outside the layers. [`may_use`] defines their permitted dependencies.
+pub(crate) const UNLAYERED: [&str; 6] =
+    ["error", "manual", "planted", "platform", "sync", "testing"];
 
-const MOST_LINES_OF_A_FILE: usize = 700;
-const MOST_COLUMNS: usize = 100;
+const MAX_FILE_LINES: usize = 700;
+const MAX_COLUMNS: usize = 100;
 
 pub(crate) fn may_use(from: &str, to: &str) -> bool {
     let level = |module| LAYERS.iter().position(|layer| *layer == module);
-    let listed = || UPWARDS.iter().any(|(a, b, _)| (*a, *b) == (from, to));
+    let listed = || {
+        UPWARD_DEPENDENCIES
+            .iter()
+            .any(|(a, b, _)| (*a, *b) == (from, to))
+    };
     match (from, to) {
         _ if from == to => true,
         (_, "error" | "planted") => true,
@@ -37,7 +42,7 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
     }
 }
 
-/// Where a file stands in the crate: `store/redis/node.rs` is `store`, `redis`, `node`.
+/// Returns a file's module path: `store/redis/node.rs` becomes `store`, `redis`, `node`.
 pub(crate) fn module_path(path: &str) -> Vec<String> {
     let path = path.trim_end_matches(".rs").trim_end_matches("/mod");
     path.split('/')
@@ -46,7 +51,7 @@ pub(crate) fn module_path(path: &str) -> Vec<String> {
         .collect()
 }
 
-/// The top modules of the crate that some code names by `crate::` or `super::`.
+/// Returns the top-level modules that `code` refers to through `crate::` or `super::`.
 pub(crate) fn used_modules(code: &str, module: &[String]) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
     for (at, _) in code.match_indices("crate::") {
@@ -70,7 +75,7 @@ pub(crate) fn used_modules(code: &str, module: &[String]) -> BTreeSet<String> {
     used
 }
 
-/// The first names of a path, or of each path of a group.
+/// Returns the first segment of a path, or of each path in a group.
 pub(crate) fn heads(rest: &str) -> Vec<String> {
     let Some(group) = rest.strip_prefix('{') else {
         return vec![word(rest).to_owned()];
@@ -92,7 +97,7 @@ pub(crate) fn heads(rest: &str) -> Vec<String> {
     heads
 }
 
-/// Uses of `name::` where `name` stands at the root of its path.
+/// Finds paths whose first segment is `name`.
 pub(crate) fn roots(code: &str, name: &str) -> Vec<String> {
     let path = format!("{name}::");
     let at_root = |at: usize| {
@@ -111,7 +116,7 @@ pub(crate) fn found(code: &str, words: &[&str]) -> Vec<String> {
     hits.map(|(at, _)| line_at(code, at)).collect()
 }
 
-/// Locks, tasks and timers that no scheduler of a test could take over.
+/// Finds locks, tasks and timers that a test scheduler could not control.
 pub(crate) fn other_locks(code: &str) -> Vec<String> {
     let imports = code.split("use std::sync::").skip(1);
     let imports = imports.filter_map(|rest| rest.split(';').next());
@@ -136,25 +141,25 @@ pub(crate) fn script_header(text: &str) -> Vec<String> {
         .lines()
         .take_while(|line| line.starts_with("-- "))
         .collect();
-    let says = |word: &str| header.iter().any(|line| line[3..].starts_with(word));
+    let documents = |word: &str| header.iter().any(|line| line[3..].starts_with(word));
     let mut missing = vec![];
     if !header.first().is_some_and(|line| line.ends_with('.')) {
-        missing.push("the first line is no sentence");
+        missing.push("the first line is not a sentence");
     }
-    if !says("KEYS") {
-        missing.push("the header names no KEYS");
+    if !documents("KEYS") {
+        missing.push("the header does not document KEYS");
     }
-    if text.contains("ARGV[") && !says("ARGV") {
-        missing.push("the header names no ARGV");
+    if text.contains("ARGV[") && !documents("ARGV") {
+        missing.push("the header does not document ARGV");
     }
-    if !says("reply") {
-        missing.push("the header tells no reply");
+    if !documents("reply") {
+        missing.push("the header does not document the reply");
     }
     missing.into_iter().map(str::to_owned).collect()
 }
 
-/// The first call finds a key of another type, so it must not throw; and no script answers for a
-/// node that takes no writes.
+/// Checks that the first call is a `pcall`, because it may hit a key of the wrong type, and that
+/// the script probes for a read-only replica.
 pub(crate) fn guards(text: &str) -> Vec<String> {
     let code: Vec<_> = text
         .lines()
@@ -171,40 +176,40 @@ pub(crate) fn guards(text: &str) -> Vec<String> {
     let mut missing = vec![];
     let first = code.find("redis.").map(|at| &code[at..]);
     if !first.is_some_and(|call| call.starts_with("redis.pcall(")) {
-        missing.push("the first call is no pcall".to_owned());
+        missing.push("the first call is not a pcall".to_owned());
     }
-    // Writes that change nothing: a field or member that is never there, and a look that sets no
-    // expiry.
+    // A probe is a write that changes nothing: removing a field or member that never exists, or a
+    // `GETEX` without an expiry.
     let field = ["hdel", "zrem"].iter().any(|remove| {
         let rest = code.split(&format!("redis.pcall('{remove}', ")).nth(1);
         let line = rest.and_then(|rest| rest.lines().next());
         line.is_some_and(|line| line.contains("leasehold:probe"))
     });
-    let look = code.split("redis.pcall('getex', ").nth(1);
-    let look = look.and_then(|rest| rest.split_once(')'));
-    let look = look.is_some_and(|(key, _)| !key.contains(','));
-    if !field && !look {
+    let getex = code.split("redis.pcall('getex', ").nth(1);
+    let getex = getex.and_then(|rest| rest.split_once(')'));
+    let getex = getex.is_some_and(|(key, _)| !key.contains(','));
+    if !field && !getex {
         missing.push("there is no probe for a replica".to_owned());
     }
     missing
 }
 
-pub(crate) fn too_long_a_file(code: &str) -> Vec<String> {
+pub(crate) fn too_long(code: &str) -> Vec<String> {
     let lines = code_lines(code);
-    let long = lines > MOST_LINES_OF_A_FILE;
+    let long = lines > MAX_FILE_LINES;
     long.then(|| format!("the file has {lines} lines"))
         .into_iter()
         .collect()
 }
 
 pub(crate) fn too_wide(text: &str) -> Vec<String> {
-    // A row of a table cannot be broken.
+    // Table rows cannot be wrapped.
     let row = |line: &str| line.contains("//! | ") || line.contains("/// | ");
-    let wide = |line: &&str| line.chars().count() > MOST_COLUMNS && !row(line);
+    let wide = |line: &&str| line.chars().count() > MAX_COLUMNS && !row(line);
     text.lines().filter(wide).map(str::to_owned).collect()
 }
 
-/// The names of the crates that a manifest depends on, as code names them.
+/// Returns the dependencies in a manifest, as Rust identifiers.
 pub(crate) fn dependencies(manifest: &str) -> BTreeSet<String> {
     let sections = manifest
         .split("\n[")
@@ -219,7 +224,7 @@ pub(crate) fn dependencies(manifest: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Public functions whose signature names a type of another crate.
+/// Finds public functions whose signature names a type from another crate.
 pub(crate) fn foreign_types(code: &str, foreign: &BTreeSet<String>) -> Vec<String> {
     let mut types = BTreeSet::new();
     for statement in code
@@ -232,7 +237,7 @@ pub(crate) fn foreign_types(code: &str, foreign: &BTreeSet<String>) -> Vec<Strin
             types.extend(words.filter(|w| w.starts_with(char::is_uppercase)));
         }
     }
-    let mut wrong = vec![];
+    let mut violations = vec![];
     for (at, _) in code.match_indices("pub ") {
         let rest = &code[at..];
         let signature = &rest[..rest.find(['{', ';']).unwrap_or(rest.len())];
@@ -245,32 +250,32 @@ pub(crate) fn foreign_types(code: &str, foreign: &BTreeSet<String>) -> Vec<Strin
             .iter()
             .any(|name| !roots(signature, name).is_empty());
         if imported || named {
-            wrong.push(signature.trim().to_owned());
+            violations.push(signature.trim().to_owned());
         }
     }
-    wrong
+    violations
 }
 
-/// Methods without a twin in `blocking`, and why.
-pub(crate) const NO_TWIN: [(&str, &str, &str); 3] = [
+/// Methods without an equivalent in `blocking`, each with its reason.
+pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 3] = [
     (
         "Lease",
         "while_held",
-        "nothing stops a thread from outside: it asks is_held",
+        "a thread cannot be cancelled, so it polls is_held",
     ),
     (
         "Guard",
         "while_held",
-        "nothing stops a thread from outside: it asks is_held",
+        "a thread cannot be cancelled, so it polls is_held",
     ),
     (
         "MultiGuard",
         "while_held",
-        "nothing stops a thread from outside: it asks is_held",
+        "a thread cannot be cancelled, so it polls is_held",
     ),
 ];
 
-/// The public methods of a type, in every `impl` of it.
+/// Returns the public methods in all inherent `impl` blocks of a type.
 pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
     let mut methods = BTreeSet::new();
     for (at, _) in code.match_indices("impl") {
@@ -279,7 +284,7 @@ pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
         let Some(head) = head.filter(|_| first) else {
             continue;
         };
-        // The type behind the parameters, as in `impl<T: Trait> Type<T>`.
+        // Skip the generic parameters, as in `impl<T: Trait> Type<T>`.
         let type_ = head.split_once("> ").map_or(head, |(_, type_)| type_);
         if word(type_.trim()) != of || head.contains(" for ") {
             continue;
@@ -298,9 +303,9 @@ pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
     methods
 }
 
-/// Words that speak of the making of the project instead of the project.
-pub(crate) fn strange_words(text: &str) -> Vec<String> {
-    // In two parts, so that this file does not speak them.
+/// Finds issue references, machine paths and markers of unfinished work.
+pub(crate) fn forbidden_words(text: &str) -> Vec<String> {
+    // Split, so that this file does not match.
     let words = [
         concat!("issue ", "#"),
         concat!("/wo", "rk/"),
@@ -312,7 +317,7 @@ pub(crate) fn strange_words(text: &str) -> Vec<String> {
     found(text, &words)
 }
 
-/// The names of tests in a page's test index: names in backticks, of three words or more.
+/// Returns the test names in a page's test index: quoted names of three or more words.
 pub(crate) fn named_tests(page: &str) -> Vec<String> {
     let section = page.split("## Test index").nth(1).unwrap_or_default();
     let quoted = section.split('`').skip(1).step_by(2);
@@ -320,14 +325,14 @@ pub(crate) fn named_tests(page: &str) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-/// The names of tests in a page that says of each in which suite it is: `suite: name`.
+/// Returns the test names that a page writes as `suite: name`.
 pub(crate) fn tests_of_suites(page: &str) -> Vec<String> {
     let quoted = page.split('`').skip(1).step_by(2);
     let names = quoted.filter_map(|text| text.split_once(": "));
     names.map(|(_, name)| name.to_owned()).collect()
 }
 
-/// The names of all functions.
+/// Returns the names of all functions.
 pub(crate) fn functions(code: &str) -> Vec<String> {
     let starts = code
         .match_indices("fn ")
@@ -337,7 +342,7 @@ pub(crate) fn functions(code: &str) -> Vec<String> {
         .collect()
 }
 
-/// Whether a test is named after a bug case: `wd_02_what_holds`.
+/// Returns `true` if a test name starts with a bug case ID, such as `wd_02_`.
 pub(crate) fn is_case(name: &str) -> bool {
     let mut parts = name.split('_');
     let group = parts.next().is_some_and(|group| group.len() == 2);
@@ -345,7 +350,7 @@ pub(crate) fn is_case(name: &str) -> bool {
     group && parts.next().is_some_and(number)
 }
 
-/// The links of a page to files of this repository.
+/// Returns a page's links to files in this repository.
 pub(crate) fn links(page: &str) -> Vec<String> {
     let targets = page
         .split("](")

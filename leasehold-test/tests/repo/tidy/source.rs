@@ -1,9 +1,9 @@
-//! Reading sources.
+//! Reads and preprocesses source files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The text with comments and the insides of strings blanked, and without test modules.
+/// Blanks comments and strings, and removes test modules.
 pub(crate) fn clean(text: &str) -> String {
     let mut code = blank(text);
     let marker = "#[cfg(test)]";
@@ -17,38 +17,38 @@ pub(crate) fn clean(text: &str) -> String {
             break;
         };
         let end = block_end(&code, from + open);
-        let gone: String = code[at..end].chars().filter(|c| *c == '\n').collect();
-        code.replace_range(at..end, &gone);
+        let removed: String = code[at..end].chars().filter(|c| *c == '\n').collect();
+        code.replace_range(at..end, &removed);
         from = at;
     }
     code
 }
 
-/// The text with comments and the insides of strings blanked. Lines stay lines.
+/// Blanks comments and strings, preserving line numbers.
 pub(crate) fn blank(text: &str) -> String {
     let mut code = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
         let (taken, shown) = token(rest, c, code.chars().next_back());
-        let (gone, after) = rest.split_at(taken);
+        let (removed, after) = rest.split_at(taken);
         match shown {
-            Shown::Whole => code.push_str(gone),
-            Shown::Masked => code.extend(gone.chars().map(|c| if c == '\n' { c } else { '_' })),
-            Shown::Nothing => code.extend(gone.chars().filter(|c| *c == '\n')),
+            Shown::Whole => code.push_str(removed),
+            Shown::Masked => code.extend(removed.chars().map(|c| if c == '\n' { c } else { '_' })),
+            Shown::Nothing => code.extend(removed.chars().filter(|c| *c == '\n')),
         }
         rest = after;
     }
     code
 }
 
-/// What of a token is shown.
+/// How a token appears in the blanked text.
 pub(crate) enum Shown {
     Whole,
     Masked,
     Nothing,
 }
 
-/// How long the token is that `rest` begins with, and what of it is shown.
+/// Returns the length of the first token in `rest`, and how it appears in the blanked text.
 pub(crate) fn token(rest: &str, c: char, before: Option<char>) -> (usize, Shown) {
     let in_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
     if rest.starts_with("//") {
@@ -117,7 +117,7 @@ pub(crate) fn string_end(rest: &str) -> usize {
     rest.len()
 }
 
-/// Just after the brace that closes the one at `open`.
+/// Returns the offset just after the brace that closes the one at `open`.
 pub(crate) fn block_end(code: &str, open: usize) -> usize {
     let mut depth = 0_usize;
     for (at, c) in code[open..].char_indices() {
@@ -170,7 +170,7 @@ pub(crate) fn each(folder: &str, extension: &str, rule: impl Fn(&str, &str) -> V
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
-/// The files of a folder of the repository, by their path in it, with their text.
+/// Returns the relative path and the text of each matching file under `folder`.
 pub(crate) fn files(folder: &str, extension: &str) -> Vec<(String, String)> {
     let root = repository().join(folder);
     let (mut folders, mut files) = (vec![root.clone()], vec![]);
