@@ -9,6 +9,6 @@
 )]
 
 mod clocks;
+mod failover;
 mod faults;
-mod majority;
-mod masters;
+mod redlock;

@@ -9,14 +9,15 @@
 )]
 
 mod cluster;
-mod counts;
 mod crash;
-mod distance;
+mod deduplication;
 mod failover;
-mod growth;
+mod fault_points;
+mod latency;
+mod memory_growth;
 mod migration;
+mod multi_lock;
 mod planted;
-mod points;
 mod proxy;
 mod rediscovery;
 mod refused_batches;
@@ -24,6 +25,5 @@ mod replicas;
 mod replication;
 mod resharding;
 mod sentinel;
-mod several;
 mod support;
 mod unpolled;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_test::{Library, Peer, eventually};
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SHORT, Scene, WAIT, Waiting, facts};
+use crate::fixture::{LONG, SHORT, Scene, WAIT, Waiting, facts};
 
 /// How long a place of ours outlives a sign of life, in ms.
 const PLACE: u64 = 2_000;

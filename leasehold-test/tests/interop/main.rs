@@ -3,16 +3,16 @@
 //! Every fact is tested both ways: each side once as the one who holds, and once as the other.
 //! `./check interop` builds the drivers first, and shows the table of what was run.
 
-mod beyond;
-mod counts;
 mod fair;
+mod fixture;
+mod multi_lock;
 mod mutex;
 mod old_redisson;
 mod plain;
 mod quorum;
 mod read_write;
-mod scene;
-mod several;
+mod semaphores;
+mod sentinel_cluster;
 mod soak;
 mod table;
 mod tokens;

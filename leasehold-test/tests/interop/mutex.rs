@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_test::eventually;
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SHORT, Scene, TICK, TTL, WAIT, facts};
+use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, WAIT, facts};
 
 /// How often a wake-up is measured.
 const ROUNDS: usize = 9;

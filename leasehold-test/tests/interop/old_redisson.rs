@@ -4,7 +4,7 @@
 use leasehold::Client;
 use leasehold_test::{Driver, Library, Peer, Server, Thing};
 
-use crate::scene::OURS;
+use crate::fixture::OURS;
 
 const LEASE_MS: u64 = 600_000;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold_test::{Library, eventually};
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SHORT, Scene, TICK, TTL, WAIT, Waiting, facts};
+use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, WAIT, Waiting, facts};
 
 macro_rules! with {
     ($($module:ident: $library:ident)+) => {$(

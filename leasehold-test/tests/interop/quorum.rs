@@ -7,7 +7,7 @@ use leasehold_test::time::soon;
 use leasehold_test::{DURABLE, Driver, HANG, Library, Peer, Server, Thing};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::scene::OURS;
+use crate::fixture::OURS;
 use crate::table;
 
 /// The lease on both sides. It ends in none of these tests.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_test::{Thing, eventually};
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SHORT, Scene, TICK, TTL, facts};
+use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, facts};
 
 facts! { Redisson, read_write: {
     readers_share_and_a_writer_waits_for_both

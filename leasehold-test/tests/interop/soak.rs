@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::scene::OURS;
+use crate::fixture::OURS;
 
 /// The number of faults: a pause and a kill, first of the holder and then of a random process.
 const FAULTS: u64 = 4;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::scene::{Scene, facts};
+use crate::fixture::{Scene, facts};
 
 facts! { Redisson, fenced: {
     tokens_of_both_rise

@@ -5,9 +5,9 @@
 
 #[path = "../../model/interleavings/hub.rs"]
 mod hub;
-mod machine;
+mod local;
 mod memory;
-mod most;
+mod redlock;
 mod server;
 
 use std::collections::BTreeSet;
@@ -65,12 +65,12 @@ fn fact(fault: Fault) -> &'static str {
         Fault::ReaderFreesAll => "memory::a_reader_that_goes_leaves_the_writer",
         Fault::ReaderCutsOthers => "memory::a_reader_that_renews_cuts_no_other_lease",
         Fault::SilentDowngrade => "memory::a_downgrade_lets_waiting_readers_in",
-        Fault::ClockSleeps => "machine::a_lease_runs_out_while_the_machine_sleeps",
+        Fault::ClockSleeps => "local::a_lease_runs_out_while_the_machine_sleeps",
         Fault::LastIsWoken => "memory::a_fair_lock_goes_to_who_has_waited_longest",
-        Fault::HalfIsEnough => "most::half_of_the_stores_are_not_enough",
-        Fault::ErrorIsVote => "most::a_store_that_fails_has_not_agreed",
-        Fault::ForgetfulVote => "most::a_server_that_has_just_begun_does_not_count",
-        Fault::TokenIsNotSpread => "most::a_token_is_above_those_of_other_majorities",
+        Fault::HalfIsEnough => "redlock::half_of_the_stores_are_not_enough",
+        Fault::ErrorIsVote => "redlock::a_store_that_fails_has_not_agreed",
+        Fault::ForgetfulVote => "redlock::a_server_that_has_just_begun_does_not_count",
+        Fault::TokenIsNotSpread => "redlock::a_token_is_above_those_of_other_majorities",
         Fault::DeadWaiterStays => "memory::a_dead_waiter_keeps_nobody_back_for_long",
     }
 }
@@ -98,7 +98,7 @@ fn holds(fact: &str, fault: Option<Fault>) -> bool {
 fn every_planted_fault_is_found() {
     let mut faults = Fault::ALL.to_vec();
     let mut told = String::new();
-    if machine::slept().is_none() {
+    if local::slept().is_none() {
         faults.retain(|fault| *fault != Fault::ClockSleeps);
         told.push_str("; none that needs a time namespace, which the kernel refuses");
     }

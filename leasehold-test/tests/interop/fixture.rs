@@ -180,7 +180,7 @@ pub(crate) async fn both_ways(
 macro_rules! facts {
     ($library:ident, $($kind:ident)+: $facts:tt) => {$(
         mod $kind {
-            $crate::scene::facts!(@ $library, $kind, $facts);
+            $crate::fixture::facts!(@ $library, $kind, $facts);
         }
     )+};
     (@ $library:ident, $kind:ident, { $($fact:ident)+ }) => {$(
@@ -190,8 +190,8 @@ macro_rules! facts {
             let topology = std::sync::Arc::new($crate::topology::Topology::One(
                 leasehold_test::Server::start().await,
             ));
-            let fact = async |scene: &crate::scene::Scene| super::$fact(scene).await;
-            crate::scene::both_ways(&topology, library, kind, stringify!($fact), fact).await;
+            let fact = async |scene: &crate::fixture::Scene| super::$fact(scene).await;
+            crate::fixture::both_ways(&topology, library, kind, stringify!($fact), fact).await;
         }
     )+};
 }

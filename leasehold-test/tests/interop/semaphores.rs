@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_test::{Library, Peer, Thing, eventually};
 use tokio::time::Instant;
 
-use crate::scene::{LONG, SHORT, Scene, TICK, TTL, WAIT, Waiting, facts};
+use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, WAIT, Waiting, facts};
 
 /// The sorted set of the permits' expiry times.
 const DEADLINES: &str = "{it}:timeout";

@@ -10,8 +10,8 @@ use leasehold_test::{HANG, Server, eventually, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use tokio::time::{sleep, timeout};
 
-use crate::points::rival::{Book, Rival};
-use crate::points::{Cell, Ending, Flavour, MOMENT, Step, act};
+use crate::fault_points::rival::{Book, Rival};
+use crate::fault_points::{Cell, Ending, Flavour, MOMENT, Step, act};
 use crate::support::connect;
 
 /// The subject is behind the proxy, all others are not.

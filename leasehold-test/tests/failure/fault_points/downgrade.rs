@@ -8,7 +8,7 @@ use leasehold_test::{HANG, Server, eventually, long_timeouts, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use crate::points::{LEASE, SILENCE};
+use crate::fault_points::{LEASE, SILENCE};
 use crate::support::connect;
 
 /// Strikes one of its two requests. If the caller stays, it reads in the end and others may, too;

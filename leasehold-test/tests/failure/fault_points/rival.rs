@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::points::MOMENT;
+use crate::fault_points::MOMENT;
 
 /// The pause between rounds. Hundreds of rivals run at once, and must not saturate the CPU.
 const PAUSE: Duration = Duration::from_millis(300);

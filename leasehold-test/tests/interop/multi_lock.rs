@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold_test::{Peer, Thing, within};
 
+use crate::fixture::{BOTH, Scene, facts};
 use crate::mutex::{a_killed_holder_blocks_for_its_ttl_at_most, a_release_wakes_who_waits};
-use crate::scene::{BOTH, Scene, facts};
 
 /// How often each takes them.
 const ROUNDS: u32 = 20;

@@ -6,8 +6,8 @@
 //! a TTL.
 
 mod downgrade;
+mod fixture;
 mod rival;
-mod scene;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use leasehold_test::{HANG, Server};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
-use scene::Scene;
+use fixture::Scene;
 
 const LEASE: Duration = Duration::from_secs(60);
 /// A renewed lease, renewed for the first time after a third of it.

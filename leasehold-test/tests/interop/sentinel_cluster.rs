@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use leasehold_test::{Cluster, Group, Library, Peer, Thing, eventually};
 
-use crate::scene::{BOTH, LONG, Scene, Waiting, both_ways, shared};
+use crate::fixture::{BOTH, LONG, Scene, Waiting, both_ways, shared};
 use crate::topology::Topology;
-use crate::{counts, fair, mutex, read_write, several, table, tokens};
+use crate::{fair, multi_lock, mutex, read_write, semaphores, table, tokens};
 
 /// Tests facts of other modules, each both ways.
 macro_rules! show {
@@ -47,21 +47,21 @@ async fn every_kind(topology: &Arc<Topology>) {
             read_write::a_writer_that_goes_lets_all_readers_in
             read_write::a_lock_that_is_broken_is_free_for_all;
         multi:
-            several::all_are_taken_or_none
-            several::opposite_orders_never_block_each_other
+            multi_lock::all_are_taken_or_none
+            multi_lock::opposite_orders_never_block_each_other
             mutex::a_release_wakes_who_waits;
         semaphore:
-            counts::permits_are_taken_by_both
-            counts::a_permit_that_is_given_back_wakes_who_waits;
+            semaphores::permits_are_taken_by_both
+            semaphores::a_permit_that_is_given_back_wakes_who_waits;
         permits:
-            counts::permits_are_taken_by_both
-            counts::a_permit_that_is_given_back_wakes_who_waits;
+            semaphores::permits_are_taken_by_both
+            semaphores::a_permit_that_is_given_back_wakes_who_waits;
         latch:
-            counts::the_last_to_count_down_wakes_who_waits;
+            semaphores::the_last_to_count_down_wakes_who_waits;
         counter:
-            counts::both_count_one_number;
+            semaphores::both_count_one_number;
         float:
-            counts::both_count_one_number;
+            semaphores::both_count_one_number;
     }
 }
 
