@@ -1,4 +1,4 @@
-//! A client of a cluster, whose slots move and whose masters die.
+//! Redis Cluster: slot migration, failover, redirects and endpoint discovery.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn client(cluster: &Cluster) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_of_all_slots_exclude_and_wake() {
+async fn locks_in_all_slots_exclude_and_wake_waiters() {
     let cluster = Cluster::start().await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let mut waiting = JoinSet::new();
@@ -33,7 +33,10 @@ async fn locks_of_all_slots_exclude_and_wake() {
         let mutex = two.mutex(&name);
         waiting.spawn(async move { mutex.lock().await.unwrap() });
     }
-    eventually("all listen", async || stats(&two).live == 40).await;
+    eventually("all waiters have subscribed", async || {
+        stats(&two).live == 40
+    })
+    .await;
     let listed = one.list("lock:*").await.unwrap();
     assert_eq!(listed.len(), 40);
     // A slow subscription also counts as a timer wake-up.
@@ -47,7 +50,7 @@ async fn locks_of_all_slots_exclude_and_wake() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_master_is_followed_and_the_others_go_on() {
+async fn a_failover_keeps_holds_and_does_not_block_other_shards() {
     let mut cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
@@ -60,7 +63,7 @@ async fn a_killed_master_is_followed_and_the_others_go_on() {
     // That did not need the failover, which starts only below.
     assert_eq!(cluster.master_of("x", Some(before)).await, before);
     cluster.has_another_master_than(before, "x").await;
-    eventually("the hold is certain again", async || {
+    eventually("the hold is confirmed again", async || {
         guard.lease().state() == LeaseState::Held
     })
     .await;
@@ -70,7 +73,7 @@ async fn a_killed_master_is_followed_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slots_that_move_take_holds_and_waiters_along() {
+async fn holds_and_waiters_survive_slot_migration() {
     let cluster = Cluster::start().await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let from = cluster.master_of("x", None).await;
@@ -79,7 +82,7 @@ async fn slots_that_move_take_holds_and_waiters_along() {
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let mutex = two.mutex("x");
         let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        eventually("it listens", async || stats(&two).live == 1).await;
+        eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
         cluster.move_slot("x", (from + round) % 3).await;
         assert!(one.mutex("x").try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
@@ -92,20 +95,20 @@ async fn slots_that_move_take_holds_and_waiters_along() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_while_a_slot_is_open_is_not_slept_through() {
+async fn a_redirected_waiter_sees_a_release_during_slot_migration() {
     let cluster = Cluster::start().await;
     let mut waited = Duration::ZERO;
     for _ in 0..MIGRATIONS {
-        // New clients: one that has seen an open slot refreshes more often.
+        // Use new clients: one that has seen a migrating slot refreshes more often.
         let (one, two) = (client(&cluster).await, client(&cluster).await);
         let from = cluster.master_of("x", None).await;
         let to = (from + 1) % 3;
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
         let mutex = two.mutex("x");
         let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        eventually("it listens", async || stats(&two).live == 1).await;
+        eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
         cluster.begin_move("x", from, to).await;
-        // Whoever asks now is sent on, and knows that it listens at the wrong place.
+        // This request is redirected, so the client learns that it subscribed on the wrong node.
         assert!(two.mutex("x").try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
         let released = Instant::now();
@@ -118,14 +121,14 @@ async fn a_release_while_a_slot_is_open_is_not_slept_through() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hold_that_the_next_master_does_not_have_is_lost() {
+async fn an_unreplicated_hold_is_lost_after_a_cluster_failover() {
     let mut cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
-    // The replica hears nothing of it: its connection is gone, and it makes no other one.
+    // Disconnect the paused replica, so that it never receives the lock.
     cluster.servers[before + 3].pause();
-    let cut = ["CLIENT", "KILL", "TYPE", "replica"];
-    cluster.servers[before].query::<u64>(&cut).await;
+    let disconnect = ["CLIENT", "KILL", "TYPE", "replica"];
+    cluster.servers[before].query::<u64>(&disconnect).await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     cluster.servers[before].kill();
     cluster.servers[before + 3].resume();
@@ -134,20 +137,20 @@ async fn a_hold_that_the_next_master_does_not_have_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
+async fn ps_08_waiters_are_woken_after_their_master_restarts() {
     const NAMES: usize = 30;
     let mut cluster = Cluster::start_with(3, &DURABLE).await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
-    let away = cluster.master_of("x", None).await;
-    // Without a replica nobody takes over.
-    cluster.servers[away + 3].kill();
+    let down = cluster.master_of("x", None).await;
+    // Kill the replica to prevent a failover.
+    cluster.servers[down + 3].kill();
     let name = |number: usize| format!("{{x}}:{number}");
     let mut guards = vec![];
     for number in 0..NAMES {
         let mutex = one.mutex(&name(number)).fixed_lease(LONG);
         guards.push(mutex.lock().await.unwrap());
     }
-    cluster.servers[away].kill();
+    cluster.servers[down].kill();
     for _ in 0..2 {
         let mut waits = JoinSet::new();
         for number in 0..NAMES {
@@ -155,19 +158,22 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
             let wait = Duration::from_millis(500);
             waits.spawn(async move { mutex.try_lock_for(wait).await.map(|got| got.is_some()) });
         }
-        let answers = step("the waiters", waits.join_all()).await;
+        let results = step("the waiters", waits.join_all()).await;
         assert!(
-            answers.iter().all(|got| !matches!(got, Ok(true))),
-            "{answers:?}"
+            results.iter().all(|got| !matches!(got, Ok(true))),
+            "{results:?}"
         );
     }
-    cluster.servers[away].restart().await;
+    cluster.servers[down].restart().await;
     let mut waiting = JoinSet::new();
     for number in 0..NAMES {
         let mutex = two.mutex(&name(number));
         waiting.spawn(async move { mutex.lock().await.unwrap() });
     }
-    eventually("all listen", async || stats(&two).live == NAMES).await;
+    eventually("all waiters have subscribed", async || {
+        stats(&two).live == NAMES
+    })
+    .await;
     for guard in guards {
         guard.release().await.unwrap();
     }
@@ -175,7 +181,7 @@ async fn ps_08_names_of_a_master_that_was_away_are_woken_when_it_is_back() {
 }
 
 #[tokio::test]
-async fn a_server_without_a_cluster_and_one_of_a_cluster_are_told_apart() {
+async fn a_scheme_that_does_not_match_cluster_mode_is_a_config_error() {
     let server = Server::start().await;
     let url = server.url().replace("redis:", "redis-cluster:");
     let error = Client::connect(&url).await.unwrap_err();
@@ -186,8 +192,8 @@ async fn a_server_without_a_cluster_and_one_of_a_cluster_are_told_apart() {
     for name in ["a", "b", "c", "d", "e", "f"] {
         match client.mutex(name).try_lock().await {
             Ok(guard) => drop(guard),
-            Err(Error::Config(words)) => {
-                assert!(words.contains("redis-cluster:"), "{words}");
+            Err(Error::Config(message)) => {
+                assert!(message.contains("redis-cluster:"), "{message}");
                 refused += 1;
             }
             Err(error) => panic!("{error:?}"),
@@ -197,7 +203,7 @@ async fn a_server_without_a_cluster_and_one_of_a_cluster_are_told_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_sleeps_while_a_slot_is_open_is_woken() {
+async fn a_waiter_polls_while_its_slot_is_migrating() {
     let cluster = Cluster::start().await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let from = cluster.master_of("x", None).await;
@@ -205,17 +211,17 @@ async fn who_sleeps_while_a_slot_is_open_is_woken() {
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || stats(&two).live == 1).await;
+    eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
     cluster.begin_move("x", from, to).await;
-    // It looks for itself now and then, and not without a pause.
-    let asked = async || cluster.servers[to].calls("evalsha").await;
-    let before = asked().await;
-    eventually("it looks", async || asked().await > before + 2).await;
-    let (begun, before) = (Instant::now(), asked().await);
+    // The waiter polls, at a limited rate.
+    let attempts = async || cluster.servers[to].calls("evalsha").await;
+    let before = attempts().await;
+    eventually("the waiter polls", async || attempts().await > before + 2).await;
+    let (started, before) = (Instant::now(), attempts().await);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let often = (asked().await - before) as f64 / begun.elapsed().as_secs_f64();
-    assert!(often < 20.0, "it looks {often} times a second");
-    // It is announced where the key is now, and nobody listens there.
+    let rate = (attempts().await - before) as f64 / started.elapsed().as_secs_f64();
+    assert!(rate < 20.0, "{rate} polls per second");
+    // The release is published on the importing node, which has no subscriber.
     guard.release().await.unwrap();
     let next = step("the waiter", waiting).await.unwrap();
     cluster.end_move("x", from, to).await;
@@ -223,7 +229,7 @@ async fn who_sleeps_while_a_slot_is_open_is_woken() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
+async fn the_client_switches_from_a_hung_master_after_failover() {
     let cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
@@ -244,30 +250,30 @@ async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
     guard.release().await.unwrap();
 }
 
-/// Two servers send everybody to each other.
+/// Two nodes redirect the slot to each other with `MOVED`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cl_03_servers_that_disagree_are_not_followed_for_ever() {
+async fn cl_03_a_redirect_loop_is_bounded() {
     let cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let from = cluster.master_of("x", None).await;
     cluster.disown("x", from, (from + 1) % 3).await;
     let wait = Duration::from_secs(2);
-    let answer = step("the timeout", client.mutex("x").try_lock_for(wait)).await;
-    assert!(answer.is_err(), "{answer:?}");
-    let mut sent = 0;
+    let result = step("the timeout", client.mutex("x").try_lock_for(wait)).await;
+    assert!(result.is_err(), "{result:?}");
+    let mut redirects = 0;
     for server in &cluster.servers {
         let info: String = server.query(&["INFO", "errorstats"]).await;
         let moved = info
             .lines()
             .find_map(|line| line.strip_prefix("errorstat_MOVED:count="));
-        sent += moved.map_or(0, |count| count.parse::<u64>().unwrap());
+        redirects += moved.map_or(0, |count| count.parse::<u64>().unwrap());
     }
-    assert!((1..200).contains(&sent), "sent on {sent} times");
+    assert!((1..200).contains(&redirects), "{redirects} redirects");
 }
 
-/// As behind a proxy that shows one server.
+/// Imitates a proxy that presents a cluster as a single server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cl_04_holds_of_many_slots_are_renewed_where_one_server_is_seen() {
+async fn cl_04_holds_in_many_slots_are_renewed_through_one_endpoint() {
     let cluster = Cluster::start_with(1, &[]).await;
     let client = connect(&cluster.servers[0].url()).await;
     let ttl = Duration::from_secs(3);
@@ -283,12 +289,12 @@ async fn cl_04_holds_of_many_slots_are_renewed_where_one_server_is_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cl_06_a_silent_master_blocks_its_own_slots_only() {
+async fn cl_06_an_unresponsive_master_blocks_only_its_own_slots() {
     let cluster = Cluster::start().await;
-    let silent = cluster.master_of("x", None).await;
-    // Nobody takes over.
-    cluster.servers[silent + 3].pause();
-    cluster.servers[silent].pause();
+    let paused = cluster.master_of("x", None).await;
+    // Pause the replica too, to prevent a failover.
+    cluster.servers[paused + 3].pause();
+    cluster.servers[paused].pause();
     // Connecting waits one response timeout for the paused master, but not the connect timeout.
     let builder = long_timeouts().response_timeout(Duration::from_secs(3));
     let client = step("the connection", builder.connect(&cluster.url()))
@@ -296,55 +302,57 @@ async fn cl_06_a_silent_master_blocks_its_own_slots_only() {
         .unwrap();
     let mutex = client.mutex("x");
     let wait = Duration::from_secs(1);
-    let vain = tokio::spawn(async move { mutex.try_lock_for(wait).await });
+    let blocked = tokio::spawn(async move { mutex.try_lock_for(wait).await });
     for name in ["b", "c"] {
-        assert_ne!(cluster.master_of(name, Some(silent)).await, silent);
+        assert_ne!(cluster.master_of(name, Some(paused)).await, paused);
         let guard = step("the lock", client.mutex(name).lock()).await.unwrap();
         guard.release().await.unwrap();
     }
-    assert!(step("the timeout", vain).await.unwrap().is_err());
+    assert!(step("the timeout", blocked).await.unwrap().is_err());
     let owner = client.owner();
     let mutex = client.mutex("x").owner(&owner);
     let again = mutex.clone();
     let waiting = tokio::spawn(async move { again.lock().await.unwrap() });
-    cluster.servers[silent].resume();
-    cluster.servers[silent + 3].resume();
+    cluster.servers[paused].resume();
+    cluster.servers[paused + 3].resume();
     let guard = within("a lock", waiting).await.unwrap();
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 1);
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn au_04_a_right_that_a_cluster_does_not_give_is_named() {
+async fn au_04_the_error_names_a_missing_cluster_permission() {
     let cluster = Cluster::start().await;
     for server in &cluster.servers {
         let set = ["ACL", "SETUSER", "default", "-cluster"];
         server.query::<()>(&set).await;
     }
     let error = Client::connect(&cluster.url()).await.unwrap_err();
-    let told =
-        matches!(&error, Error::Refused(Refusal::Permission(words)) if words.contains("cluster"));
-    assert!(told, "{error:?}");
+    let is_named = matches!(
+        &error,
+        Error::Refused(Refusal::Permission(message)) if message.contains("cluster")
+    );
+    assert!(is_named, "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_latch_whose_name_has_braces_wakes_who_waits() {
+async fn a_latch_with_a_hash_tag_wakes_its_waiter() {
     let cluster = Cluster::start().await;
     let (one, two) = (client(&cluster).await, client(&cluster).await);
     let name = "order:{7}:parts";
     assert!(one.latch(name).try_set(1).await.unwrap());
     let latch = two.latch(name);
     let waiting = tokio::spawn(async move { latch.wait().await });
-    eventually("it listens", async || stats(&two).live == 1).await;
+    eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
     let timer_wakeups = stats(&two).woken_by_timer;
     one.latch(name).count_down().await.unwrap();
     step("the waiter", waiting).await.unwrap().unwrap();
     assert_eq!(stats(&two).woken_by_timer, timer_wakeups);
 }
 
-/// A client in another language may have been told to announce in the other way.
+/// A client in another language may be configured for either kind of pub/sub.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_sides_hear_each_other_by_either_way_to_announce() {
+async fn waiters_are_woken_by_both_publish_and_spublish() {
     let cluster = Cluster::start().await;
     let master = cluster.master_of("x", None).await;
     let server = &cluster.servers[master];
@@ -363,10 +371,10 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
             let before = server.calls("hlen").await;
             let mutex = two.mutex("x");
             let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-            eventually("it has subscribed", async || stats(&two).live == 1).await;
-            // Each finds the lock busy twice: before and after it listens.
+            eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
+            // The waiter finds the lock busy twice: before and after it subscribes.
             let found_busy = async || server.calls("hlen").await >= before + 2;
-            eventually("it sleeps", found_busy).await;
+            eventually("the waiter has retried", found_busy).await;
             waiting
         };
         let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
@@ -389,7 +397,7 @@ async fn both_sides_hear_each_other_by_either_way_to_announce() {
 }
 
 #[tokio::test]
-async fn servers_are_reached_where_the_map_of_addresses_says() {
+async fn the_address_map_overrides_announced_addresses() {
     // The server announces an address at which nothing listens.
     let closed = Port::reserve();
     let port = closed.number().to_string();
@@ -401,12 +409,12 @@ async fn servers_are_reached_where_the_map_of_addresses_says() {
     ];
     let server = Cluster::of_one(&announce).await;
     let url = server.url().replace("redis:", "redis-cluster:");
-    let place = format!("127.0.0.1:{}", server.port());
-    let lost = long_timeouts().call_timeout(Duration::from_millis(500));
-    let lost = lost.connect(&url).await.unwrap();
-    let error = lost.mutex("x").try_lock().await.unwrap_err();
+    let real_address = format!("127.0.0.1:{}", server.port());
+    let unmapped = long_timeouts().call_timeout(Duration::from_millis(500));
+    let unmapped = unmapped.connect(&url).await.unwrap();
+    let error = unmapped.mutex("x").try_lock().await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    let mapped = long_timeouts().map_addresses([(&format!("127.0.0.99:{port}"), &place)]);
+    let mapped = long_timeouts().map_addresses([(&format!("127.0.0.99:{port}"), &real_address)]);
     let client = mapped.connect(&url).await.unwrap();
     let guard = client.mutex("x").try_lock().await.unwrap().unwrap();
     guard.release().await.unwrap();
@@ -418,15 +426,15 @@ async fn servers_are_reached_where_the_map_of_addresses_says() {
 }
 
 #[tokio::test]
-async fn a_server_is_called_as_it_wants_clients_to_call_it() {
-    for (of, name, address) in [
+async fn the_client_uses_the_preferred_endpoint_type() {
+    for (endpoint_type, name, address) in [
         ("ip", "127.0.0.99", "127.0.0.1"),
         ("hostname", "localhost", "127.0.0.99"),
         ("unknown-endpoint", "127.0.0.99", "127.0.0.99"),
     ] {
         let server = Cluster::of_one(&[
             "--cluster-preferred-endpoint-type",
-            of,
+            endpoint_type,
             "--cluster-announce-hostname",
             name,
             "--cluster-announce-ip",
@@ -435,13 +443,15 @@ async fn a_server_is_called_as_it_wants_clients_to_call_it() {
         .await;
         let url = server.url().replace("redis:", "redis-cluster:");
         let client = connect(&url).await;
-        let guard = within(of, client.mutex("x").lock()).await.unwrap();
+        let guard = within(endpoint_type, client.mutex("x").lock())
+            .await
+            .unwrap();
         guard.release().await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slot_that_moves_to_a_server_without_a_host_is_followed() {
+async fn a_redirect_to_an_unknown_endpoint_is_followed() {
     let args = ["--cluster-preferred-endpoint-type", "unknown-endpoint"];
     let cluster = Cluster::start_with(3, &args).await;
     let client = client(&cluster).await;

@@ -1,4 +1,4 @@
-//! Processes that are stopped and killed while they hold.
+//! Holder and waiter processes that are paused or killed.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const REDIS_TTL: &str = "2000";
 const LOCAL_TTL: &str = "600000";
 const STORES: [(Kind, &str); 2] = [(Kind::Redis, REDIS_TTL), (Kind::Local, LOCAL_TTL)];
 
-/// Kills a process in the midst of its lock and unlock loops; then `next` wants the lock.
-async fn killed_at_a_random_moment(url: &str, random: &mut Random, ttl: &str) {
+/// Kills a process at a random point of its lock/unlock loop.
+async fn kill_looping_holder(url: &str, random: &mut Random, ttl: &str) {
     let mut taker = Taker::spawn(TAKER, url, "m", &["--ttl", ttl, "--loop"]);
     assert_eq!(taker.line().await, "looping");
     sleep(random.up_to(Duration::from_millis(20))).await;
@@ -29,13 +29,13 @@ async fn killed_at_a_random_moment(url: &str, random: &mut Random, ttl: &str) {
 }
 
 /// Acquires and releases the lock.
-async fn takes_over(client: &Client) {
+async fn acquire_and_release(client: &Client) {
     let guard = step("the lock", client.mutex("m").lock()).await.unwrap();
     guard.release().await.unwrap();
 }
 
 /// Waits until the queue of the fair lock has `count` waiters.
-async fn queued(client: &Client, count: usize) {
+async fn wait_for_queue_length(client: &Client, count: usize) {
     eventually("the waiters are queued", async || {
         let status = client.status("m").await.unwrap();
         status.is_some_and(|status| status.waiters.len() == count)
@@ -44,32 +44,32 @@ async fn queued(client: &Client, count: usize) {
 }
 
 #[tokio::test]
-async fn after_a_kill_on_a_server_the_next_gets_the_lock_within_the_ttl() {
+async fn a_killed_holders_redis_lock_expires_within_the_ttl() {
     let store = Backend::start(Kind::Redis).await;
     let url = store.url().unwrap();
-    let mut random = Random::seeded("after_a_kill_on_a_server");
+    let mut random = Random::seeded("kill a Redis holder");
     let next = store.client().await;
     for _ in 0..ROUNDS / 2 {
-        killed_at_a_random_moment(&url, &mut random, "1500").await;
+        kill_looping_holder(&url, &mut random, "1500").await;
         assert_expires_within(&store, "m", "1500").await;
-        takes_over(&next).await;
+        acquire_and_release(&next).await;
     }
 }
 
 #[tokio::test]
-async fn after_a_kill_on_one_machine_the_next_gets_the_lock_at_once() {
+async fn a_killed_holders_local_lock_is_freed_immediately() {
     let store = Backend::start(Kind::Local).await;
     let url = store.url().unwrap();
-    let mut random = Random::seeded("after_a_kill_on_one_machine");
+    let mut random = Random::seeded("kill a local holder");
     let next = store.client().await;
     for _ in 0..ROUNDS {
-        killed_at_a_random_moment(&url, &mut random, LOCAL_TTL).await;
-        takes_over(&next).await;
+        kill_looping_holder(&url, &mut random, LOCAL_TTL).await;
+        acquire_and_release(&next).await;
     }
 }
 
 #[tokio::test]
-async fn a_waiter_takes_over_from_a_holder_that_is_killed() {
+async fn a_waiter_acquires_after_the_holder_is_killed() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
@@ -102,51 +102,52 @@ async fn a_waiter_in_another_process_is_woken_by_a_release() {
 }
 
 #[tokio::test]
-async fn a_holder_that_stood_still_past_its_lease_says_lost_first() {
+async fn a_holder_paused_past_its_lease_reports_the_loss() {
     let store = Backend::start(Kind::Redis).await;
     let url = store.url().unwrap();
-    let mut stopped = Taker::spawn(TAKER, &url, "m", &["--ttl", REDIS_TTL]);
-    stopped.held().await;
-    stopped.pause();
+    let mut paused = Taker::spawn(TAKER, &url, "m", &["--ttl", REDIS_TTL]);
+    paused.held().await;
+    paused.pause();
     assert_expires_within(&store, "m", REDIS_TTL).await;
     let client = store.client().await;
     let guard = step("the lock", client.mutex("m").lock()).await.unwrap();
-    // Told to release while it stood still: it must not say that it released.
-    stopped.tell_release().await;
-    stopped.resume();
-    assert_eq!(stopped.line().await, "lost");
+    // The holder receives the command to release while paused. It must report a loss, not a
+    // release.
+    paused.tell_release().await;
+    paused.resume();
+    assert_eq!(paused.line().await, "lost");
     let mutex = client.mutex("m");
     assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_lease_counts_from_before_its_request() {
+async fn a_lease_starts_when_its_request_is_sent() {
     let store = Backend::start(Kind::Redis).await;
     let Backend::Redis(server) = &store else {
-        unreachable!("it was asked for");
+        unreachable!("the backend is Redis");
     };
     let client = store.build(long_timeouts()).await;
-    let (ttl, silence) = (LONG, Duration::from_secs(1));
+    let (ttl, pause_time) = (LONG, Duration::from_secs(1));
     server.pause();
     let mutex = client.mutex("m").fixed_lease(ttl);
     let (guard, resumed) = tokio::join!(mutex.lock(), async {
-        sleep(silence).await;
+        sleep(pause_time).await;
         let resumed = Instant::now();
         server.resume();
         resumed
     });
-    // The server counts from when it ran the request, the holder from when it asked.
+    // The server's TTL starts at execution, but the holder's lease starts when it sent the request.
     let guard = guard.unwrap();
     let left = guard.lease().remaining();
-    assert!(left <= ttl - silence - ttl / 100, "{left:?}");
+    assert!(left <= ttl - pause_time - ttl / 100, "{left:?}");
     let on_server = mutex.remaining().await.unwrap().unwrap();
-    assert!(on_server + resumed.elapsed() > ttl - silence / 2);
+    assert!(on_server + resumed.elapsed() > ttl - pause_time / 2);
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_grant_that_comes_after_its_lease_is_given_back_at_once() {
+async fn a_grant_that_arrives_after_its_lease_is_released() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let client = connect(&proxy.url()).await;
@@ -169,25 +170,25 @@ async fn a_grant_that_comes_after_its_lease_is_given_back_at_once() {
 }
 
 #[tokio::test]
-async fn a_holder_that_stands_still_on_one_machine_keeps_the_lock() {
+async fn a_paused_holder_keeps_its_local_lock() {
     let store = Backend::start(Kind::Local).await;
     let url = store.url().unwrap();
-    let mut stopped = Taker::spawn(TAKER, &url, "m", &["--ttl", "2000"]);
-    let hold = stopped.held().await;
-    stopped.pause();
+    let mut paused = Taker::spawn(TAKER, &url, "m", &["--ttl", "2000"]);
+    let hold = paused.held().await;
+    paused.pause();
     let client = store.client().await;
     let wait = Duration::from_secs(3);
     let taken = client.mutex("m").try_lock_for(wait).await.unwrap();
     assert!(taken.is_none());
     let status = client.mutex("m").status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold.as_str(), hold);
-    stopped.resume();
-    stopped.kill().await;
-    takes_over(&client).await;
+    paused.resume();
+    paused.kill().await;
+    acquire_and_release(&client).await;
 }
 
 #[tokio::test]
-async fn a_waiter_that_is_killed_is_forgotten_by_the_next_client_that_opens() {
+async fn opening_the_local_store_removes_a_killed_waiter() {
     // A child that another test is spawning would share the file locks of this process.
     isolated_async(async {
         let store = Backend::start(Kind::Local).await;
@@ -202,7 +203,7 @@ async fn a_waiter_that_is_killed_is_forgotten_by_the_next_client_that_opens() {
         };
         let lock_file = || std::fs::read_dir(dir).unwrap().find_map(file);
         waiter_subscribed(&store).await;
-        eventually("it stands still outside of the file", async || {
+        eventually("the waiter is paused without the file lock", async || {
             waiter.pause();
             let outside = std::fs::File::open(lock_file().unwrap())
                 .unwrap()
@@ -223,10 +224,10 @@ async fn a_waiter_that_is_killed_is_forgotten_by_the_next_client_that_opens() {
 }
 
 #[tokio::test]
-async fn processes_killed_while_they_contend_leave_a_sound_directory() {
+async fn killing_contenders_does_not_corrupt_the_local_store() {
     let store = Backend::start(Kind::Local).await;
     let url = store.url().unwrap();
-    let mut random = Random::seeded("processes_killed_while_they_contend");
+    let mut random = Random::seeded("kill local contenders");
     let work = tempfile::tempdir().unwrap();
     let file = |name: &str| work.path().join(name).display().to_string();
     let locks = [("m", file("m"), None), ("f", file("f"), Some("--fenced"))];
@@ -243,15 +244,15 @@ async fn processes_killed_while_they_contend_leave_a_sound_directory() {
     for _ in (0_u64..).take_while(|kills| *kills < 40 || Instant::now() < soak_end) {
         sleep(random.up_to(Duration::from_millis(60))).await;
         let index = usize::try_from(random.between(0, 6)).unwrap();
-        // One that met another at its work has ended.
+        // A process exits if it finds another one in the critical section.
         assert!(takers.iter_mut().all(Taker::is_running));
         let next = spawn(&locks[index % 2]);
         std::mem::replace(&mut takers[index], next).kill().await;
-        // Readable at any moment, by anybody.
+        // A new client can read the store at any time.
         let client = store.client().await;
         client.list("*").await.unwrap();
     }
-    // Those that live go on.
+    // New processes still make progress.
     for lock in &locks {
         assert_eq!(spawn(lock).line().await, "looping");
     }
@@ -260,11 +261,11 @@ async fn processes_killed_while_they_contend_leave_a_sound_directory() {
         taker.kill().await;
     }
     let fresh = store.client().await;
-    takes_over(&fresh).await;
+    acquire_and_release(&fresh).await;
     assert_eq!(fresh.list("*").await.unwrap(), []);
 }
 
-/// A semaphore of so many permits.
+/// Creates a semaphore with `permits` permits.
 async fn semaphore(store: &Backend, permits: u64) -> PermitSemaphore {
     let semaphore = store.client().await.permit_semaphore("s");
     semaphore.set_permits(permits).await.unwrap();
@@ -272,7 +273,7 @@ async fn semaphore(store: &Backend, permits: u64) -> PermitSemaphore {
 }
 
 #[tokio::test]
-async fn the_permit_of_a_holder_that_is_killed_comes_back() {
+async fn a_killed_holders_permit_is_reclaimed() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
@@ -300,22 +301,22 @@ async fn the_permit_of_a_holder_that_is_killed_comes_back() {
 }
 
 #[tokio::test]
-async fn a_holder_that_stands_still_on_one_machine_keeps_its_permit() {
+async fn a_paused_holder_keeps_its_local_permit() {
     let store = Backend::start(Kind::Local).await;
     let semaphore = semaphore(&store, 1).await;
     let options = ["--permit", "--ttl", "2000"];
-    let mut stopped = Taker::spawn(TAKER, &store.url().unwrap(), "s", &options);
-    stopped.held().await;
-    stopped.pause();
+    let mut paused = Taker::spawn(TAKER, &store.url().unwrap(), "s", &options);
+    paused.held().await;
+    paused.pause();
     let wait = Duration::from_secs(3);
     assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
-    stopped.resume();
-    stopped.kill().await;
+    paused.resume();
+    paused.kill().await;
     semaphore.acquire().await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
-async fn never_more_than_the_permits_are_at_work_while_holders_are_killed() {
+async fn the_permit_limit_holds_while_holders_are_killed() {
     const PERMITS: u64 = 2;
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
@@ -323,12 +324,12 @@ async fn never_more_than_the_permits_are_at_work_while_holders_are_killed() {
         let semaphore = semaphore(&store, PERMITS).await;
         let dir = tempfile::tempdir().unwrap();
         let work = dir.path().join("work").display().to_string();
-        let of = PERMITS.to_string();
+        let limit = PERMITS.to_string();
         let options = [
-            "--permit", "--ttl", ttl, "--loop", "--work", &work, "--of", &of,
+            "--permit", "--ttl", ttl, "--loop", "--work", &work, "--of", &limit,
         ];
         let spawn = || Taker::spawn(TAKER, &url, "s", &options);
-        let mut random = Random::seeded("never_more_than_the_permits_are_at_work");
+        let mut random = Random::seeded("kill permit holders");
         let mut takers: Vec<_> = (0..4).map(|_| spawn()).collect();
         for taker in &mut takers {
             assert_eq!(taker.line().await, "looping");
@@ -343,7 +344,7 @@ async fn never_more_than_the_permits_are_at_work_while_holders_are_killed() {
         for taker in takers {
             taker.kill().await;
         }
-        // Nothing is lost, and nothing is there twice.
+        // No permit was leaked or duplicated.
         let all = u16::try_from(PERMITS).unwrap();
         let last = step("the permits", semaphore.acquire_many(all)).await;
         assert!(semaphore.try_acquire().await.unwrap().is_none());
@@ -353,12 +354,12 @@ async fn never_more_than_the_permits_are_at_work_while_holders_are_killed() {
 }
 
 #[tokio::test]
-async fn a_writer_takes_over_from_either_side_that_is_killed() {
+async fn a_writer_acquires_after_a_reader_or_writer_is_killed() {
     for (kind, ttl) in STORES {
-        for side in ["--read", "--write"] {
+        for mode in ["--read", "--write"] {
             let store = Backend::start(kind).await;
             let url = store.url().unwrap();
-            let mut first = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl, side]);
+            let mut first = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl, mode]);
             first.held().await;
             let client = store.client().await;
             assert!(client.rw_lock("m").try_write().await.unwrap().is_none());
@@ -373,14 +374,14 @@ async fn a_writer_takes_over_from_either_side_that_is_killed() {
 }
 
 #[tokio::test]
-async fn a_dead_reader_bars_writers_for_its_ttl_whatever_other_readers_do() {
+async fn other_readers_do_not_extend_a_dead_readers_lease() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
         let mut dead = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl, "--read"]);
         let hold = dead.held().await;
         let lock = store.client().await.rw_lock("m");
-        let stays = lock.read().await.unwrap();
+        let live_reader = lock.read().await.unwrap();
         dead.kill().await;
         if let Backend::Redis(server) = &store {
             let key = format!("{{m}}:{hold}:rwlock_timeout:1");
@@ -391,32 +392,36 @@ async fn a_dead_reader_bars_writers_for_its_ttl_whatever_other_readers_do() {
             })
             .await;
         }
-        // The lock goes with the last one alive, although the dead one never gave back.
-        stays.release().await.unwrap();
+        // The last live reader's release frees the lock, although the dead reader never released.
+        live_reader.release().await.unwrap();
         let writer = lock.try_write().await.unwrap();
-        writer.expect("nobody alive reads").release().await.unwrap();
+        writer
+            .expect("no live reader remains")
+            .release()
+            .await
+            .unwrap();
     }
 }
 
-/// Who dies at the head of a fair queue keeps the next back for as long as a place is kept, and
-/// until the next sign of life.
+/// A dead head of the queue blocks the next waiter for the waiter TTL plus at most one heartbeat
+/// interval.
 #[tokio::test]
-async fn a_waiter_that_is_killed_at_the_head_of_a_fair_queue_is_passed_by() {
+async fn a_killed_head_of_a_fair_queue_is_skipped_after_the_waiter_ttl() {
     for kind in [Kind::Redis, Kind::Local] {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
         let client = store.client().await;
         let guard = client.fair_mutex("m").ttl(LONG).lock().await.unwrap();
-        let begun = Instant::now();
+        let started = Instant::now();
         let head = Taker::spawn(TAKER, &url, "m", &["--fair"]);
-        queued(&client, 1).await;
+        wait_for_queue_length(&client, 1).await;
         let mutex = client.fair_mutex("m");
         let next = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        queued(&client, 2).await;
+        wait_for_queue_length(&client, 2).await;
         head.kill().await;
         guard.release().await.unwrap();
         let next = step("the waiter", next).await.unwrap();
-        let took = begun.elapsed();
+        let took = started.elapsed();
         // The default waiter TTL is 5 s.
         assert!(took > Duration::from_millis(4_900), "{took:?}");
         next.release().await.unwrap();
@@ -424,7 +429,7 @@ async fn a_waiter_that_is_killed_at_the_head_of_a_fair_queue_is_passed_by() {
 }
 
 #[tokio::test]
-async fn a_holder_that_is_killed_leaves_a_fair_lock_to_the_first_who_waits() {
+async fn a_killed_holders_fair_lock_goes_to_the_first_waiter() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
@@ -435,7 +440,7 @@ async fn a_holder_that_is_killed_leaves_a_fair_lock_to_the_first_who_waits() {
         for count in 1..=2 {
             let mutex = client.fair_mutex("m");
             waiters.push(tokio::spawn(async move { mutex.lock().await.unwrap() }));
-            queued(&client, count).await;
+            wait_for_queue_length(&client, count).await;
         }
         assert_expires_within(&store, "m", ttl).await;
         holder.kill().await;

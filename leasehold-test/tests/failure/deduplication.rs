@@ -1,5 +1,5 @@
-//! Semaphores and latches whose requests and answers get lost: each change counts once, and what
-//! nobody waits for any more is undone or finished.
+//! Semaphores and latches under lost requests and replies. Each change is applied once, and a
+//! canceled call is either rolled back or completed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::connect;
 
-const MOMENT: Duration = Duration::from_millis(50);
-/// How long the clients bear a missing answer.
-const SILENCE: Duration = Duration::from_millis(500);
-/// How many there are before each step.
-const FIRST: i64 = 5;
+const SETTLE_DELAY: Duration = Duration::from_millis(50);
+/// The clients' response timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The count before each operation.
+const INITIAL_COUNT: i64 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
+enum Operation {
     Acquire,
     Release,
     ReleaseIfExists,
@@ -31,23 +31,23 @@ enum Step {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Ending {
+enum Failure {
     Cut,
     Mute,
-    /// Mute, and what was on its way arrives when everybody has gone on.
-    Late,
+    /// Like `Mute`, but the buffered data is delivered after the client has closed.
+    DeliverLate,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Cell {
-    step: Step,
+struct Case {
+    operation: Operation,
     point: Point,
-    ending: Ending,
-    /// Whether the caller waits for its answer.
-    kept: bool,
+    failure: Failure,
+    /// `true` if the caller awaits the result, `false` if it cancels the call.
+    awaited: bool,
 }
 
-impl Step {
+impl Operation {
     fn script(self) -> &'static str {
         match self {
             Self::Acquire => "semaphore_acquire",
@@ -57,7 +57,7 @@ impl Step {
         }
     }
 
-    /// What it says, as a number.
+    /// Runs the operation and converts its result to an integer.
     async fn run(self, client: Client, name: String) -> Result<i64> {
         let semaphore = client.semaphore(&name);
         match self {
@@ -71,142 +71,147 @@ impl Step {
         }
     }
 
-    fn answer(self) -> i64 {
+    fn expected_result(self) -> i64 {
         match self {
             Self::Acquire | Self::Release | Self::CountDown => 0,
             Self::ReleaseIfExists | Self::Set | Self::Delete => 1,
-            Self::Drain => FIRST,
+            Self::Drain => INITIAL_COUNT,
         }
     }
 
-    /// What is there afterwards.
-    fn left(self, kept: bool) -> Option<i64> {
+    /// Returns the count that must be stored afterwards.
+    fn final_count(self, awaited: bool) -> Option<i64> {
         match self {
-            Self::Acquire => Some(FIRST - i64::from(kept)),
-            Self::Release | Self::ReleaseIfExists => Some(FIRST + 1),
+            Self::Acquire => Some(INITIAL_COUNT - i64::from(awaited)),
+            Self::Release | Self::ReleaseIfExists => Some(INITIAL_COUNT + 1),
             Self::Drain => Some(0),
             Self::Set => Some(9),
             Self::Delete => None,
-            Self::CountDown => Some(FIRST - 1),
+            Self::CountDown => Some(INITIAL_COUNT - 1),
         }
     }
 }
 
-impl Cell {
+impl Case {
     async fn run(self, server: Arc<Server>) {
-        let (name, step) = (format!("{self:?}"), self.step);
+        let (name, operation) = (format!("{self:?}"), self.operation);
         let proxy = Proxy::start(server.port()).await;
-        // Who may not end its old connections at the server.
-        let url = proxy.url().replace("redis://", "redis://barred@");
-        let builder = long_timeouts().response_timeout(SILENCE);
+        // This user may not run `CLIENT KILL`, so a request on an old connection can still execute.
+        let url = proxy.url().replace("redis://", "redis://restricted@");
+        let builder = long_timeouts().response_timeout(RESPONSE_TIMEOUT);
         let client = builder.connect(&url).await.unwrap();
-        if step != Step::Set {
+        if operation != Operation::Set {
             server
-                .query::<()>(&["SET", &name, &FIRST.to_string()])
+                .query::<()>(&["SET", &name, &INITIAL_COUNT.to_string()])
                 .await;
         }
-        let then = match self.ending {
-            Ending::Cut => Then::Cut,
-            Ending::Mute | Ending::Late => Then::Mute,
+        let then = match self.failure {
+            Failure::Cut => Then::Cut,
+            Failure::Mute | Failure::DeliverLate => Then::Mute,
         };
-        let fault = proxy.plan(Aim::script(step.script()), self.point, then);
-        let acting = tokio::spawn(step.run(client.clone(), name.clone()));
+        let fault = proxy.plan(Aim::script(operation.script()), self.point, then);
+        let call = tokio::spawn(operation.run(client.clone(), name.clone()));
         fault.fired().await;
-        if self.kept {
-            let answer = within(&name, acting).await.unwrap();
-            assert_eq!(answer.unwrap(), step.answer(), "{name}");
+        if self.awaited {
+            let result = within(&name, call).await.unwrap();
+            assert_eq!(result.unwrap(), operation.expected_result(), "{name}");
         } else {
-            acting.abort();
-            drop(acting.await);
+            call.abort();
+            drop(call.await);
         }
-        let is_right = async || {
+        let is_applied_once = async || {
             stats(&client).left() == 0
-                && server.query::<Option<i64>>(&["GET", &name]).await == step.left(self.kept)
+                && server.query::<Option<i64>>(&["GET", &name]).await
+                    == operation.final_count(self.awaited)
         };
-        eventually(&format!("{name} counts once"), is_right).await;
+        eventually(&format!("{name} is applied once"), is_applied_once).await;
         client.close().await;
-        if self.ending == Ending::Late {
+        if self.failure == Failure::DeliverLate {
             fault.resume();
         }
-        sleep(MOMENT).await;
+        sleep(SETTLE_DELAY).await;
         let left: Option<i64> = server.query(&["GET", &name]).await;
-        assert_eq!(left, step.left(self.kept), "{name}, later");
+        assert_eq!(
+            left,
+            operation.final_count(self.awaited),
+            "{name}, after the delayed request"
+        );
     }
 }
 
-async fn at_every_point(step: Step) {
+async fn at_every_point(operation: Operation) {
     let server = Arc::new(Server::start().await);
-    let barred = "ACL SETUSER barred on nopass ~* &* +@all -client";
-    let barred: Vec<_> = barred.split(' ').collect();
-    server.query::<()>(&barred).await;
-    let (local, mut cells) = (LocalSet::new(), JoinSet::new());
+    let acl = "ACL SETUSER restricted on nopass ~* &* +@all -client";
+    let acl: Vec<_> = acl.split(' ').collect();
+    server.query::<()>(&acl).await;
+    let (local, mut cases) = (LocalSet::new(), JoinSet::new());
     for point in [
         Point::BeforeExecution,
         Point::HalfSent,
         Point::AfterExecution,
     ] {
-        for ending in [Ending::Cut, Ending::Mute, Ending::Late] {
-            for kept in [true, false] {
-                let cell = Cell {
-                    step,
+        for failure in [Failure::Cut, Failure::Mute, Failure::DeliverLate] {
+            for awaited in [true, false] {
+                let case = Case {
+                    operation,
                     point,
-                    ending,
-                    kept,
+                    failure,
+                    awaited,
                 };
-                cells.spawn_local_on(cell.run(Arc::clone(&server)), &local);
+                cases.spawn_local_on(case.run(Arc::clone(&server)), &local);
             }
         }
     }
-    local.run_until(cells.join_all()).await;
+    local.run_until(cases.join_all()).await;
 }
 
 #[tokio::test]
-async fn an_acquire_may_fail_anywhere() {
-    at_every_point(Step::Acquire).await;
+async fn acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire).await;
 }
 
 #[tokio::test]
-async fn a_release_may_fail_anywhere() {
-    at_every_point(Step::Release).await;
+async fn release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Release).await;
 }
 
 #[tokio::test]
-async fn a_conditional_release_may_fail_anywhere() {
-    at_every_point(Step::ReleaseIfExists).await;
+async fn release_if_exists_tolerates_any_connection_fault() {
+    at_every_point(Operation::ReleaseIfExists).await;
 }
 
 #[tokio::test]
-async fn a_drain_may_fail_anywhere() {
-    at_every_point(Step::Drain).await;
+async fn drain_tolerates_any_connection_fault() {
+    at_every_point(Operation::Drain).await;
 }
 
 #[tokio::test]
-async fn a_setting_may_fail_anywhere() {
-    at_every_point(Step::Set).await;
+async fn try_set_permits_tolerates_any_connection_fault() {
+    at_every_point(Operation::Set).await;
 }
 
 #[tokio::test]
-async fn a_deletion_may_fail_anywhere() {
-    at_every_point(Step::Delete).await;
+async fn delete_tolerates_any_connection_fault() {
+    at_every_point(Operation::Delete).await;
 }
 
 #[tokio::test]
-async fn a_count_down_may_fail_anywhere() {
-    at_every_point(Step::CountDown).await;
+async fn count_down_tolerates_any_connection_fault() {
+    at_every_point(Operation::CountDown).await;
 }
 
 #[tokio::test]
-async fn permits_stay_as_many_while_connections_fail_at_random() {
+async fn permits_are_conserved_under_random_connection_faults() {
     const PERMITS: i64 = 3;
     let server = Server::start().await;
     let direct = connect(&server.url()).await;
     let semaphore = direct.semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
-    let mut random = Random::seeded("permits_stay_as_many_while_connections_fail_at_random");
-    let (mut workers, mut subjects) = (JoinSet::new(), vec![]);
+    let mut random = Random::seeded("permits_are_conserved_under_random_connection_faults");
+    let (mut workers, mut clients) = (JoinSet::new(), vec![]);
     for _ in 0..3 {
         let proxy = Proxy::start(server.port()).await;
-        let builder = Client::builder().response_timeout(SILENCE);
+        let builder = Client::builder().response_timeout(RESPONSE_TIMEOUT);
         let client = builder.connect(&proxy.url()).await.unwrap();
         proxy.disturb(random.number(), 15);
         for _ in 0..4 {
@@ -216,54 +221,58 @@ async fn permits_stay_as_many_while_connections_fail_at_random() {
                 let semaphore = client.semaphore("s");
                 for _ in 0..25 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
-                    let patience = random.up_to(Duration::from_millis(700));
-                    match timeout(patience, semaphore.acquire_many(permits)).await {
+                    let limit = random.up_to(Duration::from_millis(700));
+                    match timeout(limit, semaphore.acquire_many(permits)).await {
                         Err(_) => continue,
                         Ok(got) => got.unwrap(),
                     }
                     let free = direct.available_permits().await.unwrap();
-                    let most = PERMITS - i64::from(permits);
-                    assert!((0..=most).contains(&free), "{free} free of {most}");
-                    let patience = random.up_to(Duration::from_millis(700));
-                    if let Ok(told) = timeout(patience, semaphore.release_many(permits)).await {
-                        told.unwrap();
+                    let max = PERMITS - i64::from(permits);
+                    assert!((0..=max).contains(&free), "{free} free of {max}");
+                    let limit = random.up_to(Duration::from_millis(700));
+                    if let Ok(released) = timeout(limit, semaphore.release_many(permits)).await {
+                        released.unwrap();
                     }
                 }
             });
         }
-        subjects.push((client, proxy));
+        clients.push((client, proxy));
     }
     within("the work", workers.join_all()).await;
-    for (client, proxy) in subjects {
+    for (client, proxy) in clients {
         proxy.calm();
-        let owes_nothing = async || stats(&client).left() == 0;
-        eventually("a client owes nothing", owes_nothing).await;
+        let is_idle = async || stats(&client).left() == 0;
+        eventually("the client has no pending work", is_idle).await;
         assert_eq!(client.close().await.unreleased, 0);
     }
     assert_eq!(semaphore.available_permits().await.unwrap(), PERMITS);
 }
 
 #[tokio::test]
-async fn a_missed_message_is_a_delay_only() {
+async fn a_missed_notification_only_delays_waiters() {
     let server = Server::start().await;
     let client = connect(&server.url()).await;
     client.latch("l").try_set(1).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     let waiting = tokio::spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
-    eventually("they listen", async || stats(&client).live == 2).await;
-    sleep(MOMENT * 2).await;
-    // Nobody is told.
+    eventually("both waiters have subscribed", async || {
+        stats(&client).live == 2
+    })
+    .await;
+    sleep(SETTLE_DELAY * 2).await;
+    // Change the keys without publishing a notification.
     server.query::<()>(&["SET", "s", "1"]).await;
     server.query::<()>(&["DEL", "l"]).await;
     let done = timeout(HANG, waiting).await;
-    let (acquired, open) = done.expect("they look by themselves").unwrap();
+    let (acquired, open) = done.expect("the waiters poll").unwrap();
     acquired.unwrap();
     open.unwrap();
 }
 
-/// Rights are looked at call by call, so one may be missing when the request is kept already.
+/// Redis checks ACLs for each command of a script, so a script can fail after it has written its
+/// idempotency key.
 #[tokio::test]
-async fn a_change_that_was_refused_is_refused_again() {
+async fn a_rejected_request_is_rejected_again_on_retry() {
     let server = Server::start().await;
     let user = "ACL SETUSER u on nopass ~* &* +@all -del";
     let user: Vec<_> = user.split(' ').collect();
@@ -281,8 +290,8 @@ async fn a_change_that_was_refused_is_refused_again() {
         };
         for _ in 0..2 {
             let refused = testing::call(&client, &call).await;
-            let right = matches!(refused, Err(Error::Refused(Refusal::Permission(_))));
-            assert!(right, "{call:?}: {refused:?}");
+            let is_denied = matches!(refused, Err(Error::Refused(Refusal::Permission(_))));
+            assert!(is_denied, "{call:?}: {refused:?}");
         }
     }
     assert_eq!(server.query::<String>(&["GET", "s"]).await, "1");
@@ -298,27 +307,27 @@ async fn a_change_that_was_refused_is_refused_again() {
     }
 }
 
-/// What the manual says that is lost when a store stays away for too long.
+/// The manual documents this limit on deduplication during a long outage.
 #[tokio::test(start_paused = true)]
-async fn a_request_is_remembered_for_a_minute() {
+async fn an_idempotency_key_expires_after_a_minute() {
     let client = Client::memory();
     let semaphore = client.semaphore("s");
     semaphore.release().await.unwrap();
-    let remembered = || {
+    let has_idempotency_key = || {
         let keys = testing::keys(&client).unwrap();
         keys.iter()
             .any(|key| key.starts_with("leasehold_once:{s}:"))
     };
     sleep(Duration::from_secs(59)).await;
     semaphore.available_permits().await.unwrap();
-    assert!(remembered());
+    assert!(has_idempotency_key());
     sleep(Duration::from_secs(2)).await;
     semaphore.available_permits().await.unwrap();
-    assert!(!remembered());
+    assert!(!has_idempotency_key());
 }
 
 #[tokio::test]
-async fn a_counter_is_sent_once_and_says_that_it_does_not_know() {
+async fn a_counter_update_is_not_retried_and_reports_an_unknown_outcome() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let client = Client::connect(&proxy.url()).await.unwrap();

@@ -1,4 +1,4 @@
-//! An address that leads to another server from one moment to the next.
+//! An address that suddenly resolves to a different server.
 
 use leasehold::LeaseState;
 use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, eventually, step};
@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use crate::support::connect;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscriptions_follow_the_commands_to_another_server() {
+async fn subscriptions_follow_the_command_connection_to_a_new_server() {
     let (old, new) = (Server::start().await, Server::start().await);
     let proxy = Proxy::start(old.port()).await;
     let holder = connect(&old.url()).await;
@@ -16,12 +16,12 @@ async fn subscriptions_follow_the_commands_to_another_server() {
     let mutex = client.mutex("x");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     let channel = ["PUBSUB", "NUMSUB", "redisson_lock__channel:{x}"];
-    eventually("it listens", async || {
+    eventually("the waiter has subscribed", async || {
         old.query::<(String, u64)>(&channel).await.1 == 1
     })
     .await;
     proxy.point_at(new.port());
-    // The connection for commands is the first; that for the subscriptions stays as it is.
+    // Close only the command connection, which is the first. The pub/sub connection stays open.
     proxy.cut(0);
     let guard = step("the waiter", waiter).await.unwrap();
     assert_eq!(new.keys().await, ["x"]);
@@ -29,7 +29,7 @@ async fn subscriptions_follow_the_commands_to_another_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hold_is_lost_when_its_address_leads_to_a_server_without_it() {
+async fn a_hold_is_lost_after_reconnecting_to_a_server_without_it() {
     let (old, new) = (Server::start().await, Server::start().await);
     let proxy = Proxy::start(old.port()).await;
     let client = connect(&proxy.url()).await;
@@ -37,30 +37,30 @@ async fn a_hold_is_lost_when_its_address_leads_to_a_server_without_it() {
     assert_eq!(guard.lease().state(), LeaseState::Held);
     proxy.point_at(new.port());
     proxy.cut(0);
-    let told = timeout(HANG, guard.lost()).await;
-    told.expect("the hold is looked at as soon as the client is connected again");
-    assert!(new.keys().await.is_empty(), "a lost hold was made again");
+    let loss = timeout(HANG, guard.lost()).await;
+    loss.expect("the client revalidates the hold when it reconnects");
+    assert!(new.keys().await.is_empty(), "the lost hold was recreated");
 }
 
 #[tokio::test]
-async fn a_replica_that_takes_over_breaks_exclusion() {
+async fn failover_to_a_stale_replica_breaks_exclusion() {
     let mut master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
     let before = connect(&master.url()).await;
     let known = before.mutex("known").lock().await.unwrap();
-    eventually("the replica has what the master had", async || {
+    eventually("the replica has caught up", async || {
         replica.keys().await == ["known"]
     })
     .await;
-    // From now on it hears nothing of its master, which does not know yet.
+    // Promote the replica while the old master still accepts writes.
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     let lost = before.mutex("lost").lock().await.unwrap();
     master.kill();
     let after = connect(&replica.url()).await;
     assert!(after.mutex("known").try_lock().await.unwrap().is_none());
     let second = after.mutex("lost").try_lock().await.unwrap();
-    let second = second.expect("the replica never heard of this hold");
+    let second = second.expect("the hold was not replicated");
     for guard in [&known, &lost, &second] {
         assert!(!guard.lease().remaining().is_zero());
     }

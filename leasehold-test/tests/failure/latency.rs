@@ -1,4 +1,4 @@
-//! A server that is far away: its answers are slow, and that is no fault.
+//! A high-latency server. Slow replies must not be treated as failures.
 
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -16,18 +16,18 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// A client whose requests take this long to get an answer.
-async fn far_away(trip: Duration) -> (Server, Proxy, Client) {
+/// Connects a client through a proxy that delays replies by `round_trip`.
+async fn connect_with_latency(round_trip: Duration) -> (Server, Proxy, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let client = connect(&proxy.url()).await;
-    proxy.pace(Lane::Replies, Pace::Delayed(trip));
+    proxy.pace(Lane::Replies, Pace::Delayed(round_trip));
     (server, proxy, client)
 }
 
 #[tokio::test]
-async fn short_leases_do_not_cost_a_long_one_its_renewal() {
-    let (_server, _proxy, client) = far_away(ms(100)).await;
+async fn short_leases_do_not_starve_the_renewal_of_a_long_lease() {
+    let (_server, _proxy, client) = connect_with_latency(ms(100)).await;
     let long = client.mutex("long").ttl(ms(5_000)).lock().await.unwrap();
     let mut shorts = JoinSet::new();
     for number in 0..10 {
@@ -49,23 +49,23 @@ async fn short_leases_do_not_cost_a_long_one_its_renewal() {
 }
 
 #[tokio::test]
-async fn a_lease_shorter_than_the_way_is_an_error_after_the_outage() {
-    let (server, _proxy, client) = far_away(ms(100)).await;
+async fn a_lease_shorter_than_the_round_trip_fails_after_the_outage_timeout() {
+    let (server, _proxy, client) = connect_with_latency(ms(100)).await;
     let mutex = client.mutex("m").fixed_lease(ms(50)).outage(ms(1_000));
     let before = server.calls("evalsha").await;
-    let answer = within("an answer", mutex.lock()).await;
-    let error = answer.expect_err("no lease outlives its answer");
+    let result = within("the acquire", mutex.lock()).await;
+    let error = result.expect_err("every lease expires before its reply arrives");
     assert!(error.is_retryable(), "{error:?}");
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 60, "{calls} calls in a second");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_has_no_time_left_to_ask_leaves_the_lock_to_the_next() {
+async fn a_waiter_without_time_for_a_round_trip_yields_to_the_next() {
     let memory = Memory::new();
     let [holder, client] = [(); 2].map(|()| Client::builder().memory(&memory));
     let _held = holder.mutex("m").lock().await.unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     let [first, second, third] = [LONG, ms(1_150), LONG].map(|wait| {
         let mutex = client.mutex("m");
         tokio::spawn(async move { mutex.try_lock_for(wait).await.unwrap() })
@@ -81,12 +81,12 @@ async fn who_has_no_time_left_to_ask_leaves_the_lock_to_the_next() {
     first.await.unwrap().unwrap().release().await.unwrap();
     assert!(second.await.unwrap().is_none());
     assert!(third.await.unwrap().is_some());
-    assert_eq!(begun.elapsed(), ms(1_100));
+    assert_eq!(started.elapsed(), ms(1_100));
 }
 
 #[tokio::test]
 async fn a_retry_just_before_the_deadline_reports_busy() {
-    let (server, proxy, client) = far_away(ms(20)).await;
+    let (server, proxy, client) = connect_with_latency(ms(20)).await;
     let other = connect(&server.url()).await;
     let held = other.mutex("m").lock().await.unwrap();
     let mutex = client.mutex("m");
@@ -105,8 +105,8 @@ async fn a_retry_just_before_the_deadline_reports_busy() {
 }
 
 #[tokio::test]
-async fn a_busy_lock_is_busy_for_each_who_gives_up() {
-    let (server, _proxy, client) = far_away(ms(20)).await;
+async fn every_waiter_that_times_out_reports_busy() {
+    let (server, _proxy, client) = connect_with_latency(ms(20)).await;
     let other = connect(&server.url()).await;
     let _held = other.mutex("m").lock().await.unwrap();
     let before = server.calls("evalsha").await;
@@ -125,18 +125,18 @@ async fn a_busy_lock_is_busy_for_each_who_gives_up() {
 }
 
 #[tokio::test]
-async fn leases_near_their_end_do_not_cost_others_their_renewal() {
-    let (_server, proxy, client) = far_away(ms(0)).await;
-    let (mut guards, begun) = (vec![], Instant::now());
+async fn expiring_leases_do_not_starve_other_renewals() {
+    let (_server, proxy, client) = connect_with_latency(ms(0)).await;
+    let (mut guards, started) = (vec![], Instant::now());
     for number in 0..36 {
-        sleep_until(begun + ms(100) * number).await;
+        sleep_until(started + ms(100) * number).await;
         let mutex = client.mutex(&format!("m{number}")).ttl(ms(12_000));
         guards.push(mutex.lock().await.unwrap());
     }
     let last_expiry = Instant::now() + ms(12_000);
-    // Their ends are as far apart as their beginnings, and closer than an answer is away.
+    // The leases expire 100 ms apart, which is less than the round trip set below.
     proxy.pace(Lane::Replies, Pace::Stopped);
-    sleep_until(begun + ms(11_200)).await;
+    sleep_until(started + ms(11_200)).await;
     proxy.pace(Lane::Replies, Pace::Delayed(ms(400)));
     sleep_until(last_expiry).await;
     let held = guards
@@ -147,7 +147,7 @@ async fn leases_near_their_end_do_not_cost_others_their_renewal() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_is_replaced_however_short_a_call_may_be() {
+async fn a_stalled_connection_is_replaced_despite_a_short_call_timeout() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let builder = Client::builder().call_timeout(ms(1_000));

@@ -1,4 +1,5 @@
-//! Names that are done with leave nothing in a client. In a process of its own, whose memory tells.
+//! A client keeps no state for locks that it no longer uses. The test runs in its own process so
+//! that it can measure the resident set size.
 
 use std::time::Duration;
 
@@ -10,32 +11,32 @@ use tokio::time::timeout;
 
 use crate::support::connect;
 
-/// In one round.
-const NAMES: usize = 2_400;
+/// The number of lock names per round.
+const NAMES_PER_ROUND: usize = 2_400;
 const ROUNDS: usize = 4;
-/// So long that a few thousand of them cannot hide.
-const LENGTH: usize = 2_000;
-const MOMENT: Duration = Duration::from_millis(5);
+/// The length of a name: enough that leaking a few thousand is measurable.
+const NAME_LENGTH: usize = 2_000;
+const SHORT_WAIT: Duration = Duration::from_millis(5);
 
-/// The memory of this process, in KB.
-fn memory() -> usize {
+/// Returns the resident set size of this process, in kB.
+fn resident_kb() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let digits = line.unwrap().trim().trim_end_matches(" kB");
     digits.parse().unwrap()
 }
 
-/// Three ways to be done with a name: it was free, it was busy, the wait was dropped.
-async fn use_once(mutex: Mutex, way: usize) {
-    match way {
+/// Uses a lock once. By `scenario`, the acquire succeeds, times out or is canceled.
+async fn use_once(mutex: Mutex, scenario: usize) {
+    match scenario {
         0 => mutex.lock().await.unwrap().release().await.unwrap(),
-        1 => assert!(!matches!(mutex.try_lock_for(MOMENT).await, Ok(Some(_)))),
-        _ => assert!(timeout(MOMENT, mutex.lock()).await.is_err()),
+        1 => assert!(!matches!(mutex.try_lock_for(SHORT_WAIT).await, Ok(Some(_)))),
+        _ => assert!(timeout(SHORT_WAIT, mutex.lock()).await.is_err()),
     }
 }
 
 #[tokio::test]
-async fn ps_14_names_that_are_done_with_cost_nothing() {
+async fn ps_14_memory_does_not_grow_with_the_number_of_lock_names() {
     isolated_async(measure_growth()).await;
 }
 
@@ -44,11 +45,11 @@ async fn measure_growth() {
     let client = connect(&server.url()).await;
     let mut sizes = Vec::new();
     for round in 0..ROUNDS {
-        let numbers = round * NAMES..(round + 1) * NAMES;
+        let numbers = round * NAMES_PER_ROUND..(round + 1) * NAMES_PER_ROUND;
         let (first, last) = (numbers.start, numbers.end - 1);
         let hold = format!(
             "for number = {first}, {last} do
-                 local name = string.rep('x', {LENGTH}) .. number
+                 local name = string.rep('x', {NAME_LENGTH}) .. number
                  if number % 3 > 0 then
                      redis.call('hset', name, '00000000-0000-0000-0000-000000000000:1', 1)
                  end
@@ -57,19 +58,19 @@ async fn measure_growth() {
         server.query::<()>(&["EVAL", &hold, "0"]).await;
         let mut uses = JoinSet::new();
         for number in numbers {
-            let mutex = client.mutex(&format!("{}{number}", "x".repeat(LENGTH)));
+            let mutex = client.mutex(&format!("{}{number}", "x".repeat(NAME_LENGTH)));
             uses.spawn(use_once(mutex, number % 3));
             if uses.len() > 64 {
                 uses.join_next().await.unwrap().unwrap();
             }
         }
         while uses.join_next().await.transpose().unwrap().is_some() {}
-        eventually("nothing is left in the client", async || {
+        eventually("the client has no pending work", async || {
             stats(&client).left() == 0
         })
         .await;
-        sizes.push(memory());
+        sizes.push(resident_kb());
     }
-    // Each name that stays somewhere adds its length, so a place that keeps them adds many MB.
+    // A map that retained the names would grow by several MB per round.
     assert!(sizes[ROUNDS - 1] < sizes[0] + 3_000, "{sizes:?} kB");
 }

@@ -22,7 +22,7 @@ const SCENARIOS: &[Scenario] = scenarios! {
     a_reentrant_reader_releases_once: 3,
     a_reentrant_reader_extends: 3,
     a_second_reader_acquires: 2,
-    a_writer_tries_beside_a_reader: 2,
+    a_writer_is_excluded_by_a_reader: 2,
     a_reader_is_inspected: 2,
     a_reader_is_adopted: 2,
     a_fenced_mutex_is_tried: 2,
@@ -199,7 +199,7 @@ async fn a_second_reader_acquires(case: Case<'_>) {
     second.release().await.unwrap();
 }
 
-async fn a_writer_tries_beside_a_reader(case: Case<'_>) {
+async fn a_writer_is_excluded_by_a_reader(case: Case<'_>) {
     let reader = case.rw_lock().read().await.unwrap();
     case.during_migration(case.assert_excludes_writers()).await;
     reader.release().await.unwrap();

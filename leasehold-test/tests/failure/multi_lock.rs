@@ -1,4 +1,4 @@
-//! Several locks as one, among other processes and other ways to take them.
+//! Multi-locks under crashes, lost replies and contention with other processes.
 
 use std::process::Command;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::support::{assert_expires_within, connect};
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const NAMES: [&str; 3] = ["{t}:a", "{t}:b", "{t}:c"];
-/// Fenced locks and those of several kinds are taken one by one, the others in one step.
-const WAYS: [&[&str]; 2] = [&[], &["--fenced"]];
+/// Extra holder options. A plain multi-lock is acquired atomically, a fenced one member by member.
+const MODES: [&[&str]; 2] = [&[], &["--fenced"]];
 
-/// A process that takes the names in this order.
+/// Spawns a process that acquires a multi-lock with the members in this order.
 fn taker(url: &str, names: [&str; 3], options: &[&str]) -> Taker {
     let others = [names[1], names[2]].join(",");
     let options = [&["--and", &others], options].concat();
@@ -31,13 +31,13 @@ fn taker(url: &str, names: [&str; 3], options: &[&str]) -> Taker {
 
 /// Kills one process that holds all the locks, and others while they acquire or release them. The
 /// next caller must acquire all locks each time.
-async fn kills(kind: Kind, ttl: &str) {
+async fn kill_holders(kind: Kind, ttl: &str) {
     let store = Backend::start(kind).await;
     let (url, next) = (store.url().unwrap(), store.client().await);
-    let mut random = Random::seeded("the_next_gets_all_locks_of_a_killed_process");
-    for way in WAYS {
+    let mut random = Random::seeded("kill a multi-lock holder");
+    for mode in MODES {
         for round in 0..5 {
-            let mut options = [&["--ttl", ttl], way].concat();
+            let mut options = [&["--ttl", ttl], mode].concat();
             options.extend((round > 0).then_some("--loop"));
             let mut taker = taker(&url, NAMES, &options);
             taker.line().await;
@@ -55,17 +55,17 @@ async fn kills(kind: Kind, ttl: &str) {
 }
 
 #[tokio::test]
-async fn after_a_kill_on_a_server_the_next_gets_all_locks_within_the_ttl() {
-    kills(Kind::Redis, "2000").await;
+async fn a_killed_holders_redis_multi_lock_expires_within_the_ttl() {
+    kill_holders(Kind::Redis, "2000").await;
 }
 
 #[tokio::test]
-async fn after_a_kill_on_one_machine_the_next_gets_all_locks_at_once() {
-    kills(Kind::Local, "600000").await;
+async fn a_killed_holders_local_multi_lock_is_freed_immediately() {
+    kill_holders(Kind::Local, "600000").await;
 }
 
 /// Kills a process that has some of the locks and waits for the last, then acquires them all.
-async fn killed_half_way(kind: Kind, ttl: Duration) {
+async fn kill_partial_holder(kind: Kind, ttl: Duration) {
     let store = Backend::start(kind).await;
     let (url, client) = (store.url().unwrap(), store.client().await);
     let first = client.mutex(NAMES[0]);
@@ -74,7 +74,7 @@ async fn killed_half_way(kind: Kind, ttl: Duration) {
     let millis = ttl.as_millis().to_string();
     let taker = taker(&url, NAMES, &["--mixed", "--ttl", &millis]);
     loop {
-        eventually("it waits for the last", async || {
+        eventually("the process waits for the last member", async || {
             let status = client.status(NAMES[2]).await.unwrap();
             status.is_some_and(|status| !status.waiters.is_empty())
         })
@@ -87,8 +87,8 @@ async fn killed_half_way(kind: Kind, ttl: Duration) {
             Err(error) => assert!(kind == Kind::Local && error.is_retryable(), "{error:?}"),
         }
         taker.resume();
-        // It waits with nothing in hand. So it gets the last while the first is busy, gives it
-        // back, and begins with the first.
+        // The process waits without holding any member. Let it acquire the last one while the first
+        // is busy: it then releases the last and restarts with the first.
         let other = first.lock().await.unwrap();
         busy.release().await.unwrap();
         busy = last.lock().await.unwrap();
@@ -106,23 +106,23 @@ async fn killed_half_way(kind: Kind, ttl: Duration) {
 }
 
 #[tokio::test]
-async fn after_a_kill_half_way_the_next_gets_all_locks_in_time() {
-    // On one machine its holds end with it, but its place in the queue a second later.
+async fn a_killed_process_frees_a_partially_acquired_multi_lock() {
+    // On the local store its holds end when it dies, and its queue entry expires a second later.
     for (kind, ttl) in [(Kind::Redis, 2), (Kind::Local, 600)] {
-        let killed = killed_half_way(kind, Duration::from_secs(ttl));
-        within("the next", killed).await;
+        let killed = kill_partial_holder(kind, Duration::from_secs(ttl));
+        within("the next acquire", killed).await;
     }
 }
 
 #[tokio::test]
-async fn processes_that_take_the_same_locks_in_any_order_all_get_on() {
+async fn processes_that_lock_in_different_orders_do_not_deadlock() {
     for kind in [Kind::Redis, Kind::Local] {
         let store = Backend::start(kind).await;
         let (url, client) = (store.url().unwrap(), store.client().await);
         let [a, b, c] = NAMES;
         let mut takers = vec![];
-        for (order, way) in [([a, b, c], 0), ([c, b, a], 1), ([b, a, c], 1)] {
-            takers.push(taker(&url, order, &[&["--loop"], WAYS[way]].concat()));
+        for (order, mode) in [([a, b, c], 0), ([c, b, a], 1), ([b, a, c], 1)] {
+            takers.push(taker(&url, order, &[&["--loop"], MODES[mode]].concat()));
         }
         for taker in &mut takers {
             assert_eq!(taker.line().await, "looping", "{kind:?}");
@@ -144,14 +144,14 @@ async fn processes_that_take_the_same_locks_in_any_order_all_get_on() {
     }
 }
 
-/// As Redisson's: takes the locks in the order given, keeps what it has while it waits for the
-/// next, and begins anew when that takes longer than 1.5 s for each lock.
-async fn redissons_lock(locks: &[Mutex], timeouts: &mut u32) -> Vec<MutexGuard> {
-    let most = Duration::from_millis(1_500) * u32::try_from(locks.len()).unwrap();
+/// Imitates Redisson's multi-lock: acquires the locks in the given order, holds them while it waits
+/// for the next, and starts over after 1.5 s per lock.
+async fn redisson_acquire(locks: &[Mutex], timeouts: &mut u32) -> Vec<MutexGuard> {
+    let limit = Duration::from_millis(1_500) * u32::try_from(locks.len()).unwrap();
     loop {
-        let (begun, mut held) = (Instant::now(), vec![]);
+        let (started, mut held) = (Instant::now(), vec![]);
         for mutex in locks {
-            let left = most.saturating_sub(begun.elapsed());
+            let left = limit.saturating_sub(started.elapsed());
             match mutex.try_lock_for(left).await.unwrap() {
                 Some(guard) => held.push(guard),
                 None => break,
@@ -167,11 +167,11 @@ async fn redissons_lock(locks: &[Mutex], timeouts: &mut u32) -> Vec<MutexGuard> 
     }
 }
 
-async fn as_redisson(client: Client, rounds: usize) {
+async fn contend_like_redisson(client: Client, rounds: usize) {
     let locks = [NAMES[2], NAMES[1], NAMES[0]].map(|name| client.mutex(name));
     let mut timeouts = 0;
     for _ in 0..rounds {
-        let held = redissons_lock(&locks, &mut timeouts).await;
+        let held = redisson_acquire(&locks, &mut timeouts).await;
         sleep(Duration::from_millis(2)).await;
         for guard in held {
             guard.release().await.unwrap();
@@ -181,7 +181,7 @@ async fn as_redisson(client: Client, rounds: usize) {
     assert!(timeouts < 9, "{timeouts} timeouts");
 }
 
-async fn as_we_do(locks: MultiLock, rounds: usize) {
+async fn contend(locks: MultiLock, rounds: usize) {
     for _ in 0..rounds {
         let guard = locks.lock().await.unwrap();
         sleep(Duration::from_millis(2)).await;
@@ -190,24 +190,24 @@ async fn as_we_do(locks: MultiLock, rounds: usize) {
 }
 
 #[tokio::test]
-async fn redissons_multi_lock_and_ours_never_stand_in_each_others_way() {
+async fn a_multi_lock_does_not_livelock_with_redissons_algorithm() {
     let store = Backend::start(Kind::Redis).await;
     let (java, ours) = store.clients().await;
     let atomic = ours.multi_lock(NAMES);
     let single = MultiLock::of(NAMES.map(|name| ours.mutex(name).fenced()));
     let all = async {
         tokio::join!(
-            as_redisson(java.clone(), 30),
-            as_redisson(java, 30),
-            as_we_do(atomic, 30),
-            as_we_do(single, 30),
+            contend_like_redisson(java.clone(), 30),
+            contend_like_redisson(java, 30),
+            contend(atomic, 30),
+            contend(single, 30),
         )
     };
-    within("somebody", all).await;
+    within("the contenders", all).await;
 }
 
-/// A client whose connections can be struck, and another.
-async fn struck() -> (Server, Proxy, Client, Client) {
+/// Returns one client that connects through the proxy and one that connects directly.
+async fn start_with_proxy() -> (Server, Proxy, Client, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let builder = long_timeouts().response_timeout(Duration::from_secs(1));
@@ -216,43 +216,46 @@ async fn struck() -> (Server, Proxy, Client, Client) {
     (server, proxy, one, two)
 }
 
-async fn nothing_is_left(server: &Server, client: &Client) {
-    eventually("nothing is owed", async || stats(client).left() == 0).await;
+async fn assert_no_leaks(server: &Server, client: &Client) {
+    eventually("the client has no pending work", async || {
+        stats(client).left() == 0
+    })
+    .await;
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
-/// Takes all locks while an answer is missing, or gives that up.
-async fn without_an_answer(point: Point, then: Then, kept: bool) {
-    let case = format!("{point:?} {then:?} {kept}");
-    let (server, proxy, one, two) = struck().await;
+/// Loses the request or reply of an acquire, and then awaits or cancels the call.
+async fn acquire_with_fault(point: Point, then: Then, awaited: bool) {
+    let case = format!("{point:?} {then:?} {awaited}");
+    let (server, proxy, one, two) = start_with_proxy().await;
     let fault = proxy.plan(Aim::script("multi_acquire"), point, then);
     let locks = one.multi_lock(NAMES);
-    let taking = tokio::spawn(async move { locks.lock().await });
+    let acquiring = tokio::spawn(async move { locks.lock().await });
     fault.fired().await;
-    if kept {
-        let guard = within(&case, taking).await.unwrap().unwrap();
+    if awaited {
+        let guard = within(&case, acquiring).await.unwrap().unwrap();
         let other = two.multi_lock(NAMES).try_lock().await;
         assert!(other.unwrap().is_none(), "{case}");
         guard.release().await.unwrap();
     } else {
-        taking.abort();
-        let _ = taking.await;
+        acquiring.abort();
+        let _ = acquiring.await;
     }
     let next = step("the lock", two.multi_lock(NAMES).lock())
         .await
         .unwrap();
     fault.resume();
     next.release().await.unwrap();
-    nothing_is_left(&server, &one).await;
+    assert_no_leaks(&server, &one).await;
 }
 
 #[tokio::test]
-async fn an_answer_that_is_lost_leaves_all_locks_or_none() {
+async fn a_lost_reply_leaves_all_locks_or_none() {
     let (local, mut cases) = (LocalSet::new(), JoinSet::new());
     for point in [Point::BeforeExecution, Point::AfterExecution] {
         for then in [Then::Cut, Then::Mute] {
-            for kept in [true, false] {
-                cases.spawn_local_on(without_an_answer(point, then, kept), &local);
+            for awaited in [true, false] {
+                cases.spawn_local_on(acquire_with_fault(point, then, awaited), &local);
             }
         }
     }
@@ -265,13 +268,14 @@ async fn an_answer_that_is_lost_leaves_all_locks_or_none() {
 }
 
 #[tokio::test]
-async fn a_copy_that_arrives_after_the_release_keeps_no_lock() {
-    let (server, proxy, _, two) = struck().await;
-    // Who may not cut the old connection off has to release what may arrive over it.
-    let barred = "ACL SETUSER barred on nopass ~* &* +@all -client";
-    let barred: Vec<_> = barred.split(' ').collect();
-    server.query::<()>(&barred).await;
-    let url = proxy.url().replace("redis://", "redis://barred@");
+async fn a_duplicate_acquire_that_arrives_after_the_release_leaks_no_lock() {
+    let (server, proxy, _, two) = start_with_proxy().await;
+    // A client that may not run `CLIENT KILL` must release whatever a request on its old connection
+    // acquires.
+    let acl = "ACL SETUSER restricted on nopass ~* &* +@all -client";
+    let acl: Vec<_> = acl.split(' ').collect();
+    server.query::<()>(&acl).await;
+    let url = proxy.url().replace("redis://", "redis://restricted@");
     let builder = long_timeouts().response_timeout(Duration::from_secs(1));
     let one = builder.connect(&url).await.unwrap();
     let acquire = Aim::script("multi_acquire");
@@ -281,13 +285,13 @@ async fn a_copy_that_arrives_after_the_release_keeps_no_lock() {
     fault.resume();
     sleep(Duration::from_millis(100)).await;
     let next = two.multi_lock(NAMES).try_lock_for(HANG).await.unwrap();
-    next.expect("they are free").release().await.unwrap();
-    nothing_is_left(&server, &one).await;
+    next.expect("the members are free").release().await.unwrap();
+    assert_no_leaks(&server, &one).await;
 }
 
-/// The first one's lease runs out while the answer about the second is on its way.
+/// The first member's lease expires while the reply for the second is in flight.
 #[tokio::test]
-async fn no_guard_is_given_out_of_which_a_part_has_run_out() {
+async fn a_guard_is_never_returned_with_an_expired_member() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let one = connect(&proxy.url()).await;
@@ -299,37 +303,37 @@ async fn no_guard_is_given_out_of_which_a_part_has_run_out() {
     assert!(guard.is_held());
     fault.fired().await;
     let _ = guard.release().await;
-    nothing_is_left(&server, &one).await;
+    assert_no_leaks(&server, &one).await;
 }
 
 #[tokio::test]
-async fn a_lock_that_went_while_its_answer_was_lost_costs_another_try() {
-    let (server, proxy, one, two) = struck().await;
+async fn losing_a_member_before_the_reply_restarts_the_acquire() {
+    let (server, proxy, one, two) = start_with_proxy().await;
     let acquire = Aim::script("multi_acquire");
     let fault = proxy.plan(acquire, Point::AfterExecution, Then::Mute);
     let locks = one.multi_lock(NAMES);
-    let taking = tokio::spawn(async move { locks.lock().await });
+    let acquiring = tokio::spawn(async move { locks.lock().await });
     fault.fired().await;
     assert!(two.mutex(NAMES[1]).force_unlock().await.unwrap());
     let other = two.mutex(NAMES[1]).lock().await.unwrap();
-    // Who has some of them has none, and gives them back.
-    eventually("the others are free", async || {
+    // The retry finds one member busy, so it releases the others.
+    eventually("the other members are released", async || {
         !two.mutex(NAMES[0]).is_locked().await.unwrap()
     })
     .await;
     other.release().await.unwrap();
-    let guard = within("the locks", taking).await.unwrap().unwrap();
+    let guard = within("the locks", acquiring).await.unwrap().unwrap();
     fault.resume();
     for hold in guard.holds() {
         let held = two.mutex(&hold.name).is_held_by(&hold.hold).await;
         assert!(held.unwrap(), "{}", hold.name);
     }
     guard.release().await.unwrap();
-    nothing_is_left(&server, &one).await;
+    assert_no_leaks(&server, &one).await;
 }
 
 #[tokio::test]
-async fn a_server_that_is_gone_keeps_no_lock_of_another() {
+async fn an_unresponsive_server_does_not_leak_locks_on_other_servers() {
     let (here, there) = (Server::start().await, Server::start().await);
     let builder = long_timeouts().call_timeout(Duration::from_secs(2));
     let far = builder.connect(&there.url()).await.unwrap();
@@ -344,11 +348,11 @@ async fn a_server_that_is_gone_keeps_no_lock_of_another() {
     there.pause();
     assert!(guard.release().await.unwrap_err().is_retryable());
     assert!(here.keys().await.iter().all(|key| key.len() > 1));
-    // Nor is one got while the other cannot be.
+    // A failed acquire must not keep the members on the healthy server either.
     assert!(locks.try_lock().await.is_err());
     let wait = Duration::from_millis(300);
     assert!(locks.try_lock_for(wait).await.is_err());
-    eventually("they are free", async || {
+    eventually("the members are free", async || {
         near.list("*").await.unwrap().is_empty()
     })
     .await;
@@ -358,7 +362,7 @@ async fn a_server_that_is_gone_keeps_no_lock_of_another() {
 }
 
 #[tokio::test]
-async fn locks_that_were_handed_over_stay_until_the_last_process_ends() {
+async fn transferred_locks_are_held_until_the_last_process_exits() {
     // The children of other tests would inherit the hold files.
     isolated_async(async {
         let store = Backend::start(Kind::Local).await;
@@ -383,7 +387,7 @@ async fn locks_that_were_handed_over_stay_until_the_last_process_ends() {
 }
 
 #[tokio::test]
-async fn locks_that_were_forgotten_are_adopted_one_by_one() {
+async fn members_of_a_forgotten_guard_can_be_adopted_individually() {
     let store = Backend::start(Kind::Redis).await;
     let (one, two) = store.clients().await;
     let holds = one.multi_lock(NAMES).lock().await.unwrap().forget();
@@ -393,13 +397,13 @@ async fn locks_that_were_forgotten_are_adopted_one_by_one() {
         guard.release().await.unwrap();
     }
     let next = two.multi_lock(NAMES).try_lock().await.unwrap();
-    next.expect("all are free").release().await.unwrap();
+    next.expect("all members are free").release().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_guard_that_is_gone_leaves_no_task() {
+async fn a_released_or_dropped_guard_leaks_no_task() {
     let client = Client::memory();
-    // Its hold goes on, whatever becomes of the further entries.
+    // The outer hold outlives every reentrant acquisition by the multi-lock.
     let mutex = client.mutex("a").owner(&client.owner());
     let outer = mutex.lock().await.unwrap();
     let both = MultiLock::of([mutex, client.mutex("b")]);

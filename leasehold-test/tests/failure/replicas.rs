@@ -1,4 +1,4 @@
-//! Holds that count only once replicas have them.
+//! With `replicas(n)`, a hold is valid only once `n` replicas have acknowledged it.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::support::connect;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A master and so many replicas that are in step with it.
-async fn servers(replicas: usize) -> (Server, Vec<Server>) {
+/// Starts a master and `replicas` synchronized replicas.
+async fn start_servers(replicas: usize) -> (Server, Vec<Server>) {
     let master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let mut all = vec![];
@@ -26,33 +26,36 @@ async fn servers(replicas: usize) -> (Server, Vec<Server>) {
     (master, all)
 }
 
-/// For calls that are to fail soon.
-fn hasty(replicas: u32) -> ClientBuilder {
+/// Returns a builder for calls that are expected to time out.
+fn short_calls(replicas: u32) -> ClientBuilder {
     long_timeouts().call_timeout(3 * SECOND).replicas(replicas)
 }
 
-fn is_missing(error: &Error) -> bool {
+fn is_under_replicated(error: &Error) -> bool {
     error.to_string().contains("acknowledged the write in time")
 }
 
 #[tokio::test]
-async fn fo_04_what_too_few_replicas_have_is_given_back_and_told() {
-    let (master, replicas) = servers(1).await;
-    let client = hasty(1).connect(&master.url()).await.unwrap();
+async fn fo_04_an_under_replicated_acquire_fails_and_is_rolled_back() {
+    let (master, replicas) = start_servers(1).await;
+    let client = short_calls(1).connect(&master.url()).await.unwrap();
     let other = connect(&master.url()).await;
     replicas[0].pause();
     let error = client.mutex("x").try_lock().await.unwrap_err();
-    assert!(is_missing(&error) && error.is_retryable(), "{error:?}");
+    assert!(
+        is_under_replicated(&error) && error.is_retryable(),
+        "{error:?}"
+    );
     let free = async || other.mutex("x").try_lock().await.unwrap().is_some();
-    eventually("another gets it", free).await;
+    eventually("another client acquires the lock", free).await;
     replicas[0].resume();
     let guard = within("the lock", client.mutex("x").lock()).await.unwrap();
     assert_eq!(replicas[0].query::<u64>(&["EXISTS", "x"]).await, 1);
     guard.release().await.unwrap();
 }
 
-/// Takes one of each kind, and keeps it.
-async fn take(client: &Client, kind: &str) -> Result<()> {
+/// Acquires a lock of the given kind. Only the multi-lock is released again.
+async fn acquire(client: &Client, kind: &str) -> Result<()> {
     let name = kind;
     let _hold = match kind {
         "mutex" => client.mutex(name).try_lock().await?.unwrap().forget(),
@@ -63,7 +66,7 @@ async fn take(client: &Client, kind: &str) -> Result<()> {
         "fair" => client.fair_mutex(name).try_lock().await?.unwrap().forget(),
         "read" => client.rw_lock(name).try_read().await?.unwrap().forget(),
         "write" => client.rw_lock(name).try_write().await?.unwrap().forget(),
-        "several" => {
+        "multi" => {
             let lock = client.multi_lock(["{a}1", "{a}2"]);
             drop(lock.try_lock().await?.unwrap());
             return Ok(());
@@ -81,9 +84,9 @@ async fn take(client: &Client, kind: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn every_kind_waits_for_its_replicas_and_leaves_nothing_without_them() {
-    let (master, replicas) = servers(1).await;
-    let client = hasty(1).connect(&master.url()).await.unwrap();
+async fn every_kind_waits_for_replicas_and_rolls_back_without_them() {
+    let (master, replicas) = start_servers(1).await;
+    let client = short_calls(1).connect(&master.url()).await.unwrap();
     client
         .permit_semaphore("permit")
         .try_set_permits(1)
@@ -97,28 +100,28 @@ async fn every_kind_waits_for_its_replicas_and_leaves_nothing_without_them() {
     let mut before = master.keys().await;
     before.retain(|key| !key.starts_with("leasehold_once"));
     replicas[0].pause();
-    let mut taking = JoinSet::new();
+    let mut acquires = JoinSet::new();
     let kinds = [
         "mutex",
         "plain",
         "fair",
         "read",
         "write",
-        "several",
+        "multi",
         "permit",
         "semaphore",
     ];
     for kind in kinds {
         let client = client.clone();
-        taking.spawn(async move { (kind, take(&client, kind).await) });
+        acquires.spawn(async move { (kind, acquire(&client, kind).await) });
     }
-    for (kind, taken) in taking.join_all().await {
+    for (kind, result) in acquires.join_all().await {
         assert!(
-            taken.as_ref().is_err_and(Error::is_retryable),
-            "{kind}: {taken:?}"
+            result.as_ref().is_err_and(Error::is_retryable),
+            "{kind}: {result:?}"
         );
     }
-    eventually("nothing is left of them", async || {
+    eventually("every acquire is rolled back", async || {
         let mut after = master.keys().await;
         after.retain(|key| !key.starts_with("leasehold_once"));
         after == before && master.query::<u64>(&["GET", "semaphore"]).await == 1
@@ -127,15 +130,15 @@ async fn every_kind_waits_for_its_replicas_and_leaves_nothing_without_them() {
     replicas[0].resume();
     master.is_replicated_to(1).await;
     for kind in kinds {
-        let taken = within(kind, take(&client, kind)).await;
-        assert!(taken.is_ok(), "{kind}: {taken:?}");
+        let result = within(kind, acquire(&client, kind)).await;
+        assert!(result.is_ok(), "{kind}: {result:?}");
     }
 }
 
 #[tokio::test]
-async fn a_renewal_that_no_replica_has_moves_no_deadline() {
-    let (master, replicas) = servers(1).await;
-    let client = hasty(1).response_timeout(2 * SECOND);
+async fn an_unreplicated_renewal_does_not_extend_the_deadline() {
+    let (master, replicas) = start_servers(1).await;
+    let client = short_calls(1).response_timeout(2 * SECOND);
     let client = client.connect(&master.url()).await.unwrap();
     let mutex = |name| client.mutex(name).ttl(6 * SECOND);
     let guard = mutex("x").lock().await.unwrap();
@@ -144,7 +147,7 @@ async fn a_renewal_that_no_replica_has_moves_no_deadline() {
     eventually("a renewal has failed", uncertain).await;
     replicas[0].resume();
     let held = async || guard.lease().state() == LeaseState::Held;
-    eventually("the next one has not", held).await;
+    eventually("a renewal succeeds", held).await;
     replicas[0].pause();
     eventually("another renewal has failed", uncertain).await;
     let before = deadline(&guard.lease());
@@ -154,23 +157,23 @@ async fn a_renewal_that_no_replica_has_moves_no_deadline() {
 }
 
 #[tokio::test]
-async fn a_call_that_is_dropped_while_it_waits_leaves_nothing() {
-    let (master, replicas) = servers(1).await;
-    let client = hasty(1).connect(&master.url()).await.unwrap();
+async fn an_acquire_canceled_while_waiting_for_replicas_is_rolled_back() {
+    let (master, replicas) = start_servers(1).await;
+    let client = short_calls(1).connect(&master.url()).await.unwrap();
     replicas[0].pause();
     let mutex = client.mutex("x");
     tokio::select! {
-        taken = mutex.lock() => panic!("{taken:?}"),
-        () = eventually("the master has it", async || {
+        result = mutex.lock() => panic!("{result:?}"),
+        () = eventually("the master has the key", async || {
             master.keys().await.contains(&"x".to_owned())
         }) => {}
     }
-    eventually("it is free", async || master.keys().await.is_empty()).await;
+    eventually("the lock is free", async || master.keys().await.is_empty()).await;
 }
 
 #[tokio::test]
-async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
-    let (master, replicas) = servers(2).await;
+async fn fo_05_a_slow_replica_does_not_block_if_enough_others_acknowledge() {
+    let (master, replicas) = start_servers(2).await;
     replicas[1].pause();
     let rounds = async |client: &Client| {
         for _ in 0..100 {
@@ -181,14 +184,14 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
     // With this timeout, a `WAIT` for both replicas would outlast the hang guard.
     let one = long_timeouts().response_timeout(LONG).replicas(1);
     rounds(&one.connect(&master.url()).await.unwrap()).await;
-    let both = hasty(2)
+    let both = short_calls(2)
         .response_timeout(5 * SECOND)
         .call_timeout(5 * SECOND);
     // The first `WAIT` ends within the call, so the error has its count.
     let both = both.connect(&master.url()).await.unwrap();
     let error = both.mutex("x").try_lock().await.unwrap_err();
     assert!(
-        is_missing(&error) && error.to_string().contains("only 1 of 2"),
+        is_under_replicated(&error) && error.to_string().contains("only 1 of 2"),
         "{error}"
     );
     // Redis 8 counts a `WAIT` when it ends. This request queues behind the last one.
@@ -199,44 +202,44 @@ async fn fo_05_a_slow_replica_costs_nothing_where_others_are_enough() {
 }
 
 #[tokio::test]
-async fn many_wait_for_replicas_by_a_few_commands() {
-    let (master, _replicas) = servers(1).await;
+async fn concurrent_acquires_share_wait_commands() {
+    let (master, _replicas) = start_servers(1).await;
     let builder = long_timeouts().replicas(1);
     let client = builder.connect(&master.url()).await.unwrap();
     let before = master.calls("wait").await;
-    let mut taking = JoinSet::new();
+    let mut acquires = JoinSet::new();
     for number in 0..500 {
         let mutex = client.mutex(&format!("x{number}"));
-        taking.spawn(async move { mutex.lock().await.unwrap() });
+        acquires.spawn(async move { mutex.lock().await.unwrap() });
     }
-    let held = within("all locks", taking.join_all()).await;
+    let held = within("all locks", acquires.join_all()).await;
     let waits = master.calls("wait").await - before;
     assert!((1..=250).contains(&waits), "{waits} for {}", held.len());
 }
 
 #[tokio::test]
-async fn fo_07_the_replica_that_was_not_waited_for_may_know_of_nothing() {
-    let (mut master, replicas) = servers(2).await;
+async fn fo_07_failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
+    let (mut master, replicas) = start_servers(2).await;
     let ports = [&master, &replicas[0], &replicas[1]].map(|server| server.port());
     let url = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
     let url = format!("redis://{url}");
-    // It makes no other connection while it stands still.
+    // The paused replica cannot reconnect after `CLIENT KILL`.
     replicas[1].pause();
-    let cut = ["CLIENT", "KILL", "TYPE", "replica"];
-    master.query::<u64>(&cut).await;
+    let disconnect = ["CLIENT", "KILL", "TYPE", "replica"];
+    master.query::<u64>(&disconnect).await;
     master.is_replicated_to(1).await;
-    let both = hasty(2).connect(&master.url()).await.unwrap();
+    let both = short_calls(2).connect(&master.url()).await.unwrap();
     let error = both.mutex("y").try_lock().await.unwrap_err();
-    assert!(is_missing(&error), "{error:?}");
+    assert!(is_under_replicated(&error), "{error:?}");
     // Connecting waits for the paused host for a third of this timeout.
-    let one = hasty(1).connect_timeout(6 * SECOND);
+    let one = short_calls(1).connect_timeout(6 * SECOND);
     let one = one.connect(&url).await.unwrap();
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     master.kill();
     replicas[1].resume();
     replicas[1].query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
-    let told = timeout(HANG, guard.lost()).await;
-    assert!(told.is_ok(), "the next master has not got it");
+    let loss = timeout(HANG, guard.lost()).await;
+    assert!(loss.is_ok(), "the loss was not reported");
     let next = connect(&url).await;
     assert!(next.mutex("x").try_lock().await.unwrap().is_some());
 }
@@ -245,8 +248,8 @@ fn name(number: usize) -> String {
     format!("{{x}}:{number}")
 }
 
-/// Takes many locks that so many replicas must have, and keeps them.
-async fn take_many(url: &str, replicas: u32) -> Vec<MutexGuard> {
+/// Acquires 50 locks, each acknowledged by `replicas` replicas.
+async fn acquire_many(url: &str, replicas: u32) -> Vec<MutexGuard> {
     let client = long_timeouts()
         .replicas(replicas)
         .connect(url)
@@ -259,8 +262,8 @@ async fn take_many(url: &str, replicas: u32) -> Vec<MutexGuard> {
     guards
 }
 
-/// Whether the next master knows of all of them.
-async fn are_known(url: &str, guards: Vec<MutexGuard>) {
+/// Asserts that the new master has all the locks.
+async fn assert_all_locked(url: &str, guards: Vec<MutexGuard>) {
     let client = connect(url).await;
     for number in 0..guards.len() {
         let locked = client.mutex(&name(number)).is_locked().await;
@@ -268,39 +271,39 @@ async fn are_known(url: &str, guards: Vec<MutexGuard>) {
     }
 }
 
-/// The master is killed as soon as the last lock was taken.
+/// The master is killed immediately after the last acquire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_all_replicas_have_outlives_its_master() {
+async fn fully_replicated_locks_survive_a_failover() {
     let mut pair = Group::pair().await;
-    let guards = take_many(&pair.url(), 1).await;
+    let guards = acquire_many(&pair.url(), 1).await;
     pair.servers[0].kill();
     pair.takes_over_from(0).await;
-    are_known(&pair.url(), guards).await;
+    assert_all_locked(&pair.url(), guards).await;
 
     let mut group = Group::start().await;
-    let guards = take_many(&group.url(), 2).await;
+    let guards = acquire_many(&group.url(), 2).await;
     let before = group.master().await;
     group.servers[before].kill();
     group.has_another_master_than(before).await;
-    are_known(&group.url(), guards).await;
+    assert_all_locked(&group.url(), guards).await;
 
     let mut cluster = Cluster::start().await;
     let url = cluster.url();
-    let guards = take_many(&url, 1).await;
+    let guards = acquire_many(&url, 1).await;
     let before = cluster.master_of("x", None).await;
     cluster.servers[before].kill();
     cluster.has_another_master_than(before, "x").await;
-    are_known(&url, guards).await;
+    assert_all_locked(&url, guards).await;
 }
 
 #[tokio::test]
-async fn who_cannot_wait_for_replicas_says_so() {
+async fn requiring_replicas_without_wait_support_is_a_config_error() {
     let server = Server::start_with(&["--rename-command", "WAIT", ""]).await;
     let dir = tempfile::tempdir().unwrap();
     let local = format!("local:{}", dir.path().join("locks").display());
     for url in [server.url(), local] {
-        let error = hasty(1).connect(&url).await.unwrap_err();
+        let error = short_calls(1).connect(&url).await.unwrap_err();
         assert!(matches!(error, Error::Config(_)), "{url}: {error:?}");
     }
-    assert!(hasty(0).connect(&server.url()).await.is_ok());
+    assert!(short_calls(0).connect(&server.url()).await.is_ok());
 }

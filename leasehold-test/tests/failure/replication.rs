@@ -75,9 +75,10 @@ async fn acquire_all(client: &Client) -> Result<[HoldId; 6]> {
 async fn adopt(client: &Client, kind: &str, hold: HoldId, fixed: bool) -> Result<HoldId> {
     macro_rules! adopt {
         ($lock:expr, $method:ident) => {
-            match fixed {
-                true => $lock.fixed_lease(LONG).$method(hold).await?.forget(),
-                false => $lock.$method(hold).await?.forget(),
+            if fixed {
+                $lock.fixed_lease(LONG).$method(hold).await?.forget()
+            } else {
+                $lock.$method(hold).await?.forget()
             }
         };
     }

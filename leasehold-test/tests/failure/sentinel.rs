@@ -1,4 +1,4 @@
-//! A client finds the master by its sentinels, and follows it from one server to the next.
+//! Master discovery and failover, with Sentinel or with a list of hosts.
 
 use std::time::Duration;
 
@@ -8,27 +8,27 @@ use tokio::time::timeout;
 
 use crate::support::connect;
 
-/// Returns once the replicas have all that the master has.
-async fn replicated(group: &Group) {
+/// Waits until the replicas have caught up with the master.
+async fn wait_for_replication(group: &Group) {
     let master = group.master().await;
     let replicas = group.servers.len() - 1;
     group.servers[master].is_replicated_to(replicas).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_master_is_followed_by_holders_and_waiters() {
+async fn holders_and_waiters_survive_a_sentinel_failover() {
     let mut group = Group::start().await;
     let (one, two) = (connect(&group.url()).await, connect(&group.url()).await);
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    replicated(&group).await;
+    wait_for_replication(&group).await;
     let before = group.master().await;
     group.servers[before].kill();
     group.has_another_master_than(before).await;
     let other = step("the lock", one.mutex("y").lock()).await.unwrap();
     other.release().await.unwrap();
-    eventually("the hold is certain again", async || {
+    eventually("the hold is confirmed again", async || {
         guard.lease().state() == LeaseState::Held
     })
     .await;
@@ -38,7 +38,7 @@ async fn a_killed_master_is_followed_by_holders_and_waiters() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_by_hand_is_followed_at_once() {
+async fn the_client_follows_a_manual_failover_before_the_demotion() {
     let group = Group::start().await;
     let client = connect(&group.url()).await;
     client
@@ -52,20 +52,20 @@ async fn a_change_by_hand_is_followed_at_once() {
     // The sentinels cannot demote the old master, so only their report can move the client.
     let deny = ["ACL", "SETUSER", "default", "-slaveof", "-replicaof"];
     group.servers[group.master().await].query::<()>(&deny).await;
-    replicated(&group).await;
-    // What the old master takes from now on is forgotten.
+    wait_for_replication(&group).await;
+    // Writes to the old master are lost from now on.
     group.fail_over().await;
     let master = &group.servers[group.master().await];
     while master.query::<u64>(&["EXISTS", "x"]).await == 0 {
         let guard = step("the lock", client.mutex("x").ttl(LONG).lock())
             .await
             .unwrap();
-        let _left_there = guard.forget();
+        let _abandoned = guard.forget();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
+async fn the_client_switches_from_a_hung_master_after_failover() {
     let group = Group::start().await;
     let client = connect(&group.url()).await;
     let before = group.master().await;
@@ -79,15 +79,15 @@ async fn a_master_that_hangs_is_left_as_soon_as_there_is_another() {
 }
 
 #[tokio::test]
-async fn a_hold_that_the_new_master_does_not_have_is_lost() {
+async fn an_unreplicated_hold_is_lost_after_a_sentinel_failover() {
     let group = Group::start().await;
     let client = connect(&group.url()).await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
-    replicated(&group).await;
+    wait_for_replication(&group).await;
     let before = group.master().await;
     for (number, replica) in group.servers.iter().enumerate() {
         if number != before {
-            // As if it had not heard of it in time.
+            // Simulate replication lag by deleting the key on the replica.
             replica
                 .query::<()>(&["CONFIG", "SET", "replica-read-only", "no"])
                 .await;
@@ -99,7 +99,7 @@ async fn a_hold_that_the_new_master_does_not_have_is_lost() {
 }
 
 #[tokio::test]
-async fn one_sentinel_is_enough_and_a_wrong_name_is_told() {
+async fn one_sentinel_is_enough_and_an_unknown_service_is_reported() {
     let mut group = Group::start().await;
     group.sentinels[0].kill();
     group.sentinels[1].kill();
@@ -114,19 +114,19 @@ async fn one_sentinel_is_enough_and_a_wrong_name_is_told() {
         .unwrap();
     let url = group.url().replace("/locks", "/others");
     let error = Client::connect(&url).await.unwrap_err();
-    let told = matches!(&error, Error::Config(words) if words.contains("\"others\""));
-    assert!(told, "{error:?}");
+    let is_named = matches!(&error, Error::Config(message) if message.contains("\"others\""));
+    assert!(is_named, "{error:?}");
 }
 
 #[tokio::test]
-async fn passwords_of_servers_and_of_sentinels_are_used() {
+async fn servers_and_sentinels_use_separate_passwords() {
     let args = ["--requirepass", "one", "--masterauth", "one"];
     let group = Group::start_with(&args, &[("auth-pass", "one")]).await;
     let url = |login: &str, query: &str| {
         let url = group.url().replace("//", &format!("//{login}"));
         format!("{url}{query}")
     };
-    let use_it = async |url: &str| {
+    let lock_once = async |url: &str| {
         let client = connect(url).await;
         client
             .mutex("x")
@@ -137,12 +137,12 @@ async fn passwords_of_servers_and_of_sentinels_are_used() {
             .await
             .unwrap();
     };
-    use_it(&url(":one@", "")).await;
+    lock_once(&url(":one@", "")).await;
     for sentinel in &group.sentinels {
         let set = ["ACL", "SETUSER", "default", ">two"];
         sentinel.query::<()>(&set).await;
     }
-    use_it(&url(":one@", "?sentinels=:two")).await;
+    lock_once(&url(":one@", "?sentinels=:two")).await;
     let error = Client::connect(&url(":one@", "")).await.unwrap_err();
     assert!(
         matches!(error, Error::Refused(Refusal::Auth(_))),
@@ -156,7 +156,7 @@ async fn passwords_of_servers_and_of_sentinels_are_used() {
 }
 
 #[tokio::test]
-async fn of_several_servers_the_master_is_taken_wherever_it_stands() {
+async fn the_master_is_found_at_any_position_in_a_host_list() {
     let mut master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
@@ -165,10 +165,10 @@ async fn of_several_servers_the_master_is_taken_wherever_it_stands() {
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(master.query::<u64>(&["EXISTS", "x"]).await, 1);
     master.is_replicated_to(1).await;
-    // By hand, as without sentinels.
+    // Fail over manually, since there are no sentinels.
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     master.kill();
-    eventually("the hold is certain again", async || {
+    eventually("the hold is confirmed again", async || {
         guard.lease().state() == LeaseState::Held && client.mutex("y").is_locked().await.is_ok()
     })
     .await;
@@ -177,21 +177,21 @@ async fn of_several_servers_the_master_is_taken_wherever_it_stands() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fo_01_a_master_that_was_demoted_is_left() {
+async fn fo_01_the_client_switches_from_a_demoted_master() {
     let group = Group::pair().await;
     let (one, two) = (connect(&group.url()).await, connect(&group.url()).await);
-    replicated(&group).await;
+    wait_for_replication(&group).await;
     let ttl = Duration::from_secs(6);
     let guard = one.mutex("x").ttl(ttl).lock().await.unwrap();
     // Only the release can wake the waiter for this lock.
     let contended = one.mutex("y").ttl(LONG).lock().await.unwrap();
     let mutex = two.mutex("y");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    // Nobody's connection ends.
+    // This failover closes no client connection.
     group.fail_over().await;
     let master = &group.servers[group.master().await];
     assert_eq!(master.query::<u64>(&["EXISTS", "x"]).await, 1);
-    // Only renewals keep it for so long.
+    // The key outlives its TTL only if renewals reach the new master.
     tokio::time::sleep(ttl + ttl / 10).await;
     assert_eq!(master.query::<u64>(&["EXISTS", "x"]).await, 1);
     guard.release().await.unwrap();
@@ -200,24 +200,24 @@ async fn fo_01_a_master_that_was_demoted_is_left() {
     next.release().await.unwrap();
 }
 
-/// The old master has become a replica that hears nothing: there the lock is held, and a hold that
-/// the next master has is not known.
+/// The old master becomes a disconnected replica. It still has `x`, which is free on the new
+/// master, and lacks `y`, which is held there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fo_02_a_stale_replica_is_not_believed() {
+async fn fo_02_replies_from_a_stale_replica_are_ignored() {
     let group = Group::pair().await;
     let (one, two) = (connect(&group.url()).await, connect(&group.url()).await);
-    replicated(&group).await;
+    wait_for_replication(&group).await;
     let gone = one.mutex("x").fixed_lease(LONG).lock().await.unwrap();
-    let _left_there = gone.forget();
+    let _abandoned = gone.forget();
     let ttl = Duration::from_secs(6);
     let known = one.mutex("y").ttl(ttl).lock().await.unwrap();
     let mutex = two.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || {
+    eventually("the waiter has subscribed", async || {
         leasehold::testing::stats(&two).live == 1
     })
     .await;
-    replicated(&group).await;
+    wait_for_replication(&group).await;
     let [old, new] = group.servers.as_slice() else {
         panic!("there are two servers");
     };
@@ -230,14 +230,14 @@ async fn fo_02_a_stale_replica_is_not_believed() {
     let next = step("the waiter", waiting).await.unwrap();
     assert_eq!(new.query::<u64>(&["EXISTS", "x"]).await, 1);
     next.release().await.unwrap();
-    let told = timeout(ttl, known.lost()).await;
-    assert!(told.is_err(), "{known:?}");
+    let loss = timeout(ttl, known.lost()).await;
+    assert!(loss.is_err(), "{known:?}");
     assert_eq!(known.lease().state(), LeaseState::Held);
     known.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_server_of_a_list_hides_no_other() {
+async fn an_unresponsive_host_does_not_block_master_discovery() {
     let group = Group::pair().await;
     let builder = long_timeouts().response_timeout(Duration::from_millis(500));
     let client = builder.connect(&group.url()).await.unwrap();
@@ -248,7 +248,7 @@ async fn a_silent_server_of_a_list_hides_no_other() {
     old.pause();
     let mutex = client.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("the other one was asked", async || {
+    eventually("the client queries the other host", async || {
         new.calls("role").await > before
     })
     .await;
@@ -259,14 +259,16 @@ async fn a_silent_server_of_a_list_hides_no_other() {
 }
 
 #[tokio::test]
-async fn au_04_a_right_that_sentinels_do_not_give_is_named() {
+async fn au_04_the_error_names_a_missing_sentinel_permission() {
     let group = Group::start().await;
     for sentinel in &group.sentinels {
         let set = ["ACL", "SETUSER", "default", "-sentinel"];
         sentinel.query::<()>(&set).await;
     }
     let error = Client::connect(&group.url()).await.unwrap_err();
-    let told =
-        matches!(&error, Error::Refused(Refusal::Permission(words)) if words.contains("sentinel"));
-    assert!(told, "{error:?}");
+    let is_named = matches!(
+        &error,
+        Error::Refused(Refusal::Permission(message)) if message.contains("sentinel")
+    );
+    assert!(is_named, "{error:?}");
 }

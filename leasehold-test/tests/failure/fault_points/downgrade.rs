@@ -1,4 +1,4 @@
-//! A writer that goes on as a reader, struck on its way.
+//! Connection faults during the downgrade of a write lock to a read lock.
 
 use std::sync::Arc;
 
@@ -8,45 +8,50 @@ use leasehold_test::{HANG, Server, eventually, long_timeouts, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use crate::fault_points::{LEASE, SILENCE};
+use crate::fault_points::{LEASE, RESPONSE_TIMEOUT};
 use crate::support::connect;
 
-/// Strikes one of its two requests. If the caller stays, it reads in the end and others may, too;
-/// if it goes, nothing is left.
-async fn struck(server: Arc<Server>, script: &str, (point, then): (Point, Then), kept: bool) {
-    let what = format!("{script} {point:?} {then:?} {kept}");
+/// Injects a fault into one of the downgrade's two requests. An awaited downgrade must end with a
+/// shared read lock, and a canceled one must leave the lock free.
+async fn downgrade_with_fault(
+    server: Arc<Server>,
+    script: &str,
+    (point, then): (Point, Then),
+    awaited: bool,
+) {
+    let label = format!("{script} {point:?} {then:?} {awaited}");
     let proxy = Proxy::start(server.port()).await;
-    let builder = long_timeouts().response_timeout(SILENCE);
+    let builder = long_timeouts().response_timeout(RESPONSE_TIMEOUT);
     let subject = builder.connect(&proxy.url()).await.unwrap();
     let others = connect(&server.url()).await;
-    let others = others.rw_lock(&what);
-    let lock = subject.rw_lock(&what).fixed_lease(LEASE);
+    let others = others.rw_lock(&label);
+    let lock = subject.rw_lock(&label).fixed_lease(LEASE);
     let writer = lock.write().await.unwrap();
     let fault = proxy.plan(Aim::script(script), point, then);
-    let step = tokio::spawn(writer.downgrade());
+    let downgrade = tokio::spawn(writer.downgrade());
     fault.fired().await;
-    if kept {
-        let reader = within(&what, step).await.unwrap().unwrap();
-        assert!(others.try_write().await.unwrap().is_none(), "{what}");
+    if awaited {
+        let reader = within(&label, downgrade).await.unwrap().unwrap();
+        assert!(others.try_write().await.unwrap().is_none(), "{label}");
         let other = others.try_read().await.unwrap();
-        assert!(other.is_some(), "{what}: the writer is still there");
+        assert!(other.is_some(), "{label}: the write lock is still held");
         other.unwrap().release().await.unwrap();
         reader.release().await.unwrap();
     } else {
-        step.abort();
-        drop(step.await);
+        downgrade.abort();
+        drop(downgrade.await);
     }
     let next = timeout(HANG, others.write()).await;
-    let next = next.unwrap_or_else(|_| panic!("{what}: nobody lets go"));
+    let next = next.unwrap_or_else(|_| panic!("{label}: the lock was not released"));
     next.unwrap().release().await.unwrap();
     let done = async || stats(&subject).left() == 0;
-    eventually(&format!("nothing is left: {what}"), done).await;
+    eventually(&format!("the client has no pending work: {label}"), done).await;
 }
 
 #[tokio::test]
-async fn a_downgrade_may_fail_anywhere() {
+async fn downgrade_tolerates_any_connection_fault() {
     let server = Arc::new(Server::start().await);
-    let (local, mut cells) = (LocalSet::new(), JoinSet::new());
+    let (local, mut cases) = (LocalSet::new(), JoinSet::new());
     for script in ["rw_read", "rw_release"] {
         for point in [
             Point::BeforeExecution,
@@ -54,16 +59,17 @@ async fn a_downgrade_may_fail_anywhere() {
             Point::AfterExecution,
         ] {
             for then in [Then::Cut, Then::Mute] {
-                for kept in [true, false] {
-                    let cell = struck(Arc::clone(&server), script, (point, then), kept);
-                    cells.spawn_local_on(cell, &local);
+                for awaited in [true, false] {
+                    let case =
+                        downgrade_with_fault(Arc::clone(&server), script, (point, then), awaited);
+                    cases.spawn_local_on(case, &local);
                 }
             }
         }
     }
     let all = async {
-        while let Some(cell) = cells.join_next().await {
-            cell.unwrap();
+        while let Some(case) = cases.join_next().await {
+            case.unwrap();
         }
     };
     local.run_until(all).await;

@@ -1,4 +1,4 @@
-//! One step, struck once.
+//! Runs one operation with one injected fault.
 
 use std::sync::Arc;
 
@@ -10,195 +10,208 @@ use leasehold_test::{HANG, Server, eventually, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use tokio::time::{sleep, timeout};
 
-use crate::fault_points::rival::{Book, Rival};
-use crate::fault_points::{Cell, Ending, Flavour, MOMENT, Step, act};
+use crate::fault_points::rival::{HoldLog, Rival};
+use crate::fault_points::{Case, Failure, Operation, SHORT_DELAY, Variant, perform};
 use crate::support::connect;
 
-/// The subject is behind the proxy, all others are not.
-pub(crate) struct Scene {
-    cell: Cell,
-    what: String,
+/// The state of one case. Only the subject connects through the proxy.
+pub(crate) struct Fixture {
+    case: Case,
+    label: String,
     server: Arc<Server>,
     observer: MultiplexedConnection,
     proxy: Proxy,
     subject: Client,
     mutex: Mutex,
     theirs: Mutex,
-    book: Book,
-    /// What is held, but for what the step is done with.
+    log: HoldLog,
+    /// The live guards, except one that the operation consumes.
     guards: Vec<MutexGuard>,
-    /// The hold that the step is about, once it is known.
+    /// The hold that the operation affects, once it is known.
     hold: Option<HoldId>,
 }
 
-impl Scene {
-    /// Everybody connected, and nothing held.
-    pub(crate) async fn new(server: Arc<Server>, cell: Cell) -> Self {
+impl Fixture {
+    /// Connects the clients without acquiring anything.
+    pub(crate) async fn new(server: Arc<Server>, case: Case) -> Self {
         let proxy = Proxy::start(server.port()).await;
-        let url = match cell.flavour {
-            Flavour::Barred => proxy.url().replace("redis://", "redis://barred@"),
+        let url = match case.variant {
+            Variant::NoClientKill => proxy.url().replace("redis://", "redis://restricted@"),
             _ => proxy.url(),
         };
-        let builder = long_timeouts().response_timeout(cell.response_timeout());
-        let builder = builder.call_timeout(cell.patience());
+        let builder = long_timeouts().response_timeout(case.response_timeout());
+        let builder = builder.call_timeout(case.call_timeout());
         let subject = builder.connect(&url).await.unwrap();
         let others = connect(&server.url()).await;
-        for (client, writes) in [(&subject, cell.flavour == Flavour::Writer), (&others, true)] {
-            match cell.flavour {
-                Flavour::Fair => make_fair(client),
-                Flavour::Reader | Flavour::Writer => make_side(client, writes),
+        for (client, writes) in [(&subject, case.variant == Variant::Writer), (&others, true)] {
+            match case.variant {
+                Variant::Fair => make_fair(client),
+                Variant::Reader | Variant::Writer => make_side(client, writes),
                 _ => {}
             }
         }
-        let mutex = match cell.step {
-            Step::Enter | Step::Leave => cell.mutex(&subject).owner(&subject.owner()),
-            _ => cell.mutex(&subject),
+        let mutex = match case.operation {
+            Operation::ReentrantAcquire | Operation::ReentrantRelease => {
+                case.mutex(&subject).owner(&subject.owner())
+            }
+            _ => case.mutex(&subject),
         };
         Self {
-            cell,
-            what: format!("{cell:?}"),
+            case,
+            label: format!("{case:?}"),
             observer: server.connection().await,
             server,
             proxy,
             subject,
             mutex,
-            theirs: cell.mutex(&others).outage(HANG),
-            book: Book::default(),
+            theirs: case.mutex(&others).outage(HANG),
+            log: HoldLog::default(),
             guards: vec![],
             hold: None,
         }
     }
 
     pub(crate) async fn run(mut self) {
-        let Cell {
-            step, ending, kept, ..
-        } = self.cell;
-        let used = self.set_up().await;
+        let Case {
+            operation,
+            failure,
+            awaited,
+            ..
+        } = self.case;
+        let consumed = self.set_up().await;
         let fault = self.plan();
-        let acting = tokio::spawn(act(step, self.mutex.clone(), used));
+        let call = tokio::spawn(perform(operation, self.mutex.clone(), consumed));
         fault.fired().await;
         let rival = self.rival();
-        if step.waits() {
-            self.let_go().await;
+        if operation.is_waiting() {
+            self.release_all().await;
             self.hold = None;
         }
-        let mut answered = false;
-        if kept {
-            let answer = timeout(HANG * 2, acting).await;
-            let answer = answer.unwrap_or_else(|_| panic!("{}: no answer", self.what));
-            answered = self.judge(answer.unwrap());
+        let mut succeeded = false;
+        if awaited {
+            let result = timeout(HANG * 2, call).await;
+            let result =
+                result.unwrap_or_else(|_| panic!("{}: the call did not return", self.label));
+            succeeded = self.check_result(result.unwrap());
         } else {
-            acting.abort();
-            drop(acting.await);
-            if step == Step::Renew {
+            call.abort();
+            drop(call.await);
+            if operation == Operation::Renew {
                 self.guards.clear();
             }
         }
         self.proxy.point_at(self.server.port());
-        self.compare(answered).await;
-        self.let_go().await;
-        rival.gets_in(&self.what).await;
-        if ending == Ending::Late {
-            // It finds the lock free.
+        self.assert_server_agrees(succeeded).await;
+        self.release_all().await;
+        rival.finish(&self.label).await;
+        if failure == Failure::DeliverLate {
+            // The delayed request executes while the lock is free.
             fault.resume();
-            sleep(MOMENT).await;
-            self.rival().gets_in(&self.what).await;
+            sleep(SHORT_DELAY).await;
+            self.rival().finish(&self.label).await;
         }
-        let forgotten = format!("nothing is left in the client: {}", self.what);
-        eventually(&forgotten, async || stats(&self.subject).left() == 0).await;
+        let description = format!("the client has no pending work: {}", self.label);
+        eventually(&description, async || stats(&self.subject).left() == 0).await;
     }
 
-    /// Takes what has to be held before the step. Returns the guard that the step is done with.
+    /// Acquires the holds that the operation needs. Returns the guard that it consumes.
     async fn set_up(&mut self) -> Option<MutexGuard> {
         let lock = async |mutex: &Mutex| mutex.lock().await.unwrap();
-        let (kept, used) = match self.cell.step {
-            Step::Acquire => (None, None),
-            Step::Enter => (Some(lock(&self.mutex).await), None),
-            Step::Leave => (Some(lock(&self.mutex).await), Some(lock(&self.mutex).await)),
-            Step::Release => (None, Some(lock(&self.mutex).await)),
-            Step::Adopt => (None, Some(lock(&self.theirs).await)),
-            Step::ForceUnlock | Step::Listen | Step::AskAgain | Step::Attend => {
-                (Some(lock(&self.theirs).await), None)
+        let (retained, consumed) = match self.case.operation {
+            Operation::Acquire => (None, None),
+            Operation::ReentrantAcquire => (Some(lock(&self.mutex).await), None),
+            Operation::ReentrantRelease => {
+                (Some(lock(&self.mutex).await), Some(lock(&self.mutex).await))
             }
-            Step::Extend | Step::Renew => {
+            Operation::Release => (None, Some(lock(&self.mutex).await)),
+            Operation::Adopt => (None, Some(lock(&self.theirs).await)),
+            Operation::ForceUnlock
+            | Operation::Subscribe
+            | Operation::Retry
+            | Operation::Heartbeat => (Some(lock(&self.theirs).await), None),
+            Operation::Extend | Operation::Renew => {
                 let guard = lock(&self.mutex).await;
                 let again = guard.reenter();
                 (Some(guard), Some(again))
             }
         };
-        if let Some(guard) = kept.as_ref().or(used.as_ref()) {
+        if let Some(guard) = retained.as_ref().or(consumed.as_ref()) {
             self.hold = Some(guard.hold_id().clone());
-            // The others' holds are meant to end under them.
-            if !matches!(self.cell.step, Step::Adopt | Step::ForceUnlock) {
-                self.book.enter(guard, &self.what);
+            // These operations take the hold away from the other client, so it is not logged.
+            if !matches!(
+                self.case.operation,
+                Operation::Adopt | Operation::ForceUnlock
+            ) {
+                self.log.record(guard, &self.label);
             }
         }
-        self.guards.extend(kept);
-        used
+        self.guards.extend(retained);
+        consumed
     }
 
     fn plan(&self) -> Fault {
-        if self.cell.ending == Ending::Away {
+        if self.case.failure == Failure::Unreachable {
             self.proxy.point_at(0);
         }
-        let then = match self.cell.ending {
-            Ending::Cut | Ending::CutTwice | Ending::Away => Then::Cut,
-            Ending::Mute | Ending::Late => Then::Mute,
+        let then = match self.case.failure {
+            Failure::Cut | Failure::CutTwice | Failure::Unreachable => Then::Cut,
+            Failure::Mute | Failure::DeliverLate => Then::Mute,
         };
-        if self.cell.ending == Ending::CutTwice {
-            // The first request on a connection, but for those of the client library.
-            let greeting = Aim::command("CLIENT").on(self.proxy.connections());
-            self.proxy.plan(greeting, self.cell.point, Then::Cut);
+        if self.case.failure == Failure::CutTwice {
+            // `CLIENT` starts Leasehold's handshake on the next connection.
+            let handshake = Aim::command("CLIENT").on(self.proxy.connections());
+            self.proxy.plan(handshake, self.case.point, Then::Cut);
         }
-        self.proxy.plan(self.cell.aim(), self.cell.point, then)
+        self.proxy.plan(self.case.aim(), self.case.point, then)
     }
 
     fn rival(&self) -> Rival {
-        let (book, what) = (self.book.clone(), self.what.clone());
-        Rival::start(self.theirs.clone(), book, what)
+        let (log, label) = (self.log.clone(), self.label.clone());
+        Rival::start(self.theirs.clone(), log, label)
     }
 
-    /// Takes the caller's answer. Whether it tells an outcome.
-    fn judge(&mut self, answer: Result<Option<MutexGuard>>) -> bool {
-        let (cell, what) = (self.cell, &self.what);
-        let hopeless = cell.ending == Ending::Away;
-        match answer {
+    /// Checks the operation's result. Returns `true` if it succeeded.
+    fn check_result(&mut self, result: Result<Option<MutexGuard>>) -> bool {
+        let (case, label) = (self.case, &self.label);
+        let unreachable = case.failure == Failure::Unreachable;
+        match result {
             Ok(got) => {
                 assert!(
-                    !hopeless && cell.step != Step::ForceUnlock,
-                    "{what}: who answered?"
+                    !unreachable && case.operation != Operation::ForceUnlock,
+                    "{label}: unexpected success"
                 );
                 if let Some(guard) = got {
-                    if cell.step != Step::Enter {
-                        self.book.enter(&guard, what);
+                    if case.operation != Operation::ReentrantAcquire {
+                        self.log.record(&guard, label);
                     }
                     self.hold = Some(guard.hold_id().clone());
                     self.guards.push(guard);
                 }
                 return true;
             }
-            // Nobody could renew it.
-            Err(Error::Lost(_)) if hopeless && cell.step == Step::Renew => {}
+            // The server was unreachable until the lease expired.
+            Err(Error::Lost(_)) if unreachable && case.operation == Operation::Renew => {}
             Err(error) => {
                 assert!(
-                    hopeless || cell.step == Step::ForceUnlock,
-                    "{what}: {error}"
+                    unreachable || case.operation == Operation::ForceUnlock,
+                    "{label}: {error}"
                 );
-                // A sign of life asks for nothing that might have been got.
-                let unknown = error.outcome_is_unknown() || cell.step == Step::Attend;
-                assert!(unknown, "{what}: {error}");
+                // A heartbeat cannot acquire the lock, so its outcome is never unknown.
+                let unknown = error.outcome_is_unknown() || case.operation == Operation::Heartbeat;
+                assert!(unknown, "{label}: {error}");
             }
         }
         false
     }
 
-    /// What the guards say is what the server has: at once after an answer, else soon.
-    async fn compare(&self, answered: bool) {
+    /// Asserts that the server's hold count matches the guards: immediately after a success, and
+    /// eventually otherwise.
+    async fn assert_server_agrees(&self, succeeded: bool) {
         let Some(hold) = &self.hold else {
             return;
         };
-        if self.cell.step == Step::Adopt && self.guards.is_empty() {
-            // It is nobody's, and would live by its TTL.
+        if self.case.operation == Operation::Adopt && self.guards.is_empty() {
+            // The hold has no guard, and would otherwise remain until it expires.
             let adopted = self.theirs.adopt(hold.clone()).await.unwrap();
             return adopted.release().await.unwrap();
         }
@@ -206,43 +219,49 @@ impl Scene {
             let held = self.guards.iter().filter(|guard| !self.is_lost(guard));
             self.count(hold).await == held.count()
         };
-        if answered {
-            assert!(agree().await, "{}: the answer is wrong", self.what);
+        if succeeded {
+            assert!(
+                agree().await,
+                "{}: the server's hold count differs from the guards",
+                self.label
+            );
         } else {
-            eventually(&format!("{} is finished", self.what), agree).await;
+            eventually(&format!("{} is reconciled", self.label), agree).await;
         }
     }
 
-    /// Whether a guard lost its hold by the step.
+    /// Returns `true` if the operation ended the guard's hold.
     fn is_lost(&self, guard: &MutexGuard) -> bool {
-        let Cell { step, point, .. } = self.cell;
-        let broken = step == Step::ForceUnlock && point == Point::AfterExecution;
-        broken || guard.lease().remaining().is_zero()
+        let Case {
+            operation, point, ..
+        } = self.case;
+        let force_unlocked = operation == Operation::ForceUnlock && point == Point::AfterExecution;
+        force_unlocked || guard.lease().remaining().is_zero()
     }
 
-    /// The count that the server has of a hold.
+    /// Returns the hold count stored on the server.
     async fn count(&self, hold: &HoldId) -> usize {
-        let (name, hold) = (self.what.as_str(), hold.as_str());
+        let (name, hold) = (self.label.as_str(), hold.as_str());
         let mut observer = self.observer.clone();
-        if let Flavour::Plain = self.cell.flavour {
+        if let Variant::Plain = self.case.variant {
             let holder: Option<String> = ask(&mut observer, &["GET", name]).await;
             return usize::from(holder.as_deref() == Some(hold));
         }
-        let field = match self.cell.flavour {
-            Flavour::Writer => format!("{hold}:write"),
+        let field = match self.case.variant {
+            Variant::Writer => format!("{hold}:write"),
             _ => hold.to_owned(),
         };
         let count: Option<usize> = ask(&mut observer, &["HGET", name, &field]).await;
         count.unwrap_or(0)
     }
 
-    async fn let_go(&mut self) {
+    async fn release_all(&mut self) {
         for guard in std::mem::take(&mut self.guards) {
             let lost = self.is_lost(&guard);
             match guard.release().await {
-                Ok(()) => assert!(!lost, "{}: the loss is not told", self.what),
+                Ok(()) => assert!(!lost, "{}: the loss was not reported", self.label),
                 Err(Error::Lost(_)) if lost => {}
-                Err(error) => panic!("{}: {error}", self.what),
+                Err(error) => panic!("{}: {error}", self.label),
             }
         }
     }

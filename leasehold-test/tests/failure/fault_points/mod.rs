@@ -1,9 +1,9 @@
-//! Every point at which a connection can fail: each command of a lock, struck at each place of its
-//! way, with the caller still there and with the caller gone.
+//! Connection faults at every point of every lock command, with the call either awaited or
+//! canceled.
 //!
-//! A rival that takes the lock again and again sees that nobody else is in, and that it gets in
-//! soon after the subject has let go. Leases are a minute long: what comes sooner was not freed by
-//! a TTL.
+//! A rival client acquires the lock in a loop. It checks mutual exclusion, and that the lock
+//! becomes free soon after the client under test (the subject) releases it. Leases last a minute,
+//! so expiry cannot hide a missing release.
 
 mod downgrade;
 mod fixture;
@@ -18,124 +18,124 @@ use leasehold_test::{HANG, Server};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
-use fixture::Scene;
+use fixture::Fixture;
 
 const LEASE: Duration = Duration::from_secs(60);
-/// A renewed lease, renewed for the first time after a third of it.
+/// The TTL of a renewed lease. The first renewal is due after a third of it.
 const TTL: Duration = Duration::from_secs(12);
-/// How long the subject bears a missing answer.
-const SILENCE: Duration = Duration::from_secs(1);
-/// How long it bears a missing server that does not come back.
-const OUTAGE: Duration = Duration::from_secs(4);
-const MOMENT: Duration = Duration::from_millis(30);
+/// The subject's response timeout on a muted connection.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The subject's outage timeout when the server stays unreachable.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(4);
+const SHORT_DELAY: Duration = Duration::from_millis(30);
 
-/// What the subject does when it is struck.
+/// The operation that the fault interrupts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
+enum Operation {
     Acquire,
-    /// A second entry of an owner.
-    Enter,
-    /// An owner leaves, and is still in.
-    Leave,
+    /// A second acquire by the same owner.
+    ReentrantAcquire,
+    /// A release that leaves the owner's outer hold in place.
+    ReentrantRelease,
     Adopt,
     Extend,
-    /// What the watchdog does.
+    /// A renewal by the watchdog.
     Renew,
     Release,
     ForceUnlock,
-    /// The lock is busy, and the subject asks to be told of its end.
-    Listen,
-    /// It asks once more when it listens.
-    AskAgain,
-    /// The lock is a fair one and busy, and the subject says that it still waits.
-    Attend,
+    /// The `SUBSCRIBE` of a waiter.
+    Subscribe,
+    /// The waiter's second attempt, after it has subscribed.
+    Retry,
+    /// The heartbeat of a waiter for a fair lock.
+    Heartbeat,
 }
 
-impl Step {
-    /// Whether the subject waits for a lock that somebody else has.
-    fn waits(self) -> bool {
-        matches!(self, Self::Listen | Self::AskAgain | Self::Attend)
+impl Operation {
+    /// Returns `true` if the subject waits for a lock that another client holds.
+    fn is_waiting(self) -> bool {
+        matches!(self, Self::Subscribe | Self::Retry | Self::Heartbeat)
     }
 }
 
-/// How the fault goes on.
+/// What happens to the connection at the fault point.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Ending {
+enum Failure {
     Cut,
-    /// Cut, and so is the next connection before it can be used.
+    /// Like `Cut`, and the next connection is closed during its handshake.
     CutTwice,
-    /// Cut, and nobody is there until the caller has its answer or is gone.
-    Away,
+    /// Like `Cut`, and the server is unreachable until the call returns or is canceled.
+    Unreachable,
     Mute,
-    /// Mute, and what was on its way arrives when everybody has gone on.
-    Late,
+    /// Like `Mute`, but the buffered data is delivered after all clients have moved on.
+    DeliverLate,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Flavour {
-    Usual,
+enum Variant {
+    Default,
     Fenced,
     Plain,
-    /// The subject may not end its old connections at the server.
-    Barred,
+    /// The subject may not run `CLIENT KILL`, so a request on an old connection can still execute.
+    NoClientKill,
     Fair,
-    /// The subject reads, and the others write.
+    /// The subject is a reader, and the other clients are writers.
     Reader,
     Writer,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Cell {
-    step: Step,
-    flavour: Flavour,
+struct Case {
+    operation: Operation,
+    variant: Variant,
     point: Point,
-    ending: Ending,
-    /// Whether the caller waits for its answer.
-    kept: bool,
+    failure: Failure,
+    /// `true` if the caller awaits the result, `false` if it cancels the call.
+    awaited: bool,
 }
 
-/// Runs a step at every point.
-async fn at_every_point(step: Step, flavour: Flavour) {
+/// Runs an operation under every combination of fault point, failure and cancellation.
+async fn at_every_point(operation: Operation, variant: Variant) {
     let server = Arc::new(Server::start().await);
-    let barred = "ACL SETUSER barred on nopass ~* &* +@all -client";
-    let barred: Vec<_> = barred.split(' ').collect();
-    server.query::<()>(&barred).await;
-    let (local, mut cells) = (LocalSet::new(), JoinSet::new());
+    let acl = "ACL SETUSER restricted on nopass ~* &* +@all -client";
+    let acl: Vec<_> = acl.split(' ').collect();
+    server.query::<()>(&acl).await;
+    let (local, mut cases) = (LocalSet::new(), JoinSet::new());
     for point in [
         Point::BeforeExecution,
         Point::HalfSent,
         Point::AfterExecution,
     ] {
-        for ending in [
-            Ending::Cut,
-            Ending::CutTwice,
-            Ending::Away,
-            Ending::Mute,
-            Ending::Late,
+        for failure in [
+            Failure::Cut,
+            Failure::CutTwice,
+            Failure::Unreachable,
+            Failure::Mute,
+            Failure::DeliverLate,
         ] {
-            match (step, ending) {
-                // What is broken late may be the next one's lock: nothing tells them apart.
-                (Step::ForceUnlock, Ending::Late) => continue,
-                // Nobody is there to listen to.
-                (Step::Listen, Ending::Away) => continue,
+            match (operation, failure) {
+                // A delayed force-unlock cannot be kept from removing the next holder's lock.
+                (Operation::ForceUnlock, Failure::DeliverLate) => continue,
+                // The subject could not open its pub/sub connection.
+                (Operation::Subscribe, Failure::Unreachable) => continue,
                 _ => {}
             }
-            for kept in [true, false] {
-                let cell = Cell {
-                    step,
-                    flavour,
+            for awaited in [true, false] {
+                let case = Case {
+                    operation,
+                    variant,
                     point,
-                    ending,
-                    kept,
+                    failure,
+                    awaited,
                 };
-                let scene = Scene::new(Arc::clone(&server), cell);
-                cells.spawn_local_on(async { scene.await.run().await }, &local);
+                let fixture = Fixture::new(Arc::clone(&server), case);
+                cases.spawn_local_on(async { fixture.await.run().await }, &local);
             }
         }
     }
     let all = async {
-        while let Some(cell) = cells.join_next().await {
-            cell.unwrap();
+        while let Some(case) = cases.join_next().await {
+            case.unwrap();
         }
     };
     local.run_until(all).await;
@@ -143,242 +143,250 @@ async fn at_every_point(step: Step, flavour: Flavour) {
 }
 
 #[tokio::test]
-async fn an_acquire_may_fail_anywhere() {
-    at_every_point(Step::Acquire, Flavour::Usual).await;
+async fn acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn an_acquire_may_fail_anywhere_and_arrive_late() {
-    at_every_point(Step::Acquire, Flavour::Barred).await;
+async fn acquire_without_client_kill_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::NoClientKill).await;
 }
 
 #[tokio::test]
-async fn a_fenced_acquire_may_fail_anywhere() {
-    at_every_point(Step::Acquire, Flavour::Fenced).await;
+async fn fenced_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::Fenced).await;
 }
 
 #[tokio::test]
-async fn a_plain_acquire_may_fail_anywhere() {
-    at_every_point(Step::Acquire, Flavour::Plain).await;
+async fn plain_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::Plain).await;
 }
 
 #[tokio::test]
-async fn a_subscription_may_fail_anywhere() {
-    at_every_point(Step::Listen, Flavour::Usual).await;
+async fn subscribe_tolerates_any_connection_fault() {
+    at_every_point(Operation::Subscribe, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn a_second_try_may_fail_anywhere() {
-    at_every_point(Step::AskAgain, Flavour::Usual).await;
+async fn acquire_retry_tolerates_any_connection_fault() {
+    at_every_point(Operation::Retry, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn an_owners_entry_may_fail_anywhere() {
-    at_every_point(Step::Enter, Flavour::Usual).await;
+async fn reentrant_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::ReentrantAcquire, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn an_owners_leaving_may_fail_anywhere() {
-    at_every_point(Step::Leave, Flavour::Usual).await;
+async fn reentrant_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::ReentrantRelease, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn an_adoption_may_fail_anywhere() {
-    at_every_point(Step::Adopt, Flavour::Usual).await;
+async fn adopt_tolerates_any_connection_fault() {
+    at_every_point(Operation::Adopt, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn a_plain_adoption_may_fail_anywhere() {
-    at_every_point(Step::Adopt, Flavour::Plain).await;
+async fn plain_adopt_tolerates_any_connection_fault() {
+    at_every_point(Operation::Adopt, Variant::Plain).await;
 }
 
 #[tokio::test]
-async fn an_extension_may_fail_anywhere() {
-    at_every_point(Step::Extend, Flavour::Usual).await;
+async fn extend_tolerates_any_connection_fault() {
+    at_every_point(Operation::Extend, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn a_renewal_may_fail_anywhere() {
-    at_every_point(Step::Renew, Flavour::Usual).await;
+async fn renewal_tolerates_any_connection_fault() {
+    at_every_point(Operation::Renew, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn a_plain_renewal_may_fail_anywhere() {
-    at_every_point(Step::Renew, Flavour::Plain).await;
+async fn plain_renewal_tolerates_any_connection_fault() {
+    at_every_point(Operation::Renew, Variant::Plain).await;
 }
 
 #[tokio::test]
-async fn a_release_may_fail_anywhere() {
-    at_every_point(Step::Release, Flavour::Usual).await;
+async fn release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Release, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn a_plain_release_may_fail_anywhere() {
-    at_every_point(Step::Release, Flavour::Plain).await;
+async fn plain_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Release, Variant::Plain).await;
 }
 
 #[tokio::test]
-async fn a_force_unlock_may_fail_anywhere() {
-    at_every_point(Step::ForceUnlock, Flavour::Usual).await;
+async fn force_unlock_tolerates_any_connection_fault() {
+    at_every_point(Operation::ForceUnlock, Variant::Default).await;
 }
 
 #[tokio::test]
-async fn a_plain_force_unlock_may_fail_anywhere() {
-    at_every_point(Step::ForceUnlock, Flavour::Plain).await;
+async fn plain_force_unlock_tolerates_any_connection_fault() {
+    at_every_point(Operation::ForceUnlock, Variant::Plain).await;
 }
 
 #[tokio::test]
-async fn a_fair_acquire_may_fail_anywhere() {
-    at_every_point(Step::Acquire, Flavour::Fair).await;
+async fn fair_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::Fair).await;
 }
 
 #[tokio::test]
-async fn a_second_fair_try_may_fail_anywhere() {
-    at_every_point(Step::AskAgain, Flavour::Fair).await;
+async fn fair_acquire_retry_tolerates_any_connection_fault() {
+    at_every_point(Operation::Retry, Variant::Fair).await;
 }
 
 #[tokio::test]
-async fn a_sign_of_life_may_fail_anywhere() {
-    at_every_point(Step::Attend, Flavour::Fair).await;
+async fn fair_heartbeat_tolerates_any_connection_fault() {
+    at_every_point(Operation::Heartbeat, Variant::Fair).await;
 }
 
 #[tokio::test]
-async fn a_fair_release_may_fail_anywhere() {
-    at_every_point(Step::Release, Flavour::Fair).await;
+async fn fair_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Release, Variant::Fair).await;
 }
 
 #[tokio::test]
-async fn a_fair_force_unlock_may_fail_anywhere() {
-    at_every_point(Step::ForceUnlock, Flavour::Fair).await;
+async fn fair_force_unlock_tolerates_any_connection_fault() {
+    at_every_point(Operation::ForceUnlock, Variant::Fair).await;
 }
 
 #[tokio::test]
-async fn a_read_may_fail_anywhere() {
-    at_every_point(Step::Acquire, Flavour::Reader).await;
+async fn read_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::Reader).await;
 }
 
 #[tokio::test]
-async fn a_readers_second_try_may_fail_anywhere() {
-    at_every_point(Step::AskAgain, Flavour::Reader).await;
+async fn read_acquire_retry_tolerates_any_connection_fault() {
+    at_every_point(Operation::Retry, Variant::Reader).await;
 }
 
 #[tokio::test]
-async fn a_readers_entry_may_fail_anywhere() {
-    at_every_point(Step::Enter, Flavour::Reader).await;
+async fn reentrant_read_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::ReentrantAcquire, Variant::Reader).await;
 }
 
 #[tokio::test]
-async fn a_readers_leaving_may_fail_anywhere() {
-    at_every_point(Step::Leave, Flavour::Reader).await;
+async fn reentrant_read_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::ReentrantRelease, Variant::Reader).await;
 }
 
 #[tokio::test]
-async fn a_readers_renewal_may_fail_anywhere() {
-    at_every_point(Step::Renew, Flavour::Reader).await;
+async fn read_renewal_tolerates_any_connection_fault() {
+    at_every_point(Operation::Renew, Variant::Reader).await;
 }
 
 #[tokio::test]
-async fn a_readers_release_may_fail_anywhere() {
-    at_every_point(Step::Release, Flavour::Reader).await;
+async fn read_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Release, Variant::Reader).await;
 }
 
 #[tokio::test]
-async fn a_write_may_fail_anywhere() {
-    at_every_point(Step::Acquire, Flavour::Writer).await;
+async fn write_acquire_tolerates_any_connection_fault() {
+    at_every_point(Operation::Acquire, Variant::Writer).await;
 }
 
 #[tokio::test]
-async fn a_writers_release_may_fail_anywhere() {
-    at_every_point(Step::Release, Flavour::Writer).await;
+async fn write_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Release, Variant::Writer).await;
 }
 
-impl Cell {
+impl Case {
     fn mutex(self, client: &Client) -> Mutex {
-        let mutex = client.mutex(&format!("{self:?}")).outage(self.patience());
-        let mutex = match self.step {
-            Step::Renew => mutex.ttl(TTL),
-            // A fixed lease is only looked at.
-            Step::Adopt => mutex.ttl(LEASE),
+        let mutex = client
+            .mutex(&format!("{self:?}"))
+            .outage(self.call_timeout());
+        let mutex = match self.operation {
+            Operation::Renew => mutex.ttl(TTL),
+            // Adopting a fixed lease would only read it.
+            Operation::Adopt => mutex.ttl(LEASE),
             _ => mutex.fixed_lease(LEASE),
         };
-        match self.flavour {
-            Flavour::Usual | Flavour::Barred => mutex,
-            // By their clients.
-            Flavour::Fair | Flavour::Reader | Flavour::Writer => mutex,
-            Flavour::Fenced => mutex.fenced(),
-            Flavour::Plain => mutex.wire(Wire::Plain),
+        match self.variant {
+            Variant::Default | Variant::NoClientKill => mutex,
+            // `Fixture::new` configures these on the client.
+            Variant::Fair | Variant::Reader | Variant::Writer => mutex,
+            Variant::Fenced => mutex.fenced(),
+            Variant::Plain => mutex.wire(Wire::Plain),
         }
     }
 
-    /// How long a call of the subject lasts at most.
-    fn patience(self) -> Duration {
-        match self.ending {
-            Ending::Away => OUTAGE,
+    /// Returns the subject's call and outage timeout.
+    fn call_timeout(self) -> Duration {
+        match self.failure {
+            Failure::Unreachable => OUTAGE_TIMEOUT,
             _ => HANG,
         }
     }
 
     /// The subject's response timeout. Only a muted connection needs it to fire.
     fn response_timeout(self) -> Duration {
-        match self.ending {
-            Ending::Mute | Ending::Late => SILENCE,
-            Ending::Cut | Ending::CutTwice | Ending::Away => HANG,
+        match self.failure {
+            Failure::Mute | Failure::DeliverLate => RESPONSE_TIMEOUT,
+            Failure::Cut | Failure::CutTwice | Failure::Unreachable => HANG,
         }
     }
 
-    /// The request that is struck.
+    /// Selects the request that triggers the fault.
     fn aim(self) -> Aim {
-        let [acquire, release, renew, force_unlock] = match self.flavour {
-            Flavour::Usual | Flavour::Fenced | Flavour::Barred => [
+        let [acquire, release, renew, force_unlock] = match self.variant {
+            Variant::Default | Variant::Fenced | Variant::NoClientKill => [
                 "mutex_acquire",
                 "mutex_release",
                 "renew",
                 "mutex_force_unlock",
             ],
-            Flavour::Plain => [
+            Variant::Plain => [
                 "plain_acquire",
                 "plain_release",
                 "plain_renew",
                 "plain_force_unlock",
             ],
-            Flavour::Fair => ["fair_acquire", "fair_release", "renew", "fair_force_unlock"],
-            Flavour::Reader => ["rw_read", "rw_release", "rw_renew", "rw_force_unlock"],
-            Flavour::Writer => ["mutex_acquire", "rw_release", "renew", "rw_force_unlock"],
+            Variant::Fair => ["fair_acquire", "fair_release", "renew", "fair_force_unlock"],
+            Variant::Reader => ["rw_read", "rw_release", "rw_renew", "rw_force_unlock"],
+            Variant::Writer => ["mutex_acquire", "rw_release", "renew", "rw_force_unlock"],
         };
-        match self.step {
-            Step::Listen => Aim::command("SUBSCRIBE"),
-            Step::AskAgain => Aim::script(acquire).nth(2),
-            Step::Attend => Aim::script("fair_attend"),
-            Step::Acquire | Step::Enter => Aim::script(acquire),
-            Step::Leave | Step::Release => Aim::script(release),
-            Step::Adopt | Step::Extend | Step::Renew => Aim::script(renew),
-            Step::ForceUnlock => Aim::script(force_unlock),
+        match self.operation {
+            Operation::Subscribe => Aim::command("SUBSCRIBE"),
+            Operation::Retry => Aim::script(acquire).nth(2),
+            Operation::Heartbeat => Aim::script("fair_attend"),
+            Operation::Acquire | Operation::ReentrantAcquire => Aim::script(acquire),
+            Operation::ReentrantRelease | Operation::Release => Aim::script(release),
+            Operation::Adopt | Operation::Extend | Operation::Renew => Aim::script(renew),
+            Operation::ForceUnlock => Aim::script(force_unlock),
         }
     }
 }
 
-/// Does what is to be struck. What it gets is returned, too.
-async fn act(step: Step, mutex: Mutex, guard: Option<MutexGuard>) -> Result<Option<MutexGuard>> {
-    let guard = || guard.expect("this step needs a guard");
-    match step {
-        Step::Acquire | Step::Enter => mutex.lock().await.map(Some),
-        Step::Listen | Step::AskAgain | Step::Attend => mutex.lock().await.map(Some),
-        Step::Leave | Step::Release => guard().release().await.map(|()| None),
-        Step::Adopt => mutex.adopt(guard().forget()).await.map(Some),
-        Step::Extend => guard().extend(LEASE).await.map(|()| None),
-        Step::Renew => renewed(guard().lease()).await.map(|()| None),
-        Step::ForceUnlock => mutex.force_unlock().await.map(|_| None),
+/// Runs the operation, and returns the guard if it acquires one.
+async fn perform(
+    operation: Operation,
+    mutex: Mutex,
+    guard: Option<MutexGuard>,
+) -> Result<Option<MutexGuard>> {
+    let guard = || guard.expect("this operation needs a guard");
+    match operation {
+        Operation::Acquire | Operation::ReentrantAcquire => mutex.lock().await.map(Some),
+        Operation::Subscribe | Operation::Retry | Operation::Heartbeat => {
+            mutex.lock().await.map(Some)
+        }
+        Operation::ReentrantRelease | Operation::Release => guard().release().await.map(|()| None),
+        Operation::Adopt => mutex.adopt(guard().forget()).await.map(Some),
+        Operation::Extend => guard().extend(LEASE).await.map(|()| None),
+        Operation::Renew => wait_for_renewal(guard().lease()).await.map(|()| None),
+        Operation::ForceUnlock => mutex.force_unlock().await.map(|_| None),
     }
 }
 
-/// Returns when the watchdog has renewed a lease.
-async fn renewed(lease: Lease) -> Result<()> {
+/// Waits until the watchdog has renewed the lease.
+async fn wait_for_renewal(lease: Lease) -> Result<()> {
     let mut left = lease.remaining();
     loop {
-        sleep(MOMENT * 5).await;
+        sleep(SHORT_DELAY * 5).await;
         let now = lease.remaining();
         if now.is_zero() {
-            return Err(Error::Lost("it ran out"));
+            return Err(Error::Lost("the lease expired"));
         }
         if now > left {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Somebody else who wants the lock, and a book of who had it.
+//! A competing client, and a log of holds that checks mutual exclusion.
 
 use std::sync::{Arc, Mutex as StdMutex};
 use std::time::Duration;
@@ -9,65 +9,66 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::fault_points::MOMENT;
+use crate::fault_points::SHORT_DELAY;
 
 /// The pause between rounds. Hundreds of rivals run at once, and must not saturate the CPU.
-const PAUSE: Duration = Duration::from_millis(300);
+const ROUND_DELAY: Duration = Duration::from_millis(300);
 
-/// Every hold that somebody got, in order.
+/// Every hold of one lock, in acquisition order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Book(Arc<StdMutex<Vec<Entry>>>);
+pub(crate) struct HoldLog(Arc<StdMutex<Vec<Entry>>>);
 
 type Entry = (Lease, Option<Token>);
 
-impl Book {
-    /// Writes down a fresh hold. No earlier one may count as valid now, by its own lease.
-    pub(crate) fn enter(&self, guard: &MutexGuard, what: &str) {
+impl HoldLog {
+    /// Records a new hold. Asserts that all earlier leases have ended and that tokens increase.
+    pub(crate) fn record(&self, guard: &MutexGuard, label: &str) {
         let mut entries = self.0.lock().unwrap();
         for (lease, token) in entries.iter() {
-            assert!(lease.remaining().is_zero(), "{what}: two hold it");
+            assert!(lease.remaining().is_zero(), "{label}: two holders");
             assert!(
                 guard.token() > *token || token.is_none(),
-                "{what}: an old token"
+                "{label}: the token did not increase"
             );
         }
         entries.push((guard.lease(), guard.token()));
     }
 }
 
-/// Takes the lock again and again over a connection that nobody disturbs.
+/// Acquires and releases the lock in a loop, over a connection without faults.
 pub(crate) struct Rival {
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
 impl Rival {
-    pub(crate) fn start(mutex: Mutex, book: Book, what: String) -> Self {
+    pub(crate) fn start(mutex: Mutex, log: HoldLog, label: String) -> Self {
         let (stop, mut stopping) = watch::channel(false);
         let task = tokio::spawn(async move {
             loop {
                 let is_last = *stopping.borrow();
                 let guard = mutex.lock().await.unwrap();
-                book.enter(&guard, &what);
-                sleep(MOMENT).await;
+                log.record(&guard, &label);
+                sleep(SHORT_DELAY).await;
                 let released = guard.release().await;
-                released.unwrap_or_else(|error| panic!("{what}: the rival has {error}"));
+                released
+                    .unwrap_or_else(|error| panic!("{label}: the rival's release failed: {error}"));
                 if is_last {
                     return;
                 }
-                let _ = timeout(PAUSE, stopping.changed()).await;
+                let _ = timeout(ROUND_DELAY, stopping.changed()).await;
             }
         });
         Self { stop, task }
     }
 
-    /// Returns when it has had the lock once more, and ends it.
-    pub(crate) async fn gets_in(self, what: &str) {
+    /// Waits until the rival has acquired the lock once more, and stops it.
+    pub(crate) async fn finish(self, label: &str) {
         // The last round starts after this point.
         self.stop.send_replace(true);
         let ended = timeout(HANG, self.task).await;
         ended
-            .unwrap_or_else(|_| panic!("{what}: nobody lets go"))
+            .unwrap_or_else(|_| panic!("{label}: the lock was not released"))
             .unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! A fact on the local store.
+//! Tests that detect planted faults in the local store.
 
 use std::process::Command;
 use std::time::Duration;
@@ -7,10 +7,11 @@ use leasehold_test::{Backend, Kind, Taker};
 
 use crate::support::waiter_subscribed;
 
-/// Starts a process as if the machine had slept for an hour: the kernel gives it a time of its own.
-const SLEPT: [&[&str]; 2] = [
+/// Commands that start a process in a time namespace, as if the machine had been suspended for an
+/// hour.
+const SUSPEND_WRAPPERS: [&[&str]; 2] = [
     &["unshare", "--time", "--boottime", "3600"],
-    // For who may not, but is root among its own.
+    // An unprivileged user also needs a user namespace.
     &[
         "unshare",
         "--map-current-user",
@@ -20,27 +21,32 @@ const SLEPT: [&[&str]; 2] = [
     ],
 ];
 
-/// The way that works here; none in a container without the right to it.
-pub(crate) fn slept() -> Option<&'static [&'static str]> {
-    let works = |way: &&&[&str]| {
-        let tried = Command::new(way[0]).args(&way[1..]).arg("true").output();
-        tried.is_ok_and(|tried| tried.status.success())
+/// Returns the first command that works, or `None` if the kernel denies time namespaces.
+pub(crate) fn suspend_wrapper() -> Option<&'static [&'static str]> {
+    let works = |command: &&&[&str]| {
+        let output = Command::new(command[0])
+            .args(&command[1..])
+            .arg("true")
+            .output();
+        output.is_ok_and(|output| output.status.success())
     };
-    SLEPT.iter().find(works).copied()
+    SUSPEND_WRAPPERS.iter().find(works).copied()
 }
 
 #[tokio::test]
-async fn a_lease_runs_out_while_the_machine_sleeps() {
-    // Told by the report on the planted faults.
-    let Some(slept) = slept() else { return };
+async fn a_lease_expires_while_the_machine_is_suspended() {
+    // `every_planted_fault_is_detected` reports when this test cannot run.
+    let Some(suspend_wrapper) = suspend_wrapper() else {
+        return;
+    };
     let store = Backend::start(Kind::Local).await;
     let client = store.client().await;
     let mutex = client.mutex("x").fixed_lease(Duration::from_secs(1_800));
-    let _left = mutex.lock().await.unwrap().forget();
+    let _abandoned = mutex.lock().await.unwrap().forget();
     let (taker, url) = (env!("CARGO_BIN_EXE_taker"), store.url().unwrap());
-    let mut later = Taker::spawn_by(slept, taker, &url, "x", &[]);
+    let mut later = Taker::spawn_by(suspend_wrapper, taker, &url, "x", &[]);
     tokio::select! {
         _ = later.held() => {}
-        () = waiter_subscribed(&store) => panic!("the lease of half an hour is not over"),
+        () = waiter_subscribed(&store) => panic!("the 30-minute lease has not expired"),
     }
 }

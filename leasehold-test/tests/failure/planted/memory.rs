@@ -1,4 +1,4 @@
-//! Facts on the memory store, under a paused clock.
+//! Tests that detect planted faults on the memory store, with a paused clock.
 
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -24,7 +24,7 @@ fn waiter(client: &Client) -> JoinHandle<MutexGuard> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_released_hold_is_watched_no_more() {
+async fn a_released_hold_is_removed_from_the_watchdog() {
     let client = Client::memory();
     let guard = client.mutex("x").lock().await.unwrap();
     guard.release().await.unwrap();
@@ -33,11 +33,11 @@ async fn a_released_hold_is_watched_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_answer_revives_no_hold() {
+async fn a_late_renewal_reply_does_not_revive_a_lost_hold() {
     let client = Client::memory();
     let guard = client.mutex("x").lock().await.unwrap();
     sleep(9 * SECOND).await;
-    // The renewal is due after ten seconds, and its answer comes after the deadline.
+    // The renewal is sent at 10 s, and its reply arrives after the deadline.
     testing::meanwhile(&client, || {
         let mut jump = pin!(advance(25 * SECOND));
         let _ = jump.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -49,17 +49,17 @@ async fn a_late_answer_revives_no_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_is_not_content_with_another_holder() {
+async fn a_renewal_detects_a_different_holder() {
     let (one, two) = two_clients();
     let guard = one.mutex("x").lock().await.unwrap();
     assert!(testing::free(&two, "x").unwrap());
     let _next = two.mutex("x").lock().await.unwrap();
-    let told = timeout(11 * SECOND, guard.lost()).await;
-    assert!(told.is_ok(), "somebody else holds, and nobody was told");
+    let loss = timeout(11 * SECOND, guard.lost()).await;
+    assert!(loss.is_ok(), "the renewal did not report the loss");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_does_not_bring_a_removed_lock_back() {
+async fn a_renewal_does_not_recreate_a_deleted_lock() {
     let client = Client::memory();
     let _guard = client.mutex("x").lock().await.unwrap();
     assert!(testing::delete(&client, "x").unwrap());
@@ -69,18 +69,20 @@ async fn a_renewal_does_not_bring_a_removed_lock_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_that_was_left_goes_to_who_waits() {
+async fn a_waiter_acquires_an_abandoned_lock_when_it_expires() {
     let (one, two) = two_clients();
-    let begun = Instant::now();
-    let _left = one.mutex("x").lock().await.unwrap().forget();
-    let next = within("the next", two.mutex("x").lock()).await.unwrap();
-    let took = begun.elapsed();
+    let started = Instant::now();
+    let _abandoned = one.mutex("x").lock().await.unwrap().forget();
+    let next = within("the next acquire", two.mutex("x").lock())
+        .await
+        .unwrap();
+    let took = started.elapsed();
     assert!(took >= 30 * SECOND && took < 31 * SECOND, "{took:?}");
     next.release().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_not_shortened() {
+async fn extend_does_not_shorten_a_lease() {
     let client = Client::memory();
     let mutex = client.mutex("x").fixed_lease(60 * SECOND);
     let guard = mutex.lock().await.unwrap();
@@ -90,21 +92,21 @@ async fn a_lease_is_not_shortened() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_acquire_that_is_sent_twice_counts_once() {
+async fn a_duplicate_acquire_is_idempotent() {
     let client = Client::memory();
     let guard = client.mutex("x").lock().await.unwrap();
-    let copy = Call::Acquire {
+    let duplicate = Call::Acquire {
         name: "x".to_owned(),
         hold: guard.hold_id().clone(),
         count: 1,
         ttl: 30 * SECOND,
     };
-    testing::call(&client, &copy).await.unwrap();
+    testing::call(&client, &duplicate).await.unwrap();
     let count = client.mutex("x").hold_count(guard.hold_id()).await;
     assert_eq!(count.unwrap(), 1);
 }
 
-/// Gives a lock back when its lease is over and the next one has it.
+/// Releases a guard after its lease has expired and another caller has acquired the lock.
 async fn release_late(wire: Wire) {
     let client = Client::memory();
     let mutex = client.mutex("x").wire(wire);
@@ -118,17 +120,17 @@ async fn release_late(wire: Wire) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_release_frees_nobody_elses_lock() {
+async fn a_late_release_does_not_free_the_next_holders_lock() {
     release_late(Wire::Redisson).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_plain_release_frees_nobody_elses_lock() {
+async fn a_late_plain_release_does_not_free_the_next_holders_lock() {
     release_late(Wire::Plain).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_owner_holds_until_its_last_entry_leaves() {
+async fn a_reentrant_lock_is_held_until_its_last_release() {
     let client = Client::memory();
     let mutex = client.mutex("x").owner(&client.owner());
     let (first, second) = (mutex.lock().await.unwrap(), mutex.lock().await.unwrap());
@@ -139,7 +141,7 @@ async fn an_owner_holds_until_its_last_entry_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_holds_is_not_adopted() {
+async fn a_released_hold_cannot_be_adopted() {
     let client = Client::memory();
     let mutex = client.mutex("x");
     let guard = mutex.lock().await.unwrap();
@@ -163,17 +165,17 @@ async fn a_woken_waiter_finds_the_lock_free() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_before_the_subscription_is_found() {
+async fn a_release_before_the_subscription_is_not_missed() {
     let (one, two) = two_clients();
     let _held = one.mutex("x").lock().await.unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     testing::meanwhile(&two, move || assert!(testing::free(&one, "x").unwrap())).unwrap();
     let _guard = two.mutex("x").lock().await.unwrap();
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_that_gives_up_is_in_nobodys_way() {
+async fn a_canceled_waiter_does_not_block_the_next() {
     let (one, two) = two_clients();
     let held = one.mutex("x").lock().await.unwrap();
     let first = waiter(&two);
@@ -184,27 +186,27 @@ async fn a_waiter_that_gives_up_is_in_nobodys_way() {
     assert!(first.await.is_err());
     held.release().await.unwrap();
     let released = Instant::now();
-    let _guard = within("the second", second).await.unwrap();
+    let _guard = within("the second waiter", second).await.unwrap();
     assert_eq!(released.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hold_keeps_its_token() {
+async fn a_duplicate_acquire_returns_the_same_token() {
     let client = Client::memory();
     let guard = client.mutex("x").fenced().lock().await.unwrap();
-    let copy = Call::AcquireFenced {
+    let duplicate = Call::AcquireFenced {
         name: "x".to_owned(),
         hold: guard.hold_id().clone(),
         count: 1,
         ttl: 30 * SECOND,
     };
     sleep(SECOND).await;
-    let reply = testing::call(&client, &copy).await.unwrap();
+    let reply = testing::call(&client, &duplicate).await.unwrap();
     assert_eq!(reply.token, guard.token());
 }
 
 #[tokio::test(start_paused = true)]
-async fn tokens_rise_although_the_store_forgets() {
+async fn tokens_increase_after_the_store_loses_its_data() {
     let client = Client::memory();
     let mutex = client.mutex("x").fenced();
     let first = mutex.lock().await.unwrap();
@@ -219,24 +221,26 @@ async fn tokens_rise_although_the_store_forgets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn permits_that_are_taken_twice_count_once() {
+async fn a_duplicate_permit_acquire_is_idempotent() {
     let client = Client::memory();
     let semaphore = client.permit_semaphore("x");
     semaphore.set_permits(5).await.unwrap();
     let permits = semaphore.acquire_many(2).await.unwrap();
-    let copy = PermitCall::Acquire {
+    let duplicate = PermitCall::Acquire {
         name: "x".to_owned(),
         hold: permits.hold_id().clone(),
         ttl: 30 * SECOND,
     };
-    testing::call(&client, &Call::Permits(copy)).await.unwrap();
+    testing::call(&client, &Call::Permits(duplicate))
+        .await
+        .unwrap();
     assert_eq!(semaphore.available_permits().await.unwrap(), 3);
     permits.release().await.unwrap();
     assert_eq!(semaphore.available_permits().await.unwrap(), 5);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_permit_comes_back_once() {
+async fn releasing_an_expired_permit_does_not_add_a_permit() {
     let client = Client::memory();
     let semaphore = client.permit_semaphore("x");
     semaphore.set_permits(1).await.unwrap();
@@ -249,7 +253,7 @@ async fn a_permit_comes_back_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_goes_leaves_the_writer() {
+async fn releasing_a_read_lock_keeps_the_owners_write_lock() {
     let (one, two) = two_clients();
     let lock = one.rw_lock("x").owner(&one.owner());
     let _writer = lock.write().await.unwrap();
@@ -258,7 +262,7 @@ async fn a_reader_that_goes_leaves_the_writer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_renews_cuts_no_other_lease() {
+async fn a_read_renewal_does_not_shorten_other_leases() {
     let (one, two) = two_clients();
     let lock = one.rw_lock("x").fixed_lease(60 * SECOND);
     let _long = lock.read().await.unwrap();
@@ -270,19 +274,19 @@ async fn a_reader_that_renews_cuts_no_other_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_downgrade_lets_waiting_readers_in() {
+async fn a_downgrade_wakes_waiting_readers() {
     let (one, two) = two_clients();
     let writer = one.rw_lock("x").write().await.unwrap();
     let lock = two.rw_lock("x");
     let next = tokio::spawn(async move { lock.read().await.unwrap() });
     sleep(SECOND).await;
-    let begun = Instant::now();
+    let started = Instant::now();
     let _reader = writer.downgrade().await.unwrap();
     let _next = next.await.unwrap();
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
-/// Waiters of a fair lock, one behind the other.
+/// Queues `count` waiters for the fair lock, in order.
 async fn fair_waiters(client: &Client, count: usize) -> Vec<JoinHandle<MutexGuard>> {
     let mut waiters = vec![];
     for _ in 0..count {
@@ -294,14 +298,14 @@ async fn fair_waiters(client: &Client, count: usize) -> Vec<JoinHandle<MutexGuar
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fair_lock_goes_to_who_has_waited_longest() {
+async fn a_fair_release_wakes_the_first_waiter() {
     let (one, two) = two_clients();
     let guard = one.fair_mutex("x").lock().await.unwrap();
     let mut waiters = fair_waiters(&two, 3).await;
     guard.release().await.unwrap();
     let first = timeout(SECOND / 10, waiters.remove(0)).await;
     first
-        .expect("the first is woken")
+        .expect("the first waiter is woken")
         .unwrap()
         .release()
         .await
@@ -309,10 +313,10 @@ async fn a_fair_lock_goes_to_who_has_waited_longest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_waiter_keeps_nobody_back_for_long() {
+async fn a_dead_waiter_expires_from_the_fair_queue() {
     let (one, two) = two_clients();
     let guard = one.fair_mutex("x").lock().await.unwrap();
-    // It never gives a sign of life again.
+    // This waiter joins the queue and never sends a heartbeat.
     let dead = Call::FairAcquire {
         name: "x".to_owned(),
         hold: "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap(),
@@ -324,7 +328,7 @@ async fn a_dead_waiter_keeps_nobody_back_for_long() {
     let mut waiters = fair_waiters(&two, 1).await;
     guard.release().await.unwrap();
     let next = timeout(8 * SECOND, waiters.remove(0)).await;
-    next.expect("the next gets in")
+    next.expect("the next waiter acquires")
         .unwrap()
         .release()
         .await
@@ -332,7 +336,7 @@ async fn a_dead_waiter_keeps_nobody_back_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn several_locks_are_taken_when_all_are_free() {
+async fn a_multi_lock_is_acquired_only_if_all_members_are_free() {
     let (one, two) = two_clients();
     let guard = one.mutex("y").lock().await.unwrap();
     let all = two.multi_lock(["x", "y"]);
@@ -342,7 +346,7 @@ async fn several_locks_are_taken_when_all_are_free() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loss_of_one_frees_the_others() {
+async fn losing_one_member_releases_the_others() {
     let (one, two) = two_clients();
     let guard = one.multi_lock(["x", "y"]).lock().await.unwrap();
     assert!(testing::delete(&one, "x").unwrap());

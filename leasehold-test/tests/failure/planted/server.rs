@@ -1,4 +1,4 @@
-//! Facts on a real server.
+//! Tests that detect planted faults on a Redis server.
 
 use std::time::Duration;
 
@@ -18,16 +18,16 @@ async fn server_and_client() -> (Server, Client) {
     (server, client)
 }
 
-/// Takes the lock while the server stands still for some time in the middle. When that was over is
-/// told, too.
-async fn lock_through_a_stop(lease: Duration, stop: Duration) -> (MutexGuard, Instant) {
+/// Acquires the lock while the server is paused for `pause`. Returns the guard and the time at
+/// which the server resumed.
+async fn lock_during_pause(lease: Duration, pause: Duration) -> (MutexGuard, Instant) {
     let (server, client) = server_and_client().await;
     let mutex = client.mutex("x").fixed_lease(lease);
     let first = mutex.lock().await.unwrap();
     first.release().await.unwrap();
     server.pause();
     let (guard, resumed) = tokio::join!(within("the lock", mutex.lock()), async {
-        sleep(stop).await;
+        sleep(pause).await;
         server.resume();
         Instant::now()
     });
@@ -35,43 +35,43 @@ async fn lock_through_a_stop(lease: Duration, stop: Duration) -> (MutexGuard, In
 }
 
 #[tokio::test]
-async fn the_deadline_counts_from_before_the_request() {
-    let (lease, stop) = (60 * SECOND, SECOND);
-    let (guard, resumed) = lock_through_a_stop(lease, stop).await;
-    // However long a busy machine took since.
+async fn the_deadline_is_measured_from_the_request() {
+    let (lease, pause) = (60 * SECOND, SECOND);
+    let (guard, resumed) = lock_during_pause(lease, pause).await;
+    // Add the elapsed time, so that the result does not depend on machine load.
     let then = resumed.elapsed() + guard.lease().remaining();
-    assert!(then < lease - stop, "{then:?}");
+    assert!(then < lease - pause, "{then:?}");
 }
 
 #[tokio::test]
-async fn a_hold_whose_lease_ran_out_on_the_way_is_not_returned() {
-    let (guard, _) = lock_through_a_stop(3 * SECOND, 3 * SECOND).await;
+async fn a_grant_that_expired_in_flight_is_not_returned() {
+    let (guard, _) = lock_during_pause(3 * SECOND, 3 * SECOND).await;
     assert_ne!(guard.lease().state(), LeaseState::Lost);
 }
 
 #[tokio::test]
-async fn a_silent_server_gives_no_lock() {
+async fn an_acquire_without_a_reply_fails() {
     let server = Server::start().await;
-    let hasty = Client::builder().call_timeout(500 * MILLI);
-    let client = hasty.connect(&server.url()).await.unwrap();
+    let builder = Client::builder().call_timeout(500 * MILLI);
+    let client = builder.connect(&server.url()).await.unwrap();
     server.pause();
-    let answer = client.mutex("x").try_lock().await;
-    assert!(answer.is_err(), "{answer:?}");
+    let result = client.mutex("x").try_lock().await;
+    assert!(result.is_err(), "{result:?}");
 }
 
 #[tokio::test]
-async fn a_silent_server_renews_nothing() {
+async fn a_renewal_without_a_reply_does_not_extend_the_lease() {
     let (server, client) = server_and_client().await;
     let guard = client.mutex("x").ttl(3 * SECOND).lock().await.unwrap();
     server.pause();
     sleep(3 * SECOND).await;
     let left = guard.lease().remaining();
-    assert!(left.is_zero(), "the lease went on without the server");
+    assert!(left.is_zero(), "the lease was extended without a reply");
     step("the loss", guard.lost()).await;
 }
 
 #[tokio::test]
-async fn a_hold_outlives_a_renewal_without_an_answer() {
+async fn a_hold_survives_a_renewal_timeout() {
     let server = Server::start().await;
     let builder = long_timeouts().response_timeout(500 * MILLI);
     let client = builder.connect(&server.url()).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_hold_outlives_a_renewal_without_an_answer() {
 }
 
 #[tokio::test]
-async fn a_loss_behind_a_cut_connection_is_told_at_once() {
+async fn a_reconnect_detects_a_lost_hold_immediately() {
     let (server, client) = server_and_client().await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(server.query::<u64>(&["DEL", "x"]).await, 1);
@@ -105,7 +105,7 @@ async fn a_loss_behind_a_cut_connection_is_told_at_once() {
 
 #[tokio::test]
 async fn a_dropped_acquire_leaves_no_lock() {
-    let (server, proxy, client) = behind_a_proxy().await;
+    let (server, proxy, client) = start_with_proxy().await;
     let acquire = Aim::script("mutex_acquire");
     let fault = proxy.plan(acquire, Point::AfterExecution, Then::Mute);
     let mutex = client.mutex("x");
@@ -120,7 +120,7 @@ async fn a_dropped_acquire_leaves_no_lock() {
 }
 
 #[tokio::test]
-async fn a_server_that_forgot_its_scripts_is_not_busy() {
+async fn noscript_is_not_treated_as_busy() {
     let (server, client) = server_and_client().await;
     for _ in 0..3 {
         server.query::<()>(&["SCRIPT", "FLUSH"]).await;
@@ -132,12 +132,12 @@ async fn a_server_that_forgot_its_scripts_is_not_busy() {
 }
 
 #[tokio::test]
-async fn a_lock_that_no_replica_has_is_none() {
+async fn an_unreplicated_acquire_fails() {
     let server = Server::start().await;
-    let hasty = Client::builder().call_timeout(3 * SECOND).replicas(1);
-    let client = hasty.connect(&server.url()).await.unwrap();
-    let answer = client.mutex("x").try_lock().await;
-    assert!(answer.is_err(), "{answer:?}");
+    let builder = Client::builder().call_timeout(3 * SECOND).replicas(1);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let result = client.mutex("x").try_lock().await;
+    assert!(result.is_err(), "{result:?}");
 }
 
 #[tokio::test]
@@ -145,10 +145,12 @@ async fn a_late_release_is_harmless_to_the_next_holder() {
     let (_server, client) = server_and_client().await;
     let late = client.mutex("x").fixed_lease(300 * MILLI).lock().await;
     let late = late.unwrap();
-    let next = within("the next", client.mutex("x").lock()).await.unwrap();
+    let next = within("the next acquire", client.mutex("x").lock())
+        .await
+        .unwrap();
     assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    let paid = async || testing::stats(&client).owed == 0;
-    eventually("what was left is released", paid).await;
+    let idle = async || testing::stats(&client).owed == 0;
+    eventually("no release is pending", idle).await;
     let count = client.mutex("x").hold_count(next.hold_id()).await;
     assert_eq!(count.unwrap(), 1);
 }
@@ -162,43 +164,43 @@ async fn a_lock_has_a_ttl() {
 }
 
 #[tokio::test]
-async fn a_permit_is_given_back_once() {
-    let (server, proxy, client) = behind_a_proxy().await;
-    let lost = lose_the_next_answer(&proxy);
+async fn a_retried_semaphore_release_is_applied_once() {
+    let (server, proxy, client) = start_with_proxy().await;
+    let lost = drop_next_reply(&proxy);
     client.semaphore("s").release().await.unwrap();
     lost.fired().await;
     assert_eq!(server.query::<i64>(&["GET", "s"]).await, 1);
 }
 
 #[tokio::test]
-async fn a_latch_is_counted_down_once() {
-    let (server, proxy, client) = behind_a_proxy().await;
+async fn a_retried_count_down_is_applied_once() {
+    let (server, proxy, client) = start_with_proxy().await;
     client.latch("l").try_set(5).await.unwrap();
-    let lost = lose_the_next_answer(&proxy);
+    let lost = drop_next_reply(&proxy);
     client.latch("l").count_down().await.unwrap();
     lost.fired().await;
     assert_eq!(server.query::<i64>(&["GET", "l"]).await, 4);
 }
 
 #[tokio::test]
-async fn the_permit_of_a_dead_holder_comes_back() {
+async fn an_expired_permit_is_reclaimed() {
     let (_server, client) = server_and_client().await;
     let semaphore = client.permit_semaphore("s").fixed_lease(SECOND);
     semaphore.set_permits(1).await.unwrap();
     let _dead = semaphore.acquire().await.unwrap().forget();
     sleep(SECOND + 10 * MILLI).await;
     let next = client.permit_semaphore("s").try_acquire().await.unwrap();
-    assert!(next.is_some(), "the lease is over");
+    assert!(next.is_some(), "the expired permit was not reclaimed");
 }
 
-async fn behind_a_proxy() -> (Server, Proxy, Client) {
+async fn start_with_proxy() -> (Server, Proxy, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let client = connect(&proxy.url()).await;
     (server, proxy, client)
 }
 
-fn lose_the_next_answer(proxy: &Proxy) -> proxy::Fault {
-    // Not by the script's name: with a fault it has another text.
+fn drop_next_reply(proxy: &Proxy) -> proxy::Fault {
+    // Match any script: a planted fault changes the script's SHA.
     proxy.plan(Aim::command("EVALSHA"), Point::AfterExecution, Then::Cut)
 }
