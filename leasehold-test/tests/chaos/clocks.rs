@@ -1,10 +1,10 @@
-//! Servers whose clocks are wrong. Needs one that bears libfaketime, as `./check faults` chooses.
+//! Servers with skewed clocks. Needs a server that runs under libfaketime; see `./check faults`.
 
 use leasehold::{Client, Severity, Topic};
 use leasehold_test::{Server, eventually};
 
-/// What is said of the clock of each server.
-async fn clocks(url: &str) -> Vec<Option<String>> {
+/// Returns the clock warning for each server, if any.
+async fn clock_warnings(url: &str) -> Vec<Option<String>> {
     let all = Client::builder().examine(url).await.unwrap();
     let clock = |server: &leasehold::Examined| {
         let mut findings = server.findings.iter();
@@ -16,29 +16,29 @@ async fn clocks(url: &str) -> Vec<Option<String>> {
 }
 
 #[tokio::test]
-async fn a_clock_that_is_off_is_compared_with_ours_and_with_the_masters() {
+async fn clock_skew_is_reported_against_the_client_and_the_master() {
     let master = Server::start_with_clock(&["--repl-diskless-sync-delay", "0"]).await;
-    assert_eq!(clocks(&master.url()).await, [None]);
+    assert_eq!(clock_warnings(&master.url()).await, [None]);
     let port = master.port().to_string();
-    let of = ["--replicaof", "127.0.0.1", &port];
-    let replica = Server::start_with_clock(&of).await;
-    eventually("the replica follows", async || {
+    let replica_of = ["--replicaof", "127.0.0.1", &port];
+    let replica = Server::start_with_clock(&replica_of).await;
+    eventually("the replica is online", async || {
         let info: String = master.query(&["INFO", "replication"]).await;
         let link: String = replica.query(&["INFO", "replication"]).await;
         info.contains("state=online") && link.contains("master_link_status:up")
     })
     .await;
-    assert_eq!(clocks(&master.url()).await, [None, None]);
+    assert_eq!(clock_warnings(&master.url()).await, [None, None]);
 
     replica.shift_clock(5);
-    let [None, Some(seen)] = &clocks(&master.url()).await[..] else {
+    let [None, Some(seen)] = &clock_warnings(&master.url()).await[..] else {
         panic!("the clock of the replica is 5 s ahead");
     };
     assert!(seen.contains("ahead of this machine's"), "{seen}");
     assert!(seen.contains("ahead of its master's"), "{seen}");
 
     master.shift_clock(5);
-    let both = clocks(&master.url()).await;
+    let both = clock_warnings(&master.url()).await;
     for seen in both {
         let seen = seen.unwrap();
         assert!(seen.contains("ahead of this machine's"), "{seen}");

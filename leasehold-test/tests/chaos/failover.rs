@@ -1,9 +1,8 @@
-//! Many callers on several servers while masters fail, connections are cut and slots move: what
-//! they are told, and how long nobody gets a lock.
+//! Concurrent callers during failovers, dropped connections and slot migration.
 //!
-//! `./check faults` shows a table of all cells. Nothing may be executed twice, no reply may go to
-//! another caller, no waiter may be slept through, and no hold may be taken for held for longer
-//! than the guarantees say.
+//! No request may execute twice, no reply may reach the wrong caller, no waiter may miss its
+//! wake-up, and every lost hold must be reported within the guaranteed time. `./check faults`
+//! prints a table with the outage of each scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,30 +15,30 @@ use leasehold_test::{Crowd, Fleet, HANG, Lasting, Nemesis, Random, eventually, w
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-/// Locks that are held and waited for meanwhile: twenty for each master of a cluster.
-const CHANNELS: usize = 60;
-/// How often connections are cut.
-const OFTEN: u32 = 30;
-const SLOT_MOVES: u32 = 20;
+/// The number of locks with a holder and a waiter throughout a trial: 20 per cluster master.
+const LONG_HOLDS: usize = 60;
+/// The number of faults in a stress trial.
+const STRESS_FAULTS: u32 = 30;
+const SLOT_MIGRATIONS: u32 = 20;
 
-/// What `./check faults` shows at the end.
+/// The rows of the table that `./check faults` prints.
 static TABLE: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 /// Limits concurrent trials whatever the number of test threads: each can saturate a core.
 static TRIALS: Semaphore = Semaphore::const_new(3);
 
-/// Who asks, and what happens to them.
+/// A workload and the fault to inject into it.
 struct Trial {
     tasks: usize,
-    /// Between two rounds of a task.
+    /// The delay between two iterations of a task.
     pause: Duration,
     nemesis: Nemesis,
     times: u32,
 }
 
 impl Trial {
-    /// Another server takes over, while some ask now and then.
-    fn takeover(nemesis: Nemesis) -> Self {
+    /// Creates a trial with one failover under moderate load.
+    fn failover(nemesis: Nemesis) -> Self {
         Self {
             tasks: 64,
             pause: Duration::from_millis(10),
@@ -48,19 +47,18 @@ impl Trial {
         }
     }
 
-    /// The same happens often, while all ask without a pause.
-    fn flat_out(nemesis: Nemesis, tasks: usize) -> Self {
+    /// Creates a trial with repeated faults under full load.
+    fn stress(nemesis: Nemesis, tasks: usize) -> Self {
         Self {
             tasks,
             pause: Duration::ZERO,
             nemesis,
-            times: OFTEN,
+            times: STRESS_FAULTS,
         }
     }
 
-    /// Runs it, puts its row into the table, and ends the test where something is wrong. How many
-    /// holds were lost.
-    async fn run(self, cell: &str, fleet: &mut Fleet) -> usize {
+    /// Runs the trial, adds its row to the table and checks it. Returns the number of lost holds.
+    async fn run(self, scenario: &str, fleet: &mut Fleet) -> usize {
         let _permit = TRIALS.acquire().await.unwrap();
         let [crowd, holder, waiter] = [
             client(fleet).await,
@@ -69,64 +67,64 @@ impl Trial {
         ];
         let setup = Client::builder().response_timeout(HANG).call_timeout(HANG);
         let setup = setup.connect(&fleet.url()).await.unwrap();
-        // What is taken from now on, nobody but the master knows.
+        // Stop replication, so that only the master has the locks acquired from now on.
         let deaf = match self.nemesis {
             Nemesis::Forget(_) => Some(fleet.deafen(&Crowd::lock(0)).await),
             _ => None,
         };
-        let lasting = Lasting::take(&holder, &waiter, CHANNELS).await;
-        let struck = self.struck(fleet).await;
-        let others = (0..self.tasks).filter(|task| !struck.contains(task));
+        let lasting = Lasting::take(&holder, &waiter, LONG_HOLDS).await;
+        let affected = self.affected(fleet).await;
+        let others = (0..self.tasks).filter(|task| !affected.contains(task));
         let others: BTreeSet<_> = others.collect();
         let mut running = Crowd::start(&setup, &crowd, self.tasks, self.pause).await;
         setup.close().await;
         running.wait_for_progress().await;
-        let begun = Instant::now();
-        self.inject_faults(cell, fleet, deaf).await;
+        let started = Instant::now();
+        self.inject_faults(scenario, fleet, deaf).await;
         wait_for_current_master(&crowd, fleet).await;
         running.wait_for_progress().await;
         let again = crowd.mutex(&Crowd::lock(self.tasks));
         let guard = within("a lock", again.lock()).await;
-        let guard = guard.expect("it can be had again");
-        guard.release().await.expect("it is held");
+        let guard = guard.expect("locks can be acquired after the fault");
+        guard.release().await.expect("the lock is still held");
         let tally = running.end().await;
-        let kept = lasting.wrongly_kept(fleet).await;
+        let stale = lasting.wrongly_kept(fleet).await;
         let lost = lasting.lost();
         wait_for_current_master(&holder, fleet).await;
-        let deaf = lasting.not_woken().await;
+        let hung = lasting.not_woken().await;
         let outage = |of| match &of {
             of if BTreeSet::is_empty(of) => "-".to_owned(),
-            of => tally.outage(of, begun).as_millis().to_string(),
+            of => tally.outage(of, started).as_millis().to_string(),
         };
         let row = format!(
-            "{cell:<44}{:>7}{:>8}{:>8}{:>8}{:>11}{:>6}{:>7}{:>7}{:>6}{deaf:>6}{:>6}",
+            "{scenario:<44}{:>7}{:>8}{:>8}{:>8}{:>11}{:>6}{:>7}{:>7}{:>6}{hung:>6}{:>6}",
             self.tasks,
             tally.grants.len(),
-            outage(struck),
+            outage(affected),
             outage(others),
             tally.forgotten,
             lost,
             tally.failed,
             tally.twice.len(),
             tally.wrong.len(),
-            kept.len(),
+            stale.len(),
         );
-        tell(cell, row);
+        record_row(scenario, row);
         assert!(
-            tally.twice.is_empty() && tally.wrong.is_empty() && kept.is_empty() && deaf == 0,
-            "{cell}: {deaf} not woken; executed twice: {:?}; wrong: {:?}; kept: {kept:?}",
+            tally.twice.is_empty() && tally.wrong.is_empty() && stale.is_empty() && hung == 0,
+            "{scenario}: {hung} not woken; executed twice: {:?}; wrong: {:?}; stale: {stale:?}",
             tally.twice,
             tally.wrong
         );
         lost
     }
 
-    async fn inject_faults(&self, cell: &str, fleet: &mut Fleet, mut deaf: Option<Deaf>) {
-        let mut random = Random::seeded(cell);
-        let channels: Vec<_> = (0..CHANNELS).collect();
+    async fn inject_faults(&self, scenario: &str, fleet: &mut Fleet, mut deaf: Option<Deaf>) {
+        let mut random = Random::seeded(scenario);
+        let long_holds: Vec<_> = (0..LONG_HOLDS).collect();
         for _ in 0..self.times {
             let key = match self.nemesis {
-                Nemesis::MoveSlot => Lasting::lock(*random.one_of(&channels)),
+                Nemesis::MoveSlot => Lasting::lock(*random.one_of(&long_holds)),
                 _ => Crowd::lock(0),
             };
             match deaf.take() {
@@ -137,16 +135,16 @@ impl Trial {
         }
     }
 
-    /// The tasks whose master is struck.
-    async fn struck(&self, fleet: &Fleet) -> BTreeSet<usize> {
-        let mut struck = BTreeSet::new();
+    /// Returns the tasks whose master is affected by the fault.
+    async fn affected(&self, fleet: &Fleet) -> BTreeSet<usize> {
+        let mut affected = BTreeSet::new();
         let victim = fleet.master_of(&Crowd::lock(0)).await;
         for task in 0..self.tasks {
             if self.times > 1 || fleet.master_of(&Crowd::lock(task)).await == victim {
-                struck.insert(task);
+                affected.insert(task);
             }
         }
-        struck
+        affected
     }
 }
 
@@ -179,86 +177,86 @@ async fn wait_for_current_master(client: &Client, fleet: &Fleet) {
     .await;
 }
 
-/// Puts a row into the table.
-fn tell(cell: &str, row: String) {
+/// Adds a row to the table and rewrites its file.
+fn record_row(scenario: &str, row: String) {
     let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
-    table.insert(cell.to_owned(), row);
+    table.insert(scenario.to_owned(), row);
     let head = format!(
-        "{:<44}  tasks   locks  outage  others  forgotten  lost failed  twice wrong  deaf  kept",
+        "{:<44}  tasks   locks  outage  others  data loss  lost failed  twice wrong  hung stale",
         ""
     );
     let rows: Vec<_> = table.values().map(String::as_str).collect();
     let text = format!("{head}\n{}\n", rows.join("\n"));
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("histories");
-    std::fs::create_dir_all(&dir).expect("a directory can be made");
-    std::fs::write(dir.join("masters.txt"), text).expect("the table can be written");
+    std::fs::create_dir_all(&dir).expect("failed to create a directory");
+    std::fs::write(dir.join("failover.txt"), text).expect("failed to write the table");
 }
 
-/// Connections end again and again while everybody asks without a pause.
-async fn cut(topology: &str, mut fleet: Fleet) {
+/// Drops connections repeatedly under full load.
+async fn drop_connections(topology: &str, mut fleet: Fleet) {
     for tasks in [64, 256] {
         for (kind, what) in [("normal", "connections"), ("pubsub", "subscriptions")] {
-            let cell = format!("{topology}: {what} are cut, {tasks}");
-            let trial = Trial::flat_out(Nemesis::CutClients(kind), tasks);
-            trial.run(&cell, &mut fleet).await;
+            let scenario = format!("{topology}: {what} dropped, {tasks}");
+            let trial = Trial::stress(Nemesis::CutClients(kind), tasks);
+            trial.run(&scenario, &mut fleet).await;
         }
     }
 }
 
-async fn take_over(topology: &str, mut fleet: Fleet, nemesis: Nemesis, what: &str) -> usize {
-    let cell = format!("{topology}: {what}");
-    Trial::takeover(nemesis).run(&cell, &mut fleet).await
+async fn fail_over(topology: &str, mut fleet: Fleet, nemesis: Nemesis, what: &str) -> usize {
+    let scenario = format!("{topology}: {what}");
+    Trial::failover(nemesis).run(&scenario, &mut fleet).await
 }
 
-macro_rules! takeovers {
+macro_rules! failover_tests {
     ($module:ident, $start:ident, $topology:literal) => {
         mod $module {
             use super::*;
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn cut_connections_cost_nothing_but_time() {
-                cut($topology, Fleet::$start().await).await;
+            async fn dropped_connections_only_cause_delays() {
+                drop_connections($topology, Fleet::$start().await).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn a_killed_master_is_followed() {
+            async fn clients_recover_from_a_killed_master() {
                 let fleet = Fleet::$start().await;
-                take_over($topology, fleet, Nemesis::KillMaster, "a master is killed").await;
+                fail_over($topology, fleet, Nemesis::KillMaster, "master killed").await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn a_stopped_master_is_left() {
+            async fn clients_recover_from_a_paused_master() {
                 let fleet = Fleet::$start().await;
-                take_over($topology, fleet, Nemesis::StopMaster, "a master stops").await;
+                fail_over($topology, fleet, Nemesis::StopMaster, "master paused").await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn what_the_next_master_has_not_heard_of_is_told_lost() {
+            async fn unreplicated_holds_are_reported_lost() {
                 let (fleet, nemesis) = (Fleet::$start().await, Nemesis::Forget(Duration::ZERO));
-                let lost = take_over($topology, fleet, nemesis, "a replica knows nothing").await;
-                assert!(lost > 0, "the next master has heard of all");
+                let lost = fail_over($topology, fleet, nemesis, "stale replica").await;
+                assert!(lost > 0, "no hold was lost");
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn a_change_by_hand_is_followed() {
+            async fn clients_follow_a_manual_failover() {
                 let fleet = Fleet::$start().await;
-                take_over($topology, fleet, Nemesis::HandOver, "a change by hand").await;
+                fail_over($topology, fleet, Nemesis::HandOver, "manual failover").await;
             }
         }
     };
 }
 
-takeovers!(pair, pair, "master-replica");
-takeovers!(sentinel, watched, "Sentinel");
-takeovers!(cluster, cluster, "Cluster");
+failover_tests!(pair, pair, "master-replica");
+failover_tests!(sentinel, watched, "Sentinel");
+failover_tests!(cluster, cluster, "Cluster");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slots_that_move_under_load_cost_nobody_anything() {
+async fn slot_migration_under_load_loses_no_holds() {
     let mut fleet = Fleet::cluster().await;
     let trial = Trial {
-        times: SLOT_MOVES,
-        ..Trial::flat_out(Nemesis::MoveSlot, 64)
+        times: SLOT_MIGRATIONS,
+        ..Trial::stress(Nemesis::MoveSlot, 64)
     };
-    let lost = trial.run("Cluster: slots move", &mut fleet).await;
+    let lost = trial.run("Cluster: slot migration", &mut fleet).await;
     assert_eq!(lost, 0);
 }

@@ -1,7 +1,7 @@
-//! Workers on a store under one kind of fault after the other, and what their histories say.
+//! Runs worker processes under one kind of fault per scenario, and checks their history.
 //!
-//! A safe cell has no violation. A broken one shows that the fault breaks what the guarantees say
-//! it breaks, and nothing else. The histories of a cell that fails are kept.
+//! A safe scenario must have no safety violations. A broken scenario may violate only what the
+//! guarantees allow for its fault. The history of a failed scenario is kept.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,29 +18,29 @@ const WORKER: &str = env!("CARGO_BIN_EXE_worker");
 const TTL: Duration = Duration::from_millis(1_500);
 const BELOW_TTL: Duration = Duration::from_millis(700);
 const ABOVE_TTL: Duration = Duration::from_secs(3);
-/// Every write is on the disk before its reply.
+/// Server options that fsync every write before the reply.
 const SYNCED: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
-/// The TTL in cells without faults, where a stall must not expire a lease.
-const QUIET_TTL: Duration = Duration::from_secs(10);
+/// The TTL in scenarios without faults, where a stall must not expire a lease.
+const FAULT_FREE_TTL: Duration = Duration::from_secs(10);
 
-/// Violations only where nothing fails: a holder who does not look at its lease loses updates, and
-/// a lease that ends by itself wakes whoever waits.
-const EXPECTED: [&str; 2] = ["timers", "lost"];
+/// Violations that any fault may cause: waiters are woken by lease expiry, and a holder that does
+/// not check its lease loses unfenced updates.
+const ALLOWED_IF_SAFE: [&str; 2] = ["timers", "lost"];
 
-/// What `./check faults` shows at the end.
+/// The rows of the table that `./check faults` prints.
 static TABLE: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 fn histories() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("histories")
 }
 
-/// Where the history of a cell is, until it is known to be sound.
-fn history(cell: &str) -> PathBuf {
-    histories().join(cell.replace([' ', ',', ':'], "-"))
+/// Returns the directory of a scenario's history, which is deleted if the scenario passes.
+fn history(scenario: &str) -> PathBuf {
+    histories().join(scenario.replace([' ', ',', ':'], "-"))
 }
 
 fn local() -> Place {
-    Place::Local(TempDir::new().expect("a temporary directory can be made"))
+    Place::Local(TempDir::new().expect("failed to create a temporary directory"))
 }
 
 async fn server(args: &[&str]) -> Place {
@@ -57,7 +57,7 @@ async fn pair() -> Place {
     Place::Several(Fleet::pair().await)
 }
 
-async fn watched() -> Place {
+async fn sentinel() -> Place {
     Place::Several(Fleet::watched().await)
 }
 
@@ -69,167 +69,175 @@ async fn server_with_clock() -> Place {
     Place::Server(Server::start_with_clock(&[]).await, None)
 }
 
-/// Runs a cell, and puts its row into the table.
-async fn run(cell: &str, place: Place, ttl: Duration, nemesis: Nemesis) -> Verdict {
-    run_until(cell, place, ttl, nemesis, |_| true).await
+/// Runs a scenario and adds its row to the table.
+async fn run(scenario: &str, place: Place, ttl: Duration, nemesis: Nemesis) -> Verdict {
+    run_until(scenario, place, ttl, nemesis, |_| true).await
 }
 
 /// Like [`run`], but keeps injecting faults until `goal` is true.
 async fn run_until(
-    cell: &str,
+    scenario: &str,
     place: Place,
     ttl: Duration,
     nemesis: Nemesis,
     goal: fn(&History) -> bool,
 ) -> Verdict {
-    let run = Run::start(WORKER, &history(cell), place, ttl, nemesis).await;
+    let run = Run::start(WORKER, &history(scenario), place, ttl, nemesis).await;
     let verdict = run.judge(goal).await;
     let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
-    table.insert(cell.to_owned(), verdict.row(cell));
+    table.insert(scenario.to_owned(), verdict.row(scenario));
     let rows: Vec<_> = table.values().map(String::as_str).collect();
     let text = format!("{}\n{}\n", Verdict::head(), rows.join("\n"));
-    std::fs::write(histories().join("table.txt"), text).expect("the table can be written");
+    std::fs::write(histories().join("table.txt"), text).expect("failed to write the table");
     verdict
 }
 
-/// Ends the test unless all violations are of these kinds; then the history is kept.
-fn has_only(cell: &str, verdict: &Verdict, allowed: &[&str]) {
-    let wrong = |(name, found): &(&str, Vec<String>)| !allowed.contains(name) && !found.is_empty();
+/// Asserts that only `allowed` violations occurred, and then deletes the history.
+fn assert_only(scenario: &str, verdict: &Verdict, allowed: &[&str]) {
+    let unexpected =
+        |(name, found): &(&str, Vec<String>)| !allowed.contains(name) && !found.is_empty();
     assert!(
-        !verdict.violations.iter().any(wrong),
-        "{cell}: {} holds; the history is in {}\n{verdict}",
+        !verdict.violations.iter().any(unexpected),
+        "{scenario}: {} holds; the history is in {}\n{verdict}",
         verdict.holds,
-        history(cell).display()
+        history(scenario).display()
     );
-    std::fs::remove_dir_all(history(cell)).expect("a history can be removed");
+    std::fs::remove_dir_all(history(scenario)).expect("failed to remove the history");
 }
 
-/// A cell without faults, and without any violation.
-async fn quiet(cell: &str, place: Place) {
-    let verdict = run(cell, place, QUIET_TTL, Nemesis::Nothing).await;
+/// Runs a scenario without faults, which must have no violations.
+async fn assert_fault_free(scenario: &str, place: Place) {
+    let verdict = run(scenario, place, FAULT_FREE_TTL, Nemesis::Nothing).await;
     // A subscription that a stall delays by 1 s counts as a timer wake-up. `idle` still reports a
     // waiter that sleeps until a lease expires.
     let allowed = (verdict.stalls > 0).then_some("timers");
-    has_only(cell, &verdict, allowed.as_slice());
+    assert_only(scenario, &verdict, allowed.as_slice());
 }
 
-/// A cell whose violations are no surprise.
-async fn safe(cell: &str, place: Place, nemesis: Nemesis) {
-    let verdict = run(cell, place, TTL, nemesis).await;
-    has_only(cell, &verdict, &EXPECTED);
+/// Runs a scenario whose fault must preserve mutual exclusion.
+async fn assert_safe(scenario: &str, place: Place, nemesis: Nemesis) {
+    let verdict = run(scenario, place, TTL, nemesis).await;
+    assert_only(scenario, &verdict, &ALLOWED_IF_SAFE);
 }
 
-/// What was released comes back, or what is held is free, until everybody has noticed.
-const BROKEN: [&str; 5] = ["timers", "lost", "overlaps", "zombies", "counts"];
+/// Violations allowed when the store loses writes: held locks disappear and released ones reappear.
+const ALLOWED_IF_BROKEN: [&str; 5] = ["timers", "lost", "overlaps", "zombies", "counts"];
 
-/// A cell in which two may hold at a time, which happens seldom, and in which no stale effect is
-/// accepted.
-async fn seldom_broken(cell: &str, place: Place, nemesis: Nemesis) {
-    let verdict = run(cell, place, TTL, nemesis).await;
-    has_only(cell, &verdict, &BROKEN);
+/// Runs a scenario that rarely breaks mutual exclusion. Fencing must still reject stale writes.
+async fn assert_fenced(scenario: &str, place: Place, nemesis: Nemesis) {
+    let verdict = run(scenario, place, TTL, nemesis).await;
+    assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
 }
 
-/// A cell in which two hold at a time sooner or later, and in which no stale effect is accepted.
-async fn broken(cell: &str, place: Place, nemesis: Nemesis) {
-    let cell = &format!("broken: {cell}");
+/// Runs a scenario until it breaks mutual exclusion. Fencing must still reject stale writes.
+async fn assert_broken(scenario: &str, place: Place, nemesis: Nemesis) {
+    let scenario = &format!("broken: {scenario}");
     let goal = |history: &History| !overlaps(history).is_empty();
-    let verdict = run_until(cell, place, TTL, nemesis, goal).await;
+    let verdict = run_until(scenario, place, TTL, nemesis, goal).await;
     assert!(
         !verdict.found_by("overlaps").is_empty(),
-        "{cell}: {verdict}"
+        "{scenario}: {verdict}"
     );
-    has_only(cell, &verdict, &BROKEN);
+    assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
 }
 
-/// A cell in which changes that were confirmed are forgotten, but seldom two hold at a time: all
-/// hear of the new master at once.
-async fn forgetful(cell: &str, place: Place, nemesis: Nemesis) {
-    let cell = &format!("broken: {cell}");
-    let verdict = run(cell, place, TTL, nemesis).await;
-    assert!(!verdict.found_by("counts").is_empty(), "{cell}: {verdict}");
-    has_only(cell, &verdict, &BROKEN);
-}
-
-#[tokio::test]
-async fn nothing_goes_wrong_where_nothing_fails() {
-    quiet("no fault", server(&[]).await).await;
-    quiet("no fault, local", local()).await;
+/// Runs a scenario that must lose acknowledged writes. Overlapping holds are rare, because all
+/// clients learn of the new master at the same time.
+async fn assert_loses_writes(scenario: &str, place: Place, nemesis: Nemesis) {
+    let scenario = &format!("broken: {scenario}");
+    let verdict = run(scenario, place, TTL, nemesis).await;
+    assert!(
+        !verdict.found_by("counts").is_empty(),
+        "{scenario}: {verdict}"
+    );
+    assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
 }
 
 #[tokio::test]
-async fn holders_that_stop_for_less_than_the_ttl_are_safe() {
+async fn a_fault_free_run_has_no_violations() {
+    assert_fault_free("no fault", server(&[]).await).await;
+    assert_fault_free("no fault, local", local()).await;
+}
+
+#[tokio::test]
+async fn pausing_holders_for_less_than_the_ttl_is_safe() {
     let nemesis = Nemesis::StopWorker(BELOW_TTL);
-    safe("a holder stops below the TTL", server(&[]).await, nemesis).await;
+    assert_safe("holder paused below the TTL", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
-async fn holders_on_one_machine_that_stop_are_safe() {
-    let cell = "a holder stops below the TTL, local";
-    safe(cell, local(), Nemesis::StopWorker(BELOW_TTL)).await;
-    let cell = "a holder stops above the TTL, local";
-    safe(cell, local(), Nemesis::StopWorker(ABOVE_TTL)).await;
+async fn pausing_local_holders_is_safe() {
+    let scenario = "holder paused below the TTL, local";
+    assert_safe(scenario, local(), Nemesis::StopWorker(BELOW_TTL)).await;
+    let scenario = "holder paused above the TTL, local";
+    assert_safe(scenario, local(), Nemesis::StopWorker(ABOVE_TTL)).await;
 }
 
-/// The control run: the same work on counters that look at tokens and on counters that do not.
+/// The control experiment: the same workload updates fenced and unfenced counters.
 #[tokio::test]
-async fn holders_that_stop_for_more_than_the_ttl_lose_updates_without_fencing_only() {
-    let (cell, nemesis) = (
-        "a holder stops above the TTL",
+async fn pausing_holders_past_the_ttl_loses_only_unfenced_updates() {
+    let (scenario, nemesis) = (
+        "holder paused above the TTL",
         Nemesis::StopWorker(ABOVE_TTL),
     );
     let goal = |history: &History| !lost_updates(history).is_empty() && refused(history) > 0;
-    let verdict = run_until(cell, server(&[]).await, TTL, nemesis, goal).await;
+    let verdict = run_until(scenario, server(&[]).await, TTL, nemesis, goal).await;
     assert!(
         !verdict.found_by("lost").is_empty() && verdict.refused > 0,
-        "{cell}: {verdict}"
+        "{scenario}: {verdict}"
     );
-    has_only(cell, &verdict, &EXPECTED);
+    assert_only(scenario, &verdict, &ALLOWED_IF_SAFE);
 }
 
 #[tokio::test]
-async fn holders_that_are_killed_are_safe() {
-    safe("a holder is killed", server(&[]).await, Nemesis::KillWorker).await;
+async fn killing_holders_is_safe() {
+    assert_safe("holder killed", server(&[]).await, Nemesis::KillWorker).await;
 }
 
 #[tokio::test]
-async fn holders_on_one_machine_that_are_killed_are_safe() {
-    safe("a holder is killed, local", local(), Nemesis::KillWorker).await;
+async fn killing_local_holders_is_safe() {
+    assert_safe("holder killed, local", local(), Nemesis::KillWorker).await;
 }
 
 #[tokio::test]
-async fn holders_whose_runtime_is_blocked_are_safe() {
+async fn blocking_a_holders_runtime_is_safe() {
     let nemesis = Nemesis::BlockWorker(ABOVE_TTL);
-    safe("a runtime is blocked", server(&[]).await, nemesis).await;
+    assert_safe("runtime blocked", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
-async fn connections_that_are_cut_are_safe() {
+async fn dropped_connections_are_safe() {
     let nemesis = Nemesis::CutClients("normal");
-    safe("connections are cut", server(&[]).await, nemesis).await;
+    assert_safe("connections dropped", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_network_that_cuts_and_delays_is_safe() {
-    safe("the network cuts", proxied(&[]).await, Nemesis::Cut).await;
+async fn network_disconnects_and_delays_are_safe() {
+    assert_safe("network disconnects", proxied(&[]).await, Nemesis::Cut).await;
     for lane in [Lane::Requests, Lane::Replies] {
-        let cell = format!("the network delays {lane:?}").to_lowercase();
+        let scenario = format!("network delays {lane:?}").to_lowercase();
         let nemesis = Nemesis::Delay(lane, Duration::from_millis(300));
-        safe(&cell, proxied(&[]).await, nemesis).await;
+        assert_safe(&scenario, proxied(&[]).await, nemesis).await;
     }
 }
 
 #[tokio::test]
-async fn a_network_that_is_silent_is_safe() {
+async fn one_way_network_stalls_are_safe() {
     for lane in [Lane::Requests, Lane::Replies] {
-        let cell = format!("the network loses {lane:?}").to_lowercase();
-        safe(&cell, proxied(&[]).await, Nemesis::Silence(lane, ABOVE_TTL)).await;
+        let scenario = format!("network stalls {lane:?}").to_lowercase();
+        assert_safe(
+            &scenario,
+            proxied(&[]).await,
+            Nemesis::Silence(lane, ABOVE_TTL),
+        )
+        .await;
     }
 }
 
 #[tokio::test]
 async fn faults_at_random_points_of_requests_are_safe() {
-    safe(
-        "requests are struck at random",
+    assert_safe(
+        "random request faults",
         proxied(&[]).await,
         Nemesis::Disturb,
     )
@@ -237,34 +245,34 @@ async fn faults_at_random_points_of_requests_are_safe() {
 }
 
 #[tokio::test]
-async fn any_faults_one_after_the_other_are_safe() {
-    safe("any of these", proxied(&SYNCED).await, Nemesis::Any).await;
+async fn a_random_sequence_of_faults_is_safe() {
+    assert_safe("mixed faults", proxied(&SYNCED).await, Nemesis::Any).await;
 }
 
 #[tokio::test]
-async fn cut_subscriptions_are_safe() {
+async fn dropped_subscriptions_are_safe() {
     let nemesis = Nemesis::CutClients("pubsub");
-    safe("subscriptions are cut", server(&[]).await, nemesis).await;
+    assert_safe("subscriptions dropped", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_server_that_stops_is_safe() {
+async fn pausing_the_server_is_safe() {
     let nemesis = Nemesis::StopServer(BELOW_TTL);
-    safe("the server stops below the TTL", server(&[]).await, nemesis).await;
+    assert_safe("server paused below the TTL", server(&[]).await, nemesis).await;
     let nemesis = Nemesis::StopServer(ABOVE_TTL);
-    safe("the server stops above the TTL", server(&[]).await, nemesis).await;
+    assert_safe("server paused above the TTL", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_server_that_holds_back_its_answers_is_safe() {
+async fn delayed_server_replies_are_safe() {
     let nemesis = Nemesis::HoldAnswers(BELOW_TTL);
-    safe("the server holds back answers", server(&[]).await, nemesis).await;
+    assert_safe("server delays replies", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_server_that_forgets_its_scripts_is_safe() {
-    safe(
-        "scripts are forgotten",
+async fn flushing_the_script_cache_is_safe() {
+    assert_safe(
+        "script cache flushed",
         server(&[]).await,
         Nemesis::ForgetScripts,
     )
@@ -272,10 +280,10 @@ async fn a_server_that_forgets_its_scripts_is_safe() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_full_is_safe() {
+async fn reaching_maxmemory_without_eviction_is_safe() {
     let args = ["--maxmemory-policy", "noeviction"];
-    safe(
-        "the server is full",
+    assert_safe(
+        "maxmemory reached",
         server(&args).await,
         Nemesis::FillMemory,
     )
@@ -285,104 +293,109 @@ async fn a_server_that_is_full_is_safe() {
 #[tokio::test]
 async fn a_restart_with_every_write_synced_is_safe() {
     let nemesis = Nemesis::RestartServer;
-    safe("a restart, always", server(&SYNCED).await, nemesis).await;
+    assert_safe("restart, fsync always", server(&SYNCED).await, nemesis).await;
 }
 
 #[tokio::test]
 async fn a_restart_without_persistence_breaks_exclusion() {
     let place = server(&[]).await;
-    broken("a restart, none", place, Nemesis::RestartServer).await;
+    assert_broken("restart, no persistence", place, Nemesis::RestartServer).await;
 }
 
 #[tokio::test]
 async fn a_power_cut_with_everysec_breaks_exclusion() {
     let place = server(&["--appendonly", "yes", "--appendfsync", "everysec"]).await;
-    broken("a power cut, everysec", place, Nemesis::PowerCut).await;
+    assert_broken("power cut, fsync everysec", place, Nemesis::PowerCut).await;
 }
 
 #[tokio::test]
 async fn eviction_breaks_exclusion() {
     let place = server(&["--maxmemory-policy", "allkeys-random"]).await;
-    broken("keys are evicted", place, Nemesis::FillMemory).await;
+    assert_broken("keys evicted", place, Nemesis::FillMemory).await;
 }
 
 #[tokio::test]
 async fn deleting_the_keys_breaks_exclusion() {
-    broken("keys are deleted", server(&[]).await, Nemesis::Delete).await;
+    assert_broken("keys deleted", server(&[]).await, Nemesis::Delete).await;
 }
 
 #[tokio::test]
 async fn flushing_the_server_breaks_exclusion() {
-    broken("the server is flushed", server(&[]).await, Nemesis::Flush).await;
+    assert_broken("server flushed", server(&[]).await, Nemesis::Flush).await;
 }
 
 #[tokio::test]
 async fn force_unlock_breaks_exclusion() {
-    broken("locks are broken", server(&[]).await, Nemesis::Break).await;
-    broken("locks are broken, local", local(), Nemesis::Break).await;
+    assert_broken("force-unlock", server(&[]).await, Nemesis::Break).await;
+    assert_broken("force-unlock, local", local(), Nemesis::Break).await;
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_ahead_breaks_exclusion() {
+async fn a_forward_clock_jump_breaks_exclusion() {
     let nemesis = Nemesis::ShiftClock(10);
-    broken("the clock jumps ahead", server_with_clock().await, nemesis).await;
+    assert_broken("clock jumps forward", server_with_clock().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_back_is_safe() {
+async fn a_backward_clock_jump_is_safe() {
     let nemesis = Nemesis::ShiftClock(-10);
-    safe("the clock jumps back", server_with_clock().await, nemesis).await;
+    assert_safe("clock jumps backward", server_with_clock().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn connections_that_are_cut_at_several_servers_are_safe() {
+async fn dropped_connections_are_safe_with_sentinel_and_cluster() {
     let nemesis = Nemesis::CutClients("normal");
-    safe("Sentinel: connections are cut", watched().await, nemesis).await;
-    safe("Cluster: connections are cut", cluster().await, nemesis).await;
+    assert_safe("Sentinel: connections dropped", sentinel().await, nemesis).await;
+    assert_safe("Cluster: connections dropped", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_replica_that_takes_over_with_everything_is_safe() {
+async fn a_coordinated_failover_is_safe() {
     let nemesis = Nemesis::HandOver;
-    safe("master-replica: a change by hand", pair().await, nemesis).await;
-    safe("Cluster: a change by hand", cluster().await, nemesis).await;
+    assert_safe("master-replica: manual failover", pair().await, nemesis).await;
+    assert_safe("Cluster: manual failover", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn slots_that_move_are_safe() {
-    safe("Cluster: slots move", cluster().await, Nemesis::MoveSlot).await;
+async fn slot_migration_is_safe() {
+    assert_safe(
+        "Cluster: slot migration",
+        cluster().await,
+        Nemesis::MoveSlot,
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn a_killed_master_breaks_no_more_than_what_its_replica_missed() {
+async fn killing_a_master_loses_only_unreplicated_writes() {
     let nemesis = Nemesis::KillMaster;
-    seldom_broken("master-replica: a master is killed", pair().await, nemesis).await;
-    seldom_broken("Sentinel: a master is killed", watched().await, nemesis).await;
-    seldom_broken("Cluster: a master is killed", cluster().await, nemesis).await;
+    assert_fenced("master-replica: master killed", pair().await, nemesis).await;
+    assert_fenced("Sentinel: master killed", sentinel().await, nemesis).await;
+    assert_fenced("Cluster: master killed", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_master_that_stops_breaks_no_more_than_what_its_replica_missed() {
+async fn pausing_a_master_loses_only_unreplicated_writes() {
     let nemesis = Nemesis::StopMaster;
-    seldom_broken("Sentinel: a master stops", watched().await, nemesis).await;
-    seldom_broken("Cluster: a master stops", cluster().await, nemesis).await;
+    assert_fenced("Sentinel: master paused", sentinel().await, nemesis).await;
+    assert_fenced("Cluster: master paused", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_change_by_sentinels_breaks_no_more_than_what_the_replica_missed() {
-    seldom_broken(
-        "Sentinel: a change by hand",
-        watched().await,
+async fn a_manual_sentinel_failover_loses_only_unreplicated_writes() {
+    assert_fenced(
+        "Sentinel: manual failover",
+        sentinel().await,
         Nemesis::HandOver,
     )
     .await;
 }
 
-/// The replica has heard nothing for a moment.
+/// The replica misses the last 300 ms of writes before it is promoted.
 #[tokio::test]
-async fn a_replica_that_is_behind_breaks_exclusion() {
+async fn promoting_a_lagging_replica_breaks_exclusion() {
     let nemesis = Nemesis::Forget(Duration::from_millis(300));
-    broken("master-replica: a replica is behind", pair().await, nemesis).await;
-    forgetful("Sentinel: a replica is behind", watched().await, nemesis).await;
-    forgetful("Cluster: a replica is behind", cluster().await, nemesis).await;
+    assert_broken("master-replica: lagging replica", pair().await, nemesis).await;
+    assert_loses_writes("Sentinel: lagging replica", sentinel().await, nemesis).await;
+    assert_loses_writes("Cluster: lagging replica", cluster().await, nemesis).await;
 }

@@ -1,4 +1,4 @@
-//! Processes that contend for a RedLock while a few of its servers, and they themselves, fail.
+//! Processes contend for a RedLock while they and a minority of its servers are paused or killed.
 
 use std::fs::File;
 use std::io::Write;
@@ -17,34 +17,34 @@ const VOTER: &str = env!("CARGO_BIN_EXE_voter");
 const TTL: Duration = Duration::from_secs(1);
 const PROCESSES: usize = 8;
 const SERVERS: usize = 5;
-/// The largest number that are no majority.
-const FEW: usize = 2;
+/// The largest minority of the servers.
+const MINORITY: usize = 2;
 /// The minimum number of faults in a run.
 const MIN_FAULTS: usize = 16;
 /// The number of holds that must follow the last fault.
 const FINAL_HOLDS: usize = 100;
 
-/// From when to when a process relied on the lock, and its token if it has told it.
+/// The start and end of a period in which a process relied on the lock, and its token if logged.
 type Claim = (u64, u64, Option<u64>);
 
 struct Voter {
     child: Child,
-    told: PathBuf,
+    log: PathBuf,
 }
 
 impl Voter {
     fn spawn(dir: &Path, number: usize, seed: u64, servers: &[Server]) -> Self {
-        let told = dir.join(number.to_string());
+        let log = dir.join(number.to_string());
         let child = Command::new(VOTER)
             .args(["x", &TTL.as_millis().to_string(), &seed.to_string()])
             .args(servers.iter().map(Server::url))
-            .stdout(File::create(&told).unwrap())
+            .stdout(File::create(&log).unwrap())
             .spawn();
         let child = child.unwrap();
-        Self { child, told }
+        Self { child, log }
     }
 
-    /// Ends it, and reads when it had the lock: at last until now.
+    /// Kills the process and returns its claims.
     fn end(mut self) -> Vec<Claim> {
         let dead = now();
         self.child.kill().unwrap();
@@ -54,7 +54,7 @@ impl Voter {
 
     /// Reads the claims so far. An unfinished claim ends at its first deadline or at `cutoff`.
     fn claims(&self, cutoff: u64) -> Vec<Claim> {
-        let text = std::fs::read_to_string(&self.told).unwrap();
+        let text = std::fs::read_to_string(&self.log).unwrap();
         let mut claims = vec![];
         for line in text.lines() {
             let mut words = line.split(' ');
@@ -68,7 +68,7 @@ impl Voter {
                     let claim: &mut Claim = claims.last_mut().unwrap();
                     (claim.1, claim.2) = (end, token);
                 }
-                // One that was killed in the middle of it.
+                // Only the last line can be incomplete.
                 _ => assert_eq!(Some(line), text.lines().last(), "{line}"),
             }
         }
@@ -103,31 +103,32 @@ async fn wait_for_holds(voters: &[Option<Voter>], count: usize) {
     .await;
 }
 
-/// Lets something befall a few servers, or one process.
-async fn strike(
+/// Restarts or pauses a minority of the servers, or pauses one process. Alternatively, returns the
+/// index of a process for the caller to kill.
+async fn inject_fault(
     random: &mut Random,
     servers: &mut [Server],
     voters: &[Option<Voter>],
 ) -> Option<usize> {
     let short = random.up_to(Duration::from_millis(700));
     let first = usize::try_from(random.between(0, SERVERS as u64)).unwrap();
-    let few = [first, (first + 2) % SERVERS];
-    let few = &few[..usize::try_from(random.between(1, FEW as u64 + 1)).unwrap()];
+    let minority = [first, (first + 2) % SERVERS];
+    let minority = &minority[..usize::try_from(random.between(1, MINORITY as u64 + 1)).unwrap()];
     let one = usize::try_from(random.between(0, PROCESSES as u64)).unwrap();
     match random.between(0, 4) {
         0 => {
-            for &server in few {
+            for &server in minority {
                 servers[server].kill();
             }
             sleep(short).await;
-            for &server in few {
+            for &server in minority {
                 servers[server].restart().await;
             }
         }
         1 => {
-            few.iter().for_each(|&server| servers[server].pause());
+            minority.iter().for_each(|&server| servers[server].pause());
             sleep(short * 3).await;
-            few.iter().for_each(|&server| servers[server].resume());
+            minority.iter().for_each(|&server| servers[server].resume());
         }
         2 => {
             let voter = voters[one].as_ref().unwrap();
@@ -142,11 +143,11 @@ async fn strike(
 }
 
 #[tokio::test]
-async fn no_two_rely_on_it_whatever_befalls_a_minority() {
-    let mut random = Random::seeded("no_two_rely_on_it_whatever_befalls_a_minority");
+async fn redlock_stays_exclusive_when_a_minority_fails() {
+    let mut random = Random::seeded("redlock_stays_exclusive_when_a_minority_fails");
     let (dir, mut servers) = (TempDir::new().unwrap(), vec![]);
     for _ in 0..SERVERS {
-        // They forget everything when they restart.
+        // Without persistence, a restart loses all data.
         servers.push(Server::start().await);
     }
     let (mut count, mut claims) = (0, vec![]);
@@ -164,7 +165,7 @@ async fn no_two_rely_on_it_whatever_befalls_a_minority() {
         if faults.is_multiple_of(4) {
             wait_for_holds(&voters, 1).await;
         }
-        if let Some(one) = strike(&mut random, &mut servers, &voters).await {
+        if let Some(one) = inject_fault(&mut random, &mut servers, &voters).await {
             claims.extend(voters[one].take().unwrap().end());
             voters[one] = spawn(&mut random, &servers);
             killed += 1;
@@ -180,23 +181,23 @@ async fn no_two_rely_on_it_whatever_befalls_a_minority() {
         .filter(|pair| pair[1].0 < pair[0].1)
         .collect();
     let tokens: Vec<_> = claims.iter().filter_map(|claim| claim.2).collect();
-    let fallen = tokens.windows(2).filter(|pair| pair[1] <= pair[0]).count();
-    // Not by a macro: the test runner would keep it to itself.
-    let told = writeln!(
+    let out_of_order = tokens.windows(2).filter(|pair| pair[1] <= pair[0]).count();
+    // Write directly: the test harness captures `eprintln!`.
+    let written = writeln!(
         std::io::stderr(),
         "{} holds of {PROCESSES} processes, {faults} faults, {killed} killed: {} overlaps, \
-         {fallen} tokens that did not rise",
+         {out_of_order} tokens out of order",
         claims.len(),
         overlaps.len(),
     );
-    told.unwrap();
+    written.unwrap();
     assert!(overlaps.is_empty(), "{overlaps:?}");
-    assert_eq!(fallen, 0);
+    assert_eq!(out_of_order, 0);
     assert!(claims.len() > 100, "{}", claims.len());
 }
 
 #[tokio::test]
-async fn two_rely_on_it_when_the_clocks_of_most_servers_jump() {
+async fn clock_jumps_on_a_majority_break_redlock_exclusion() {
     let (mut servers, mut clients) = (vec![], [vec![], vec![]]);
     for _ in 0..SERVERS {
         let durable = ["--appendonly", "yes", "--appendfsync", "always"];
@@ -220,14 +221,14 @@ async fn two_rely_on_it_when_the_clocks_of_most_servers_jump() {
         })
         .await;
     }
-    // So many may be wrong.
-    servers[..FEW]
+    // The lock tolerates clock jumps on a minority.
+    servers[..MINORITY]
         .iter()
         .for_each(|server| server.shift_clock(601));
     assert!(two.try_lock().await.unwrap().is_none());
-    servers[FEW].shift_clock(601);
-    // What the call before has got is given back in the background.
+    servers[MINORITY].shift_clock(601);
+    // The previous attempt releases its partial grants in the background.
     let other = two.try_lock_for(HANG).await.unwrap();
-    let other = other.expect("most have forgotten it");
+    let other = other.expect("the key has expired on a majority");
     assert!(guard.is_held() && other.is_held());
 }

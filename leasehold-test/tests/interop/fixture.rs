@@ -1,4 +1,4 @@
-//! Where they meet, one who holds and one who wants, of two libraries.
+//! The fixture of a case: a holder and a contender that use different libraries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,50 +11,50 @@ use tokio::time::timeout;
 use crate::table;
 use crate::topology::Topology;
 
-pub(crate) const OURS: &str = env!("CARGO_BIN_EXE_peer");
+pub(crate) const PEER_BINARY: &str = env!("CARGO_BIN_EXE_peer");
 
 /// The TTL of leases that are renewed.
-pub(crate) const TTL: Duration = Duration::from_millis(SHORT);
+pub(crate) const TTL: Duration = Duration::from_millis(SHORT_MS);
 /// A lease whose expiry a test waits for, in ms.
-pub(crate) const SHORT: u64 = 3_000;
-/// A lease that outlasts every test, in ms: who is not woken hangs.
-pub(crate) const LONG: u64 = 600_000;
-/// What a lock of several is about. In a cluster they share a slot, and are where `it` is.
-pub(crate) const BOTH: [&str; 2] = ["{it}:a", "{it}:b"];
+pub(crate) const SHORT_MS: u64 = 3_000;
+/// A lease that outlasts every test, in ms, so that a missed wake-up hangs.
+pub(crate) const LONG_MS: u64 = 600_000;
+/// The members of the multi-lock. They hash to the same cluster slot as `it`.
+pub(crate) const MEMBERS: [&str; 2] = ["{it}:a", "{it}:b"];
 /// The timeout of a call that must report a busy lock, in ms. Leasehold returns an error instead if
 /// the first reply takes longer than this.
-pub(crate) const WAIT: u64 = 1_500;
-/// Servers count in whole milliseconds.
+pub(crate) const WAIT_MS: u64 = 1_500;
+/// The tolerance for a server clock with millisecond resolution.
 pub(crate) const TICK: Duration = Duration::from_millis(2);
 
-/// Where a fact is tested.
-pub(crate) struct Scene {
+/// The servers and clients of one case.
+pub(crate) struct Fixture {
     pub(crate) topology: Arc<Topology>,
-    /// Which of its servers has the locks.
+    /// The index of the server that stores the locks.
     master: usize,
-    /// Who holds first.
+    /// The client that acquires first.
     pub(crate) holder: Peer,
     pub(crate) other: Peer,
-    /// What they contend for, and its kind.
+    /// The lock under test.
     pub(crate) lock: Thing,
     pub(crate) kind: String,
 }
 
-impl Scene {
-    /// On servers from which everything of earlier ones is gone.
+impl Fixture {
+    /// Flushes the master and connects both clients.
     async fn new(topology: &Arc<Topology>, kind: &str, holder: Library, other: Library) -> Self {
         let master = topology.master_of("it").await;
         topology.servers()[master].query::<()>(&["FLUSHALL"]).await;
         let name = lock_name([holder, other]);
-        // Redisson's asynchronous calls, with the actor's number for that of a thread.
+        // Redisson's async API, with the actor number as the thread ID.
         let (kind, lock) = match kind.strip_prefix("async_") {
             Some(kind) => (kind, Thing::new(kind, name).with("async", true)),
-            None if kind == "multi" => (kind, Thing::several(&BOTH)),
+            None if kind == "multi" => (kind, Thing::several(&MEMBERS)),
             None => (kind, Thing::new(kind, name)),
         };
         Self {
-            holder: shared(holder, topology).await,
-            other: shared(other, topology).await,
+            holder: shared_peer(holder, topology).await,
+            other: shared_peer(other, topology).await,
             lock,
             kind: kind.to_owned(),
             master,
@@ -62,14 +62,14 @@ impl Scene {
         }
     }
 
-    /// The one that has the locks.
+    /// Returns the server that stores the locks.
     pub(crate) fn server(&self) -> &Server {
         &self.topology.servers()[self.master]
     }
 
-    /// A client in a process of its own, which can be killed.
-    pub(crate) async fn alone(&self, library: Library) -> (Arc<Driver>, Peer) {
-        let driver = Driver::start(library, OURS);
+    /// Starts a client in its own process, which the test can kill.
+    pub(crate) async fn spawn_peer(&self, library: Library) -> (Arc<Driver>, Peer) {
+        let driver = Driver::start(library, PEER_BINARY);
         let peer = driver.connect(library, &self.topology.url(), TTL).await;
         (driver, peer)
     }
@@ -77,12 +77,12 @@ impl Scene {
     /// Asserts that the lock's keys expire within [`TTL`] unless the holder renews them.
     pub(crate) async fn assert_expires_within_ttl(&self) {
         let keys = match self.kind.as_str() {
-            "multi" => BOTH.to_vec(),
+            "multi" => MEMBERS.to_vec(),
             _ => vec![lock_name([self.holder.library, self.other.library])],
         };
         for key in keys {
             let left: i64 = self.server().query(&["PTTL", key]).await;
-            let expires = u64::try_from(left).is_ok_and(|left| left <= SHORT);
+            let expires = u64::try_from(left).is_ok_and(|left| left <= SHORT_MS);
             assert!(expires, "the PTTL of {key} is {left}");
         }
     }
@@ -100,13 +100,16 @@ impl Scene {
         }
     }
 
-    /// Asks for a lock, and returns once the peer is known to wait.
-    pub(crate) async fn waits(&self, peer: &Peer, lock: &Thing) -> Waiting {
-        let tries = async || self.server().calls("evalsha").await;
-        let before = tries().await;
-        let waiting = Waiting::begin(peer, lock);
-        // One before it listens, and one after. What is announced from then on reaches it.
-        eventually("it has tried twice", async || tries().await >= before + 2).await;
+    /// Starts an acquire, and returns once the peer is waiting for a notification.
+    pub(crate) async fn start_waiter(&self, peer: &Peer, lock: &Thing) -> Waiter {
+        let attempts = async || self.server().calls("evalsha").await;
+        let before = attempts().await;
+        let waiting = Waiter::begin(peer, lock);
+        // A waiter tries once before it subscribes and once after. It receives any later release.
+        eventually("the waiter has tried twice", async || {
+            attempts().await >= before + 2
+        })
+        .await;
         if peer.library == Library::Redisson && self.kind == "read_write" {
             // When a writer releases, Redisson wakes only the threads that are already parked. A
             // thread that is still handling its second reply sleeps until the lease would expire.
@@ -121,19 +124,20 @@ impl Scene {
 
 /// The name of the lock under test. Pottery prefixes every key.
 fn lock_name(libraries: [Library; 2]) -> &'static str {
-    match libraries.contains(&Library::Pottery) {
-        true => "redlock:it",
-        false => "it",
+    if libraries.contains(&Library::Pottery) {
+        "redlock:it"
+    } else {
+        "it"
     }
 }
 
-/// One who waits for the lock.
-pub(crate) struct Waiting {
+/// A pending acquire.
+pub(crate) struct Waiter {
     library: Library,
     task: JoinHandle<Result<Answer, String>>,
 }
 
-impl Waiting {
+impl Waiter {
     pub(crate) fn begin(peer: &Peer, lock: &Thing) -> Self {
         let (peer, lock) = (peer.clone(), lock.clone());
         Self {
@@ -142,57 +146,59 @@ impl Waiting {
         }
     }
 
-    /// Returns once it holds. The hang guard starts here, so it excludes the steps since `begin`.
+    /// Waits for the lock. The hang guard starts here, so it excludes the steps since `begin`.
     pub(crate) async fn held(self) -> Answer {
         let hung = format!(
             "the {} waiter does not acquire the lock",
             self.library.word()
         );
         let joined = timeout(HANG, self.task).await.expect(&hung);
-        let answer = joined.expect("it only waits");
-        answer.expect("who waits for ever gets it")
+        let reply = joined.expect("the waiter task does not panic");
+        reply.expect("an unbounded acquire succeeds")
     }
 }
 
-/// A client in the process that all tests share.
-pub(crate) async fn shared(library: Library, topology: &Topology) -> Peer {
-    let driver = Driver::shared(library, OURS);
+/// Connects a client in the driver process that all tests share.
+pub(crate) async fn shared_peer(library: Library, topology: &Topology) -> Peer {
+    let driver = Driver::shared(library, PEER_BINARY);
     driver.connect(library, &topology.url(), TTL).await
 }
 
-/// Tests a fact with either side as the one who holds first, and puts it into the table.
-pub(crate) async fn both_ways(
+/// Runs a case with each library as the first holder, and records it in the table.
+pub(crate) async fn run_both_directions(
     topology: &Arc<Topology>,
     theirs: Library,
     kind: &str,
     name: &str,
-    fact: impl AsyncFn(&Scene) -> Option<Duration>,
+    case: impl AsyncFn(&Fixture) -> Option<Duration>,
 ) {
     for (holder, other) in [(Library::Leasehold, theirs), (theirs, Library::Leasehold)] {
-        let scene = Scene::new(topology, kind, holder, other).await;
-        let time = fact(&scene).await;
-        table::passed(topology.word(), [holder, other], kind, name, time);
-        tokio::join!(scene.holder.close(), scene.other.close());
+        let fixture = Fixture::new(topology, kind, holder, other).await;
+        let time = case(&fixture).await;
+        table::passed(topology.name(), [holder, other], kind, name, time);
+        tokio::join!(fixture.holder.close(), fixture.other.close());
     }
 }
 
-/// A test for each of the facts, which are functions of the module, about each of the kinds.
-macro_rules! facts {
-    ($library:ident, $($kind:ident)+: $facts:tt) => {$(
+/// Generates a test for each combination of lock kind and case. A case is a function in the calling
+/// module.
+macro_rules! cases {
+    ($library:ident, $($kind:ident)+: $cases:tt) => {$(
         mod $kind {
-            $crate::fixture::facts!(@ $library, $kind, $facts);
+            $crate::fixture::cases!(@ $library, $kind, $cases);
         }
     )+};
-    (@ $library:ident, $kind:ident, { $($fact:ident)+ }) => {$(
+    (@ $library:ident, $kind:ident, { $($case:ident)+ }) => {$(
         #[tokio::test]
-        async fn $fact() {
+        async fn $case() {
             let (library, kind) = (leasehold_test::Library::$library, stringify!($kind));
-            let topology = std::sync::Arc::new($crate::topology::Topology::One(
+            let topology = std::sync::Arc::new($crate::topology::Topology::Standalone(
                 leasehold_test::Server::start().await,
             ));
-            let fact = async |scene: &crate::fixture::Scene| super::$fact(scene).await;
-            crate::fixture::both_ways(&topology, library, kind, stringify!($fact), fact).await;
+            let case = async |fixture: &crate::fixture::Fixture| super::$case(fixture).await;
+            let name = stringify!($case);
+            crate::fixture::run_both_directions(&topology, library, kind, name, case).await;
         }
     )+};
 }
-pub(crate) use facts;
+pub(crate) use cases;

@@ -1,7 +1,7 @@
-//! This library and others contend for the same locks.
+//! Leasehold and other libraries contend for the same locks.
 //!
-//! Every fact is tested both ways: each side once as the one who holds, and once as the other.
-//! `./check interop` builds the drivers first, and shows the table of what was run.
+//! Every case runs in both directions, with each library as the first holder. `./check interop`
+//! builds the drivers and prints a table of the cases that passed.
 
 mod fair;
 mod fixture;

@@ -1,33 +1,36 @@
-//! Several locks as one, taken by two libraries in opposite orders.
+//! Multi-locks shared with Redisson.
 
 use std::time::Duration;
 
 use leasehold_test::{Peer, Thing, within};
 
-use crate::fixture::{BOTH, Scene, facts};
-use crate::mutex::{a_killed_holder_blocks_for_its_ttl_at_most, a_release_wakes_who_waits};
+use crate::fixture::{Fixture, MEMBERS, cases};
+use crate::mutex::{a_killed_holder_blocks_for_at_most_its_ttl, a_release_wakes_a_waiter};
 
-/// How often each takes them.
+/// The number of acquisitions by each library.
 const ROUNDS: u32 = 20;
 
-facts! { Redisson, multi: {
-    all_are_taken_or_none
-    opposite_orders_never_block_each_other
-    a_release_wakes_who_waits
-    a_killed_holder_blocks_for_its_ttl_at_most
+cases! { Redisson, multi: {
+    all_members_are_acquired_or_none
+    opposite_lock_orders_do_not_deadlock
+    a_release_wakes_a_waiter
+    a_killed_holder_blocks_for_at_most_its_ttl
 } }
 
-pub(crate) async fn all_are_taken_or_none(scene: &Scene) -> Option<Duration> {
-    let Scene { holder, other, .. } = scene;
-    let (both, [a, b]) = (Thing::several(&BOTH), BOTH.map(single));
+pub(crate) async fn all_members_are_acquired_or_none(fixture: &Fixture) -> Option<Duration> {
+    let Fixture { holder, other, .. } = fixture;
+    let (both, [a, b]) = (Thing::several(&MEMBERS), MEMBERS.map(single));
     holder.lock(&both).await;
     for one in [&a, &b] {
-        assert!(!other.try_lock(one).await, "{one:?} is one of them");
+        assert!(!other.try_lock(one).await, "{one:?} should be held");
     }
     holder.unlock(&both).await;
     other.lock(&b).await;
-    assert!(!holder.try_lock(&both).await, "somebody has one of them");
-    assert!(other.try_lock(&a).await, "nothing is left of the try");
+    assert!(!holder.try_lock(&both).await, "one member is held");
+    assert!(
+        other.try_lock(&a).await,
+        "the failed attempt was not rolled back"
+    );
     None
 }
 
@@ -35,16 +38,21 @@ fn single(name: &str) -> Thing {
     Thing::new("mutex", name)
 }
 
-pub(crate) async fn opposite_orders_never_block_each_other(scene: &Scene) -> Option<Duration> {
-    let [a, b] = BOTH;
-    let [forth, back] = [[a, b], [b, a]].map(|names| Thing::several(&names));
-    let take = async |peer: &Peer, both: &Thing| {
+pub(crate) async fn opposite_lock_orders_do_not_deadlock(fixture: &Fixture) -> Option<Duration> {
+    let [a, b] = MEMBERS;
+    let [forward, reverse] = [[a, b], [b, a]].map(|names| Thing::several(&names));
+    let contend = async |peer: &Peer, both: &Thing| {
         for _ in 0..ROUNDS {
             peer.lock(both).await;
             peer.unlock(both).await;
         }
     };
-    let all = async { tokio::join!(take(&scene.holder, &forth), take(&scene.other, &back)) };
-    within("taking both", all).await;
+    let all = async {
+        tokio::join!(
+            contend(&fixture.holder, &forward),
+            contend(&fixture.other, &reverse)
+        )
+    };
+    within("the contenders", all).await;
     None
 }

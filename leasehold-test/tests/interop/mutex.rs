@@ -1,138 +1,142 @@
-//! The locks that one holds at a time, beside Redisson's.
+//! Exclusive locks shared with Redisson.
 
 use std::time::Duration;
 
 use leasehold_test::eventually;
 use tokio::time::Instant;
 
-use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, WAIT, facts};
+use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, cases};
 
-/// How often a wake-up is measured.
+/// The number of wake-up latency samples.
 const ROUNDS: usize = 9;
 
-facts! { Redisson, mutex fenced spin fair: {
-    who_holds_keeps_others_out
-    a_release_wakes_who_waits
-    entries_are_counted_alike
-    a_lease_that_ends_lets_others_in
-    a_killed_holder_blocks_for_its_ttl_at_most
-    a_lock_that_is_broken_is_free_for_all
-    who_has_lost_it_renews_nothing
+cases! { Redisson, mutex fenced spin fair: {
+    a_holder_excludes_the_other_library
+    a_release_wakes_a_waiter
+    hold_counts_are_compatible
+    lease_expiry_frees_the_lock
+    a_killed_holder_blocks_for_at_most_its_ttl
+    force_unlock_frees_the_other_librarys_lock
+    a_stale_holder_does_not_renew_the_next_holders_lock
 } }
 
-facts! { Redisson, async_mutex async_fair: {
-    who_holds_keeps_others_out
-    a_release_wakes_who_waits
-    a_lease_that_ends_lets_others_in
-    a_killed_holder_blocks_for_its_ttl_at_most
-    who_has_lost_it_renews_nothing
+cases! { Redisson, async_mutex async_fair: {
+    a_holder_excludes_the_other_library
+    a_release_wakes_a_waiter
+    lease_expiry_frees_the_lock
+    a_killed_holder_blocks_for_at_most_its_ttl
+    a_stale_holder_does_not_renew_the_next_holders_lock
 } }
 
-pub(crate) async fn who_holds_keeps_others_out(scene: &Scene) -> Option<Duration> {
-    let Scene {
+pub(crate) async fn a_holder_excludes_the_other_library(fixture: &Fixture) -> Option<Duration> {
+    let Fixture {
         holder,
         other,
         lock,
         ..
-    } = scene;
+    } = fixture;
     holder.lock(lock).await;
-    assert!(!other.try_lock(lock).await, "somebody holds");
-    assert_eq!(other.does("lock", &lock.with("wait", WAIT)).await, false);
+    assert!(!other.try_lock(lock).await, "the lock should be held");
+    assert_eq!(other.does("lock", &lock.with("wait", WAIT_MS)).await, false);
     assert_eq!(other.does("locked", lock).await, true);
     holder.unlock(lock).await;
-    assert!(other.try_lock(lock).await, "nobody holds");
-    assert!(!holder.try_lock(lock).await, "somebody holds");
+    assert!(other.try_lock(lock).await, "the lock should be free");
+    assert!(!holder.try_lock(lock).await, "the lock should be held");
     other.unlock(lock).await;
     assert_eq!(holder.does("locked", lock).await, false);
     None
 }
 
-/// From before the release to after the `lock` of the other: the median.
-pub(crate) async fn a_release_wakes_who_waits(scene: &Scene) -> Option<Duration> {
-    let lock = scene.lock.lease(LONG);
+/// Returns the median time from the start of the release until the waiter holds the lock.
+pub(crate) async fn a_release_wakes_a_waiter(fixture: &Fixture) -> Option<Duration> {
+    let lock = fixture.lock.lease(LONG_MS);
     // Rule out every wake-up but the release notification.
-    let wanted = match scene.kind.as_str() {
+    let wanted = match fixture.kind.as_str() {
         // A waiter's heartbeat also notifies the head of the queue.
-        "fair" => scene.lock.with("place", LONG),
+        "fair" => fixture.lock.with("place", LONG_MS),
         // Without a timeout, Redisson's multi-lock retries every few seconds.
-        "multi" => scene.lock.with("wait", LONG),
-        _ => scene.lock.clone(),
+        "multi" => fixture.lock.with("wait", LONG_MS),
+        _ => fixture.lock.clone(),
     };
     let mut times = vec![];
     for _ in 0..ROUNDS {
-        scene.holder.lock(&lock).await;
-        let waiting = scene.waits(&scene.other, &wanted).await;
-        let released = scene.holder.attempt("unlock", &lock).await;
-        let released = released.expect("it holds").began;
+        fixture.holder.lock(&lock).await;
+        let waiting = fixture.start_waiter(&fixture.other, &wanted).await;
+        let released = fixture.holder.attempt("unlock", &lock).await;
+        let released = released.expect("the holder releases").began;
         times.push(Duration::from_nanos(waiting.held().await.ended - released));
-        scene.other.unlock(&lock).await;
+        fixture.other.unlock(&lock).await;
     }
     times.sort_unstable();
     Some(times[ROUNDS / 2])
 }
 
-pub(crate) async fn entries_are_counted_alike(scene: &Scene) -> Option<Duration> {
-    let Scene {
+pub(crate) async fn hold_counts_are_compatible(fixture: &Fixture) -> Option<Duration> {
+    let Fixture {
         holder,
         other,
         lock,
         ..
-    } = scene;
+    } = fixture;
     for _ in 0..3 {
         holder.lock(lock).await;
     }
     assert_eq!(holder.does("holds", lock).await, 3);
     assert_eq!(other.does("holds", lock).await, 0);
-    let counts: Vec<String> = scene.server().query(&["HVALS", "it"]).await;
+    let counts: Vec<String> = fixture.server().query(&["HVALS", "it"]).await;
     assert_eq!(counts, ["3"]);
     for count in [2, 1] {
         holder.unlock(lock).await;
         assert_eq!(holder.does("holds", lock).await, count);
-        assert!(!other.try_lock(lock).await, "{count} are left");
+        assert!(!other.try_lock(lock).await, "{count} holds remain");
     }
     holder.unlock(lock).await;
-    assert!(other.try_lock(lock).await, "none is left");
+    assert!(other.try_lock(lock).await, "all holds were released");
     None
 }
 
-async fn a_lease_that_ends_lets_others_in(scene: &Scene) -> Option<Duration> {
-    let lock = scene.lock.lease(SHORT);
-    let begun = Instant::now();
-    scene.holder.lock(&lock).await;
-    let left = scene.other.does("left", &lock).await.as_u64();
+async fn lease_expiry_frees_the_lock(fixture: &Fixture) -> Option<Duration> {
+    let lock = fixture.lock.lease(SHORT_MS);
+    let started = Instant::now();
+    fixture.holder.lock(&lock).await;
+    let left = fixture.other.does("left", &lock).await.as_u64();
     assert!(
-        left.is_some_and(|left| (1..=SHORT).contains(&left)),
+        left.is_some_and(|left| (1..=SHORT_MS).contains(&left)),
         "{left:?}"
     );
-    scene.other.lock(&scene.lock).await;
-    let waited = begun.elapsed();
+    fixture.other.lock(&fixture.lock).await;
+    let waited = started.elapsed();
     assert!(waited + TICK >= TTL, "{waited:?}");
-    let late = scene.holder.attempt("unlock", &lock).await;
-    assert!(late.is_err(), "it is another's: {late:?}");
-    scene.other.unlock(&scene.lock).await;
+    let late = fixture.holder.attempt("unlock", &lock).await;
+    assert!(late.is_err(), "a late release should fail: {late:?}");
+    fixture.other.unlock(&fixture.lock).await;
     None
 }
 
-pub(crate) async fn a_killed_holder_blocks_for_its_ttl_at_most(scene: &Scene) -> Option<Duration> {
-    let (driver, victim) = scene.alone(scene.holder.library).await;
-    victim.lock(&scene.lock).await;
-    let waiting = scene.waits(&scene.other, &scene.lock).await;
-    scene.assert_expires_within_ttl().await;
-    let begun = Instant::now();
+pub(crate) async fn a_killed_holder_blocks_for_at_most_its_ttl(
+    fixture: &Fixture,
+) -> Option<Duration> {
+    let (driver, victim) = fixture.spawn_peer(fixture.holder.library).await;
+    victim.lock(&fixture.lock).await;
+    let waiting = fixture.start_waiter(&fixture.other, &fixture.lock).await;
+    fixture.assert_expires_within_ttl().await;
+    let started = Instant::now();
     driver.kill();
     waiting.held().await;
-    Some(begun.elapsed())
+    Some(started.elapsed())
 }
 
-pub(crate) async fn a_lock_that_is_broken_is_free_for_all(scene: &Scene) -> Option<Duration> {
-    let Scene {
+pub(crate) async fn force_unlock_frees_the_other_librarys_lock(
+    fixture: &Fixture,
+) -> Option<Duration> {
+    let Fixture {
         holder,
         other,
         lock,
         ..
-    } = scene;
-    holder.lock(&lock.lease(LONG)).await;
-    let waiting = scene.waits(&other.other(1), lock).await;
+    } = fixture;
+    holder.lock(&lock.lease(LONG_MS)).await;
+    let waiting = fixture.start_waiter(&other.other(1), lock).await;
     assert_eq!(other.does("force_unlock", lock).await, true);
     waiting.held().await;
     assert!(holder.attempt("unlock", lock).await.is_err());
@@ -141,27 +145,32 @@ pub(crate) async fn a_lock_that_is_broken_is_free_for_all(scene: &Scene) -> Opti
     None
 }
 
-/// One whose lock was broken goes on for a while in the belief that it holds.
-async fn who_has_lost_it_renews_nothing(scene: &Scene) -> Option<Duration> {
-    let Scene {
+/// After its key is deleted, the first holder still considers the lock held for a while.
+async fn a_stale_holder_does_not_renew_the_next_holders_lock(
+    fixture: &Fixture,
+) -> Option<Duration> {
+    let Fixture {
         holder,
         other,
         lock,
         ..
-    } = scene;
+    } = fixture;
     holder.lock(lock).await;
-    scene.server().query::<u64>(&["DEL", "it"]).await;
-    other.lock(&lock.lease(LONG)).await;
-    // Long enough for every renewal that may still be on its way.
-    let renewals = async || scene.server().calls("evalsha").await;
-    let (before, begun) = (renewals().await, Instant::now());
-    eventually("the holder has asked, or has given up", async || {
-        renewals().await > before || begun.elapsed() > TTL
+    fixture.server().query::<u64>(&["DEL", "it"]).await;
+    other.lock(&lock.lease(LONG_MS)).await;
+    // Wait for the stale holder's next renewal, if it sends one.
+    let renewals = async || fixture.server().calls("evalsha").await;
+    let (before, started) = (renewals().await, Instant::now());
+    eventually("the holder renews or the TTL passes", async || {
+        renewals().await > before || started.elapsed() > TTL
     })
     .await;
-    let left: u64 = scene.server().query(&["PTTL", "it"]).await;
-    assert!(left > LONG / 2, "{left}");
+    let left: u64 = fixture.server().query(&["PTTL", "it"]).await;
+    assert!(left > LONG_MS / 2, "{left}");
     assert!(holder.attempt("unlock", lock).await.is_err());
-    assert!(!holder.try_lock(lock).await, "it is another's");
+    assert!(
+        !holder.try_lock(lock).await,
+        "the other client should hold the lock"
+    );
     None
 }

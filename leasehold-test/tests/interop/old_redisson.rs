@@ -4,7 +4,7 @@
 use leasehold::Client;
 use leasehold_test::{Driver, Library, Peer, Server, Thing};
 
-use crate::fixture::OURS;
+use crate::fixture::PEER_BINARY;
 
 const LEASE_MS: u64 = 600_000;
 
@@ -18,7 +18,7 @@ impl Pair {
     async fn start(version: &'static str) -> Self {
         let server = Server::start().await;
         let library = Library::OldRedisson(version);
-        let driver = Driver::start(library, OURS);
+        let driver = Driver::start(library, PEER_BINARY);
         Self {
             java: driver
                 .connect(library, &server.url(), leasehold_test::LONG)

@@ -1,33 +1,33 @@
-//! The plain format, beside libraries in Rust, Go, Python and Node.
+//! The plain key format, shared with libraries in Rust, Go, Python and Node.
 //!
-//! They are not told of a release, and ask again and again.
+//! These libraries poll instead of subscribing to releases.
 
 use std::time::Duration;
 
 use leasehold_test::{Library, eventually};
 use tokio::time::Instant;
 
-use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, WAIT, Waiting, facts};
+use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, Waiter, cases};
 
-macro_rules! with {
+macro_rules! test_libraries {
     ($($module:ident: $library:ident)+) => {$(
         mod $module {
             use super::*;
 
-            facts! { $library, plain: {
-                who_holds_keeps_others_out
-                a_release_lets_in_who_waits
-                a_lease_that_ends_lets_others_in
-                a_killed_holder_blocks_for_its_lease_at_most
-                an_extended_lease_lasts
-                who_is_late_frees_nothing_of_the_next
-                a_foreign_lock_can_be_broken
+            cases! { $library, plain: {
+                a_holder_excludes_the_other_library
+                a_waiter_acquires_after_a_release
+                lease_expiry_frees_the_lock
+                a_killed_holder_blocks_for_at_most_its_lease
+                an_extended_lease_outlasts_its_original_expiry
+                a_late_release_keeps_the_other_librarys_lock
+                a_foreign_lock_can_be_force_unlocked
             } }
         }
     )+};
 }
 
-with! {
+test_libraries! {
     rslock: Rslock
     redsync: Redsync
     redislock: Redislock
@@ -36,103 +36,115 @@ with! {
     redlock: Redlock
 }
 
-/// How often a wake-up is measured.
+/// The number of wake-up latency samples.
 const ROUNDS: usize = 5;
 
-async fn who_holds_keeps_others_out(scene: &Scene) -> Option<Duration> {
-    let Scene { holder, other, .. } = scene;
-    let lock = scene.lock.lease(LONG);
+async fn a_holder_excludes_the_other_library(fixture: &Fixture) -> Option<Duration> {
+    let Fixture { holder, other, .. } = fixture;
+    let lock = fixture.lock.lease(LONG_MS);
     holder.lock(&lock).await;
-    assert!(!other.try_lock(&lock).await, "somebody holds");
-    assert_eq!(other.does("lock", &lock.with("wait", WAIT)).await, false);
+    assert!(!other.try_lock(&lock).await, "the lock should be held");
+    assert_eq!(other.does("lock", &lock.with("wait", WAIT_MS)).await, false);
     holder.unlock(&lock).await;
-    assert!(other.try_lock(&lock).await, "nobody holds");
-    assert!(!holder.try_lock(&lock).await, "somebody holds");
+    assert!(other.try_lock(&lock).await, "the lock should be free");
+    assert!(!holder.try_lock(&lock).await, "the lock should be held");
     None
 }
 
-/// From before the release to after the `lock` of the other: the median.
-async fn a_release_lets_in_who_waits(scene: &Scene) -> Option<Duration> {
-    let lock = scene.lock.lease(LONG);
+/// Returns the median time from the start of the release until the waiter holds the lock.
+async fn a_waiter_acquires_after_a_release(fixture: &Fixture) -> Option<Duration> {
+    let lock = fixture.lock.lease(LONG_MS);
     let mut times = vec![];
     for _ in 0..ROUNDS {
-        scene.holder.lock(&lock).await;
-        let before = tries(scene).await;
-        let waiting = Waiting::begin(&scene.other, &lock);
-        eventually("it was refused", async || tries(scene).await > before).await;
-        let released = scene.holder.attempt("unlock", &lock).await;
-        let released = released.expect("it holds").began;
+        fixture.holder.lock(&lock).await;
+        let before = attempts(fixture).await;
+        let waiting = Waiter::begin(&fixture.other, &lock);
+        eventually("the waiter has tried once", async || {
+            attempts(fixture).await > before
+        })
+        .await;
+        let released = fixture.holder.attempt("unlock", &lock).await;
+        let released = released.expect("the holder releases").began;
         times.push(Duration::from_nanos(waiting.held().await.ended - released));
-        scene.other.unlock(&lock).await;
+        fixture.other.unlock(&lock).await;
     }
     times.sort_unstable();
     Some(times[ROUNDS / 2])
 }
 
-/// How often somebody has asked for a lock, in whatever way.
-async fn tries(scene: &Scene) -> u64 {
+/// Counts the commands that any of the libraries uses to acquire a lock.
+async fn attempts(fixture: &Fixture) -> u64 {
     let mut sum = 0;
     for command in ["set", "eval", "evalsha"] {
-        sum += scene.server().calls(command).await;
+        sum += fixture.server().calls(command).await;
     }
     sum
 }
 
-async fn a_lease_that_ends_lets_others_in(scene: &Scene) -> Option<Duration> {
-    let begun = Instant::now();
-    scene.holder.lock(&scene.lock.lease(SHORT)).await;
-    scene.assert_expires_within_ttl().await;
-    scene.other.lock(&scene.lock.lease(LONG)).await;
-    let waited = begun.elapsed();
+async fn lease_expiry_frees_the_lock(fixture: &Fixture) -> Option<Duration> {
+    let started = Instant::now();
+    fixture.holder.lock(&fixture.lock.lease(SHORT_MS)).await;
+    fixture.assert_expires_within_ttl().await;
+    fixture.other.lock(&fixture.lock.lease(LONG_MS)).await;
+    let waited = started.elapsed();
     assert!(waited + TICK >= TTL, "{waited:?}");
     None
 }
 
-async fn a_killed_holder_blocks_for_its_lease_at_most(scene: &Scene) -> Option<Duration> {
-    let (driver, victim) = scene.alone(scene.holder.library).await;
-    victim.lock(&scene.lock.lease(SHORT)).await;
-    scene.assert_expires_within_ttl().await;
-    let begun = Instant::now();
+async fn a_killed_holder_blocks_for_at_most_its_lease(fixture: &Fixture) -> Option<Duration> {
+    let (driver, victim) = fixture.spawn_peer(fixture.holder.library).await;
+    victim.lock(&fixture.lock.lease(SHORT_MS)).await;
+    fixture.assert_expires_within_ttl().await;
+    let started = Instant::now();
     driver.kill();
-    scene.other.lock(&scene.lock.lease(LONG)).await;
-    Some(begun.elapsed())
+    fixture.other.lock(&fixture.lock.lease(LONG_MS)).await;
+    Some(started.elapsed())
 }
 
-async fn an_extended_lease_lasts(scene: &Scene) -> Option<Duration> {
-    let Scene { holder, other, .. } = scene;
-    let (short, long) = (scene.lock.lease(SHORT), scene.lock.lease(LONG));
+async fn an_extended_lease_outlasts_its_original_expiry(fixture: &Fixture) -> Option<Duration> {
+    let Fixture { holder, other, .. } = fixture;
+    let (short, long) = (fixture.lock.lease(SHORT_MS), fixture.lock.lease(LONG_MS));
     holder.lock(&short).await;
     assert_eq!(holder.does("extend", &long).await, true);
-    let past_expiry = long.with("wait", SHORT + 200);
+    let past_expiry = long.with("wait", SHORT_MS + 200);
     assert_eq!(other.does("lock", &past_expiry).await, false);
     holder.unlock(&short).await;
-    assert!(other.try_lock(&long).await, "nobody holds");
+    assert!(other.try_lock(&long).await, "the lock should be free");
     None
 }
 
-async fn who_is_late_frees_nothing_of_the_next(scene: &Scene) -> Option<Duration> {
-    let Scene { holder, other, .. } = scene;
-    let (short, long) = (scene.lock.lease(SHORT / 2), scene.lock.lease(LONG));
+async fn a_late_release_keeps_the_other_librarys_lock(fixture: &Fixture) -> Option<Duration> {
+    let Fixture { holder, other, .. } = fixture;
+    let (short, long) = (
+        fixture.lock.lease(SHORT_MS / 2),
+        fixture.lock.lease(LONG_MS),
+    );
     holder.lock(&short).await;
     other.lock(&long).await;
     let late = holder.attempt("unlock", &short).await;
-    assert!(late.is_err(), "it is another's: {late:?}");
-    assert!(!holder.other(1).try_lock(&long).await, "somebody holds");
+    assert!(late.is_err(), "a late release should fail: {late:?}");
+    assert!(
+        !holder.other(1).try_lock(&long).await,
+        "the lock should be held"
+    );
     other.unlock(&long).await;
     None
 }
 
-/// By this library: the others have no word for it.
-async fn a_foreign_lock_can_be_broken(scene: &Scene) -> Option<Duration> {
-    let (ours, theirs) = match scene.holder.library {
-        Library::Leasehold => (&scene.holder, &scene.other),
-        _ => (&scene.other, &scene.holder),
+/// Only Leasehold force-unlocks: the other libraries have no such operation.
+async fn a_foreign_lock_can_be_force_unlocked(fixture: &Fixture) -> Option<Duration> {
+    let (ours, theirs) = match fixture.holder.library {
+        Library::Leasehold => (&fixture.holder, &fixture.other),
+        _ => (&fixture.other, &fixture.holder),
     };
-    let lock = scene.lock.lease(LONG);
+    let lock = fixture.lock.lease(LONG_MS);
     theirs.lock(&lock).await;
     assert_eq!(ours.does("force_unlock", &lock).await, true);
-    assert!(ours.try_lock(&lock).await, "nobody holds");
+    assert!(ours.try_lock(&lock).await, "the lock should be free");
     assert!(theirs.attempt("unlock", &lock).await.is_err());
-    assert!(!theirs.other(1).try_lock(&lock).await, "it is ours now");
+    assert!(
+        !theirs.other(1).try_lock(&lock).await,
+        "Leasehold should hold the lock"
+    );
     None
 }

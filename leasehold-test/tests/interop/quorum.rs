@@ -1,4 +1,4 @@
-//! A lock that most of five independent servers have to grant, beside the same of other libraries.
+//! A RedLock on five independent servers, shared with other libraries.
 
 use std::time::Duration;
 
@@ -7,38 +7,38 @@ use leasehold_test::time::soon;
 use leasehold_test::{DURABLE, Driver, HANG, Library, Peer, Server, Thing};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixture::OURS;
+use crate::fixture::PEER_BINARY;
 use crate::table;
 
-/// The lease on both sides. It ends in none of these tests.
+/// The lease of both libraries. No test waits for it to expire.
 const TTL: Duration = Duration::from_secs(30);
 /// The per-node timeout. A busy machine can exceed the default of one second.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Within which a waiter has asked, and waits as long as it takes.
-const LULL: Duration = Duration::from_millis(300);
-/// How often a wake-up is measured.
+/// The time allowed for a waiter to make its first attempt.
+const FIRST_ATTEMPT_DELAY: Duration = Duration::from_millis(300);
+/// The number of wake-up latency samples.
 const ROUNDS: usize = 5;
 
-macro_rules! with {
+macro_rules! test_libraries {
     ($($module:ident: $library:ident)+) => {$(
         mod $module {
-            with! { @ $library:
-                who_holds_keeps_others_out
-                a_release_lets_in_who_waits
-                two_of_five_may_be_killed
+            test_libraries! { @ $library:
+                a_holder_excludes_the_other_library
+                a_waiter_acquires_after_a_release
+                the_lock_tolerates_two_of_five_servers_down
             }
         }
     )+};
-    (@ $library:ident: $($fact:ident)+) => {$(
+    (@ $library:ident: $($case:ident)+) => {$(
         #[tokio::test]
-        async fn $fact() {
+        async fn $case() {
             let library = leasehold_test::Library::$library;
-            super::both_ways(library, stringify!($fact), super::$fact).await;
+            super::run_both_directions(library, stringify!($case), super::$case).await;
         }
     )+};
 }
 
-with! {
+test_libraries! {
     rslock: Rslock
     redsync: Redsync
     pottery: Pottery
@@ -46,7 +46,7 @@ with! {
     redisson: Redisson
 }
 
-/// The lock, as one of the two libraries has it.
+/// One library's handle to the lock.
 #[derive(Clone)]
 enum Side {
     Ours(RedLock),
@@ -66,7 +66,7 @@ impl Side {
                 let guard = timeout(HANG, lock.lock())
                     .await
                     .expect("the lock is released");
-                Hold::Ours(guard.expect("most servers answer"))
+                Hold::Ours(guard.expect("a majority replies"))
             }
             Self::Theirs(peer, lock) => {
                 peer.lock(lock).await;
@@ -78,12 +78,12 @@ impl Side {
     async fn try_lock(&self) -> Option<Hold> {
         match self {
             Self::Ours(lock) => {
-                let guard = lock.try_lock().await.expect("most servers answer");
+                let guard = lock.try_lock().await.expect("a majority replies");
                 guard.map(Hold::Ours)
             }
             Self::Theirs(peer, lock) => {
-                let had = peer.try_lock(lock).await;
-                had.then(|| Hold::Theirs(peer.clone(), lock.clone()))
+                let acquired = peer.try_lock(lock).await;
+                acquired.then(|| Hold::Theirs(peer.clone(), lock.clone()))
             }
         }
     }
@@ -92,26 +92,26 @@ impl Side {
 impl Hold {
     async fn release(self) {
         match self {
-            Self::Ours(guard) => guard.release().await.expect("it was held all the while"),
+            Self::Ours(guard) => guard.release().await.expect("the lock is still held"),
             Self::Theirs(peer, lock) => peer.unlock(&lock).await,
         }
     }
 }
 
-/// Where a fact is tested.
-struct Scene {
-    /// Those that live.
+/// The servers and clients of one case.
+struct Fixture {
+    /// The servers that are still running.
     servers: Vec<Server>,
-    /// Who holds first.
+    /// The side that acquires first.
     holder: Side,
     other: Side,
 }
 
-/// Tests a fact with either side as the one who holds first, and puts it into the table.
-async fn both_ways(
+/// Runs a case with each library as the first holder, and records it in the table.
+async fn run_both_directions(
     library: Library,
     name: &str,
-    fact: impl AsyncFn(&mut Scene) -> Option<Duration>,
+    case: impl AsyncFn(&mut Fixture) -> Option<Duration>,
 ) {
     let (kind, wire) = match library {
         Library::Redisson => ("mutex", Wire::Redisson),
@@ -126,11 +126,11 @@ async fn both_ways(
         for _ in 0..5 {
             let server = Server::start_with(&DURABLE).await;
             let client = Client::connect(&server.url()).await;
-            clients.push(client.expect("the server is there"));
+            clients.push(client.expect("the server is reachable"));
             servers.push(server);
         }
         let urls: Vec<_> = servers.iter().map(Server::url).collect();
-        let driver = Driver::shared(library, OURS);
+        let driver = Driver::shared(library, PEER_BINARY);
         let peer = driver.connect(library, &urls.join(" "), TTL).await;
         let ours = RedLock::new(&clients, lock).wire(wire).ttl(TTL);
         let ours = Side::Ours(ours.answer_timeout(NODE_TIMEOUT));
@@ -139,76 +139,90 @@ async fn both_ways(
             [Library::Leasehold, _] => [ours, theirs],
             _ => [theirs, ours],
         };
-        let mut scene = Scene {
+        let mut fixture = Fixture {
             servers,
             holder,
             other,
         };
-        let time = fact(&mut scene).await;
+        let time = case(&mut fixture).await;
         // Pottery sends each request on its own thread and returns once a majority has replied. A
         // late `SET` can therefore follow the release, and that key stays until it expires.
         let cleanup = match library {
             Library::Pottery => TTL + HANG,
             _ => HANG,
         };
-        scene.has_the_lock(false, cleanup).await;
+        fixture.wait_until_held(false, cleanup).await;
         table::passed("5 servers", pair, kind, name, time);
         peer.close().await;
     }
 }
 
-impl Scene {
-    /// Returns once every server has a key, or none has any.
-    async fn has_the_lock(&self, held: bool, limit: Duration) {
+impl Fixture {
+    /// Waits until every server has a key if `held` is `true`, or until all are empty otherwise.
+    async fn wait_until_held(&self, held: bool, limit: Duration) {
         for server in &self.servers {
             let keys = async || server.keys().await.is_empty() != held;
             soon(limit, "all servers agree", keys).await;
         }
     }
 
-    /// From the hold that the first of them has, each keeps the other out.
-    async fn takes_turns(&self, hold: Hold) {
+    /// Asserts that each side excludes the other in turn, starting with the first holder's `hold`.
+    async fn assert_mutual_exclusion(&self, hold: Hold) {
         // An acquisition returns on a majority; wait for the requests that are still in flight.
-        self.has_the_lock(true, HANG).await;
-        assert!(self.other.try_lock().await.is_none(), "somebody holds");
+        self.wait_until_held(true, HANG).await;
+        assert!(
+            self.other.try_lock().await.is_none(),
+            "the lock should be held"
+        );
         hold.release().await;
-        let hold = self.other.try_lock().await.expect("nobody holds");
-        assert!(self.holder.try_lock().await.is_none(), "somebody holds");
+        let hold = self
+            .other
+            .try_lock()
+            .await
+            .expect("the lock should be free");
+        assert!(
+            self.holder.try_lock().await.is_none(),
+            "the lock should be held"
+        );
         hold.release().await;
     }
 }
 
-async fn who_holds_keeps_others_out(scene: &mut Scene) -> Option<Duration> {
-    scene.takes_turns(scene.holder.lock().await).await;
+async fn a_holder_excludes_the_other_library(fixture: &mut Fixture) -> Option<Duration> {
+    fixture
+        .assert_mutual_exclusion(fixture.holder.lock().await)
+        .await;
     None
 }
 
-/// From before the release to after the `lock` of the other: the median.
-async fn a_release_lets_in_who_waits(scene: &mut Scene) -> Option<Duration> {
+/// Returns the median time from the start of the release until the waiter holds the lock.
+async fn a_waiter_acquires_after_a_release(fixture: &mut Fixture) -> Option<Duration> {
     let mut times = vec![];
     for _ in 0..ROUNDS {
-        let hold = scene.holder.lock().await;
-        let other = scene.other.clone();
+        let hold = fixture.holder.lock().await;
+        let other = fixture.other.clone();
         let waiting = tokio::spawn(async move { (other.lock().await, Instant::now()) });
-        sleep(LULL).await;
-        assert!(!waiting.is_finished(), "somebody holds");
+        sleep(FIRST_ATTEMPT_DELAY).await;
+        assert!(!waiting.is_finished(), "the lock should be held");
         let released = Instant::now();
         hold.release().await;
-        let (hold, had) = waiting.await.expect("it only waits");
-        times.push(had - released);
+        let (hold, acquired) = waiting.await.expect("the waiter task does not panic");
+        times.push(acquired - released);
         hold.release().await;
     }
     times.sort_unstable();
     Some(times[ROUNDS / 2])
 }
 
-async fn two_of_five_may_be_killed(scene: &mut Scene) -> Option<Duration> {
-    let hold = scene.holder.lock().await;
-    scene.has_the_lock(true, HANG).await;
+async fn the_lock_tolerates_two_of_five_servers_down(fixture: &mut Fixture) -> Option<Duration> {
+    let hold = fixture.holder.lock().await;
+    fixture.wait_until_held(true, HANG).await;
     for at in [3, 0] {
-        drop(scene.servers.remove(at));
+        drop(fixture.servers.remove(at));
     }
-    scene.takes_turns(hold).await;
-    scene.takes_turns(scene.holder.lock().await).await;
+    fixture.assert_mutual_exclusion(hold).await;
+    fixture
+        .assert_mutual_exclusion(fixture.holder.lock().await)
+        .await;
     None
 }

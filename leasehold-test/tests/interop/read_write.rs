@@ -1,69 +1,86 @@
-//! Readers and writers of two libraries.
+//! Read-write locks shared with Redisson.
 
 use std::time::Duration;
 
 use leasehold_test::{Thing, eventually};
 use tokio::time::Instant;
 
-use crate::fixture::{LONG, SHORT, Scene, TICK, TTL, facts};
+use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, cases};
 
-facts! { Redisson, read_write: {
+cases! { Redisson, read_write: {
     readers_share_and_a_writer_waits_for_both
-    a_writer_keeps_readers_and_writers_out
-    a_writer_that_goes_lets_all_readers_in
-    entries_are_counted_alike
-    the_longest_reader_decides
-    a_killed_reader_blocks_for_its_ttl_at_most
-    a_killed_writer_blocks_for_its_ttl_at_most
-    who_reads_while_writing_goes_on_reading
-    a_renewal_cuts_no_longer_lease
-    a_lock_that_is_broken_is_free_for_all
+    a_writer_excludes_readers_and_writers
+    a_write_release_wakes_all_readers
+    hold_counts_are_compatible
+    a_writer_waits_for_the_longest_read_lease
+    a_killed_reader_blocks_for_at_most_its_ttl
+    a_killed_writer_blocks_for_at_most_its_ttl
+    a_writer_can_downgrade_to_a_reader
+    a_renewal_does_not_shorten_a_longer_lease
+    force_unlock_frees_the_other_librarys_lock
 } }
 
-fn sides() -> (Thing, Thing) {
+fn read_and_write() -> (Thing, Thing) {
     (Thing::new("read", "it"), Thing::new("write", "it"))
 }
 
-/// The time is that from the last reader's release to the writer's `lock` that returns.
-pub(crate) async fn readers_share_and_a_writer_waits_for_both(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    let Scene { holder, other, .. } = scene;
-    holder.lock(&read.lease(LONG)).await;
-    other.lock(&read.lease(LONG)).await;
-    assert!(!other.other(1).try_lock(&write).await, "two read");
-    assert!(!holder.other(1).try_lock(&write).await, "two read");
-    let waiting = scene.waits(&other.other(1), &write).await;
+/// Returns the time from the last reader's release until the writer holds the lock.
+pub(crate) async fn readers_share_and_a_writer_waits_for_both(
+    fixture: &Fixture,
+) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    let Fixture { holder, other, .. } = fixture;
+    holder.lock(&read.lease(LONG_MS)).await;
+    other.lock(&read.lease(LONG_MS)).await;
+    assert!(
+        !other.other(1).try_lock(&write).await,
+        "two readers hold the lock"
+    );
+    assert!(
+        !holder.other(1).try_lock(&write).await,
+        "two readers hold the lock"
+    );
+    let waiting = fixture.start_waiter(&other.other(1), &write).await;
     other.unlock(&read).await;
-    assert!(!holder.other(1).try_lock(&write).await, "one reads");
-    let released = holder.attempt("unlock", &read).await.expect("it reads");
+    assert!(
+        !holder.other(1).try_lock(&write).await,
+        "one reader holds the lock"
+    );
+    let released = holder
+        .attempt("unlock", &read)
+        .await
+        .expect("the reader releases");
     let waited = Duration::from_nanos(waiting.held().await.ended - released.began);
     Some(waited)
 }
 
-async fn a_writer_keeps_readers_and_writers_out(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    let Scene { holder, other, .. } = scene;
+async fn a_writer_excludes_readers_and_writers(fixture: &Fixture) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    let Fixture { holder, other, .. } = fixture;
     holder.lock(&write).await;
-    assert!(!other.try_lock(&read).await, "somebody writes");
-    assert!(!other.try_lock(&write).await, "somebody writes");
+    assert!(!other.try_lock(&read).await, "a writer holds the lock");
+    assert!(!other.try_lock(&write).await, "a writer holds the lock");
     assert_eq!(other.does("locked", &write).await, true);
     assert_eq!(other.does("locked", &read).await, false);
     holder.unlock(&write).await;
-    assert!(other.try_lock(&read).await, "nobody writes");
+    assert!(other.try_lock(&read).await, "no writer holds the lock");
     assert_eq!(holder.does("locked", &read).await, true);
     None
 }
 
-pub(crate) async fn a_writer_that_goes_lets_all_readers_in(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    let Scene { holder, other, .. } = scene;
-    holder.lock(&write.lease(LONG)).await;
+pub(crate) async fn a_write_release_wakes_all_readers(fixture: &Fixture) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    let Fixture { holder, other, .. } = fixture;
+    holder.lock(&write.lease(LONG_MS)).await;
     let mut readers = vec![];
     for actor in 1..=3 {
-        readers.push(scene.waits(&other.other(actor), &read).await);
-        readers.push(scene.waits(&holder.other(actor), &read).await);
+        readers.push(fixture.start_waiter(&other.other(actor), &read).await);
+        readers.push(fixture.start_waiter(&holder.other(actor), &read).await);
     }
-    let released = holder.attempt("unlock", &write).await.expect("it writes");
+    let released = holder
+        .attempt("unlock", &write)
+        .await
+        .expect("the writer releases");
     let mut longest = 0;
     for reader in readers {
         longest = longest.max(reader.held().await.ended);
@@ -72,98 +89,120 @@ pub(crate) async fn a_writer_that_goes_lets_all_readers_in(scene: &Scene) -> Opt
     Some(waited)
 }
 
-async fn entries_are_counted_alike(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    for (side, field) in [(&read, ""), (&write, ":write")] {
-        scene.holder.lock(side).await;
-        scene.holder.lock(side).await;
-        assert_eq!(scene.holder.does("holds", side).await, 2, "{side:?}");
-        let fields: Vec<String> = scene.server().query(&["HGETALL", "it"]).await;
+async fn hold_counts_are_compatible(fixture: &Fixture) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    for (mode, field) in [(&read, ""), (&write, ":write")] {
+        fixture.holder.lock(mode).await;
+        fixture.holder.lock(mode).await;
+        assert_eq!(fixture.holder.does("holds", mode).await, 2, "{mode:?}");
+        let fields: Vec<String> = fixture.server().query(&["HGETALL", "it"]).await;
         let count = fields.chunks(2).find(|field| field[0] != "mode");
-        let count = count.expect("somebody holds");
+        let count = count.expect("the lock should be held");
         assert!(count[0].ends_with(field) && count[1] == "2", "{fields:?}");
-        scene.holder.unlock(side).await;
-        assert!(!scene.other.try_lock(&write).await, "one is left");
-        scene.holder.unlock(side).await;
-        assert!(scene.other.try_lock(&write).await, "none is left");
-        scene.other.unlock(&write).await;
+        fixture.holder.unlock(mode).await;
+        assert!(!fixture.other.try_lock(&write).await, "one hold remains");
+        fixture.holder.unlock(mode).await;
+        assert!(
+            fixture.other.try_lock(&write).await,
+            "all holds were released"
+        );
+        fixture.other.unlock(&write).await;
     }
     None
 }
 
-async fn the_longest_reader_decides(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    let begun = Instant::now();
-    scene.holder.lock(&read.lease(SHORT)).await;
-    scene.other.lock(&read.lease(SHORT / 2)).await;
-    scene.assert_expires_within_ttl().await;
-    scene.other.other(1).lock(&write).await;
-    let waited = begun.elapsed();
+async fn a_writer_waits_for_the_longest_read_lease(fixture: &Fixture) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    let started = Instant::now();
+    fixture.holder.lock(&read.lease(SHORT_MS)).await;
+    fixture.other.lock(&read.lease(SHORT_MS / 2)).await;
+    fixture.assert_expires_within_ttl().await;
+    fixture.other.other(1).lock(&write).await;
+    let waited = started.elapsed();
     assert!(waited + TICK >= TTL, "{waited:?}");
     None
 }
 
-async fn a_killed_reader_blocks_for_its_ttl_at_most(scene: &Scene) -> Option<Duration> {
-    killed(scene, "read").await
+async fn a_killed_reader_blocks_for_at_most_its_ttl(fixture: &Fixture) -> Option<Duration> {
+    kill_holder(fixture, "read").await
 }
 
-async fn a_killed_writer_blocks_for_its_ttl_at_most(scene: &Scene) -> Option<Duration> {
-    killed(scene, "write").await
+async fn a_killed_writer_blocks_for_at_most_its_ttl(fixture: &Fixture) -> Option<Duration> {
+    kill_holder(fixture, "write").await
 }
 
-async fn killed(scene: &Scene, side: &str) -> Option<Duration> {
-    let (driver, victim) = scene.alone(scene.holder.library).await;
-    victim.lock(&Thing::new(side, "it")).await;
-    let waiting = scene.waits(&scene.other, &sides().1).await;
-    scene.assert_expires_within_ttl().await;
-    let begun = Instant::now();
+async fn kill_holder(fixture: &Fixture, mode: &str) -> Option<Duration> {
+    let (driver, victim) = fixture.spawn_peer(fixture.holder.library).await;
+    victim.lock(&Thing::new(mode, "it")).await;
+    let waiting = fixture
+        .start_waiter(&fixture.other, &read_and_write().1)
+        .await;
+    fixture.assert_expires_within_ttl().await;
+    let started = Instant::now();
     driver.kill();
     waiting.held().await;
-    Some(begun.elapsed())
+    Some(started.elapsed())
 }
 
-/// Who writes may read, and may then stop to write only.
-async fn who_reads_while_writing_goes_on_reading(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    let Scene { holder, other, .. } = scene;
+/// A writer can acquire the read lock and then release only the write lock.
+async fn a_writer_can_downgrade_to_a_reader(fixture: &Fixture) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    let Fixture { holder, other, .. } = fixture;
     holder.lock(&write).await;
     holder.lock(&read).await;
-    assert!(!other.try_lock(&read).await, "somebody writes");
+    assert!(!other.try_lock(&read).await, "a writer holds the lock");
     holder.unlock(&write).await;
-    assert!(other.try_lock(&read).await, "both read now");
-    assert!(!other.other(1).try_lock(&write).await, "both read");
+    assert!(
+        other.try_lock(&read).await,
+        "the read lock should be shared"
+    );
+    assert!(
+        !other.other(1).try_lock(&write).await,
+        "two readers hold the lock"
+    );
     other.unlock(&read).await;
     holder.unlock(&read).await;
-    assert!(other.try_lock(&write).await, "nobody reads");
+    assert!(other.try_lock(&write).await, "no reader holds the lock");
     None
 }
 
-async fn a_renewal_cuts_no_longer_lease(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
+async fn a_renewal_does_not_shorten_a_longer_lease(fixture: &Fixture) -> Option<Duration> {
+    let (read, write) = read_and_write();
     // The holder's lease is renewed every second, and the other's is long.
-    scene.holder.lock(&read).await;
-    scene.other.lock(&read.lease(LONG)).await;
-    let renewals = async || scene.server().calls("evalsha").await;
+    fixture.holder.lock(&read).await;
+    fixture.other.lock(&read.lease(LONG_MS)).await;
+    let renewals = async || fixture.server().calls("evalsha").await;
     let before = renewals().await;
-    eventually("it was renewed", async || renewals().await >= before + 2).await;
-    scene.holder.unlock(&read).await;
-    let left: u64 = scene.server().query(&["PTTL", "it"]).await;
-    assert!(left > LONG / 2, "{left}");
-    assert!(!scene.holder.try_lock(&write).await, "somebody reads");
-    scene.other.unlock(&read).await;
-    assert!(scene.holder.try_lock(&write).await, "nobody reads");
+    eventually("the lease is renewed", async || {
+        renewals().await >= before + 2
+    })
+    .await;
+    fixture.holder.unlock(&read).await;
+    let left: u64 = fixture.server().query(&["PTTL", "it"]).await;
+    assert!(left > LONG_MS / 2, "{left}");
+    assert!(
+        !fixture.holder.try_lock(&write).await,
+        "a reader holds the lock"
+    );
+    fixture.other.unlock(&read).await;
+    assert!(
+        fixture.holder.try_lock(&write).await,
+        "no reader holds the lock"
+    );
     None
 }
 
-pub(crate) async fn a_lock_that_is_broken_is_free_for_all(scene: &Scene) -> Option<Duration> {
-    let (read, write) = sides();
-    let Scene { holder, other, .. } = scene;
-    for side in [&read, &write] {
-        holder.lock(&side.lease(LONG)).await;
-        let waiting = scene.waits(&other.other(1), &write).await;
-        assert_eq!(other.does("force_unlock", side).await, true);
+pub(crate) async fn force_unlock_frees_the_other_librarys_lock(
+    fixture: &Fixture,
+) -> Option<Duration> {
+    let (read, write) = read_and_write();
+    let Fixture { holder, other, .. } = fixture;
+    for mode in [&read, &write] {
+        holder.lock(&mode.lease(LONG_MS)).await;
+        let waiting = fixture.start_waiter(&other.other(1), &write).await;
+        assert_eq!(other.does("force_unlock", mode).await, true);
         waiting.held().await;
-        assert!(holder.attempt("unlock", side).await.is_err(), "{side:?}");
+        assert!(holder.attempt("unlock", mode).await.is_err(), "{mode:?}");
         other.other(1).unlock(&write).await;
     }
     None

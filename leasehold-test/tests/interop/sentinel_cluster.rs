@@ -1,144 +1,147 @@
-//! The same beyond one server: a master that sentinels name, and the masters of a cluster.
+//! Interoperability with Redisson on Sentinel and Cluster.
 //!
-//! One group and one cluster for all facts, one after the other: both take their time to start.
+//! Both are slow to start, so all cases run in sequence on one deployment of each.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_test::{Cluster, Group, Library, Peer, Thing, eventually};
 
-use crate::fixture::{BOTH, LONG, Scene, Waiting, both_ways, shared};
+use crate::fixture::{Fixture, LONG_MS, MEMBERS, Waiter, run_both_directions, shared_peer};
 use crate::topology::Topology;
 use crate::{fair, multi_lock, mutex, read_write, semaphores, table, tokens};
 
-/// Tests facts of other modules, each both ways.
-macro_rules! show {
-    ($topology:ident, $($kind:ident: $($module:ident::$fact:ident)+;)+) => {$($(
-        let fact = async |scene: &Scene| $module::$fact(scene).await;
-        let (kind, name) = (stringify!($kind), stringify!($fact));
-        both_ways(&$topology, Library::Redisson, kind, name, fact).await;
+/// Runs cases from other modules, each in both directions.
+macro_rules! run_cases {
+    ($topology:ident, $($kind:ident: $($module:ident::$case:ident)+;)+) => {$($(
+        let case = async |fixture: &Fixture| $module::$case(fixture).await;
+        let (kind, name) = (stringify!($kind), stringify!($case));
+        run_both_directions(&$topology, Library::Redisson, kind, name, case).await;
     )+)+};
 }
 
-/// Something of each kind, and of each channel.
-async fn every_kind(topology: &Arc<Topology>) {
-    show! { topology,
+/// Runs a sample of cases that covers every lock kind and every pub/sub channel.
+async fn check_every_kind(topology: &Arc<Topology>) {
+    run_cases! { topology,
         mutex:
-            mutex::who_holds_keeps_others_out
-            mutex::a_release_wakes_who_waits
-            mutex::entries_are_counted_alike
-            mutex::a_lock_that_is_broken_is_free_for_all
-            mutex::a_killed_holder_blocks_for_its_ttl_at_most
-            self::names_of_every_master_are_woken;
+            mutex::a_holder_excludes_the_other_library
+            mutex::a_release_wakes_a_waiter
+            mutex::hold_counts_are_compatible
+            mutex::force_unlock_frees_the_other_librarys_lock
+            mutex::a_killed_holder_blocks_for_at_most_its_ttl
+            self::waiters_on_every_master_are_woken;
         async_mutex:
-            mutex::a_release_wakes_who_waits;
+            mutex::a_release_wakes_a_waiter;
         fenced:
-            mutex::a_release_wakes_who_waits
-            tokens::tokens_of_both_rise;
+            mutex::a_release_wakes_a_waiter
+            tokens::tokens_increase_across_libraries;
         spin:
-            mutex::who_holds_keeps_others_out;
+            mutex::a_holder_excludes_the_other_library;
         fair:
-            mutex::a_release_wakes_who_waits
-            mutex::a_lock_that_is_broken_is_free_for_all
+            mutex::a_release_wakes_a_waiter
+            mutex::force_unlock_frees_the_other_librarys_lock
             fair::a_mixed_queue_keeps_its_order
-            fair::a_killed_waiter_is_passed_by;
+            fair::a_killed_waiter_is_skipped;
         read_write:
             read_write::readers_share_and_a_writer_waits_for_both
-            read_write::a_writer_that_goes_lets_all_readers_in
-            read_write::a_lock_that_is_broken_is_free_for_all;
+            read_write::a_write_release_wakes_all_readers
+            read_write::force_unlock_frees_the_other_librarys_lock;
         multi:
-            multi_lock::all_are_taken_or_none
-            multi_lock::opposite_orders_never_block_each_other
-            mutex::a_release_wakes_who_waits;
+            multi_lock::all_members_are_acquired_or_none
+            multi_lock::opposite_lock_orders_do_not_deadlock
+            mutex::a_release_wakes_a_waiter;
         semaphore:
-            semaphores::permits_are_taken_by_both
-            semaphores::a_permit_that_is_given_back_wakes_who_waits;
+            semaphores::both_libraries_share_the_permits
+            semaphores::releasing_a_permit_wakes_a_waiter;
         permits:
-            semaphores::permits_are_taken_by_both
-            semaphores::a_permit_that_is_given_back_wakes_who_waits;
+            semaphores::both_libraries_share_the_permits
+            semaphores::releasing_a_permit_wakes_a_waiter;
         latch:
-            semaphores::the_last_to_count_down_wakes_who_waits;
+            semaphores::the_last_count_down_wakes_a_waiter;
         counter:
-            semaphores::both_count_one_number;
+            semaphores::both_libraries_update_the_same_counter;
         float:
-            semaphores::both_count_one_number;
+            semaphores::both_libraries_update_the_same_counter;
     }
 }
 
-/// Names enough that every master of a cluster has some.
-async fn names_of_every_master_are_woken(scene: &Scene) -> Option<Duration> {
+/// Uses enough lock names to reach every master of a cluster.
+async fn waiters_on_every_master_are_woken(fixture: &Fixture) -> Option<Duration> {
     let names = (0..12).map(|number| format!("it:{number}"));
     let mut waiting = vec![];
     for (actor, name) in (1..).zip(names) {
-        let lock = Thing::new("mutex", &name).lease(LONG);
-        scene.holder.lock(&lock).await;
-        let peer = scene.other.other(actor);
-        let one = Waiting::begin(&peer, &lock);
+        let lock = Thing::new("mutex", &name).lease(LONG_MS);
+        fixture.holder.lock(&lock).await;
+        let peer = fixture.other.other(actor);
+        let one = Waiter::begin(&peer, &lock);
         let channel = format!("redisson_lock__channel:{{{name}}}");
-        eventually("it listens", async || {
-            scene.topology.subscribers(&channel).await == 1
+        eventually("the waiter has subscribed", async || {
+            fixture.topology.subscribers(&channel).await == 1
         })
         .await;
         waiting.push((lock, peer, one));
     }
     let mut longest = Duration::ZERO;
     for (lock, peer, one) in waiting {
-        let released = scene.holder.attempt("unlock", &lock).await;
-        let released = released.expect("it holds").began;
+        let released = fixture.holder.attempt("unlock", &lock).await;
+        let released = released.expect("the holder releases").began;
         longest = longest.max(Duration::from_nanos(one.held().await.ended - released));
         peer.unlock(&lock).await;
     }
     Some(longest)
 }
 
-/// The master is killed while each side holds one lock, and wants that of the other.
-async fn a_killed_master_is_followed_by_both(mut topology: Topology) {
-    let ours = shared(Library::Leasehold, &topology).await;
-    let theirs = shared(Library::Redisson, &topology).await;
-    let ways = [(&ours, &theirs, BOTH[0]), (&theirs, &ours, BOTH[1])];
+/// Kills the master while each library holds one lock and waits for the other's.
+async fn both_libraries_survive_a_failover(mut topology: Topology) {
+    let ours = shared_peer(Library::Leasehold, &topology).await;
+    let theirs = shared_peer(Library::Redisson, &topology).await;
+    let ways = [(&ours, &theirs, MEMBERS[0]), (&theirs, &ours, MEMBERS[1])];
     let mut waiting = vec![];
     for (holder, other, name) in ways {
-        let lock = Thing::new("mutex", name).lease(LONG);
+        let lock = Thing::new("mutex", name).lease(LONG_MS);
         holder.lock(&lock).await;
-        waiting.push(Waiting::begin(&other.other(1), &lock));
-        listens(&topology, topology.master_of(name).await, name).await;
+        waiting.push(Waiter::begin(&other.other(1), &lock));
+        wait_for_subscriber(&topology, topology.master_of(name).await, name).await;
     }
     let master = topology.fail_over("{it}").await;
     for ((holder, other, name), waiting) in ways.into_iter().zip(waiting) {
-        let lock = Thing::new("mutex", name).lease(LONG);
-        let held = try_lock_anew(other, &lock).await;
-        assert!(!held, "the new master knows it");
-        listens(&topology, master, name).await;
+        let lock = Thing::new("mutex", name).lease(LONG_MS);
+        let held = try_lock_with_retry(other, &lock).await;
+        assert!(!held, "the new master has lost the lock");
+        wait_for_subscriber(&topology, master, name).await;
         let released = holder.attempt("unlock", &lock).await;
-        let released = released.expect("it holds").began;
+        let released = released.expect("the holder releases").began;
         let waited = Duration::from_nanos(waiting.held().await.ended - released);
-        assert!(!holder.try_lock(&lock).await, "it is the other's");
+        assert!(
+            !holder.try_lock(&lock).await,
+            "the waiter should hold the lock"
+        );
         other.other(1).unlock(&lock).await;
-        assert!(holder.try_lock(&lock).await, "nobody holds");
+        assert!(holder.try_lock(&lock).await, "the lock should be free");
         let pair = [holder.library, other.library];
-        let fact = "a_killed_master_is_followed_by_both";
-        table::passed(topology.word(), pair, "mutex", fact, Some(waited));
+        let case = "both_libraries_survive_a_failover";
+        table::passed(topology.name(), pair, "mutex", case, Some(waited));
     }
     tokio::join!(ours.close(), theirs.close());
 }
 
-/// Asks once, but again if that fails: a call of Redisson can meet the moment in which it closes
-/// the connections to the old master, and is not repeated then.
-async fn try_lock_anew(peer: &Peer, lock: &Thing) -> bool {
+/// Tries to acquire the lock, and retries on errors. Redisson fails a call without retrying if it
+/// is closing its connections to the old master at that moment.
+async fn try_lock_with_retry(peer: &Peer, lock: &Thing) -> bool {
     let mut held = None;
-    eventually("it follows the new master", async || {
-        let answer = peer.attempt("lock", &lock.with("wait", 0)).await;
-        held = answer.ok().map(|answer| answer.value != false);
+    eventually("the client uses the new master", async || {
+        let reply = peer.attempt("lock", &lock.with("wait", 0)).await;
+        held = reply.ok().map(|reply| reply.value != false);
         held.is_some()
     })
     .await;
     held == Some(true)
 }
 
-/// Returns once somebody waits for the mutex at this server.
-async fn listens(topology: &Topology, server: usize, name: &str) {
+/// Waits until a waiter for the mutex has subscribed on this server.
+async fn wait_for_subscriber(topology: &Topology, server: usize, name: &str) {
     let channel = format!("redisson_lock__channel:{name}");
-    eventually("it listens", async || {
+    eventually("the waiter has subscribed", async || {
         topology.servers()[server].subscribers(&channel).await == 1
     })
     .await;
@@ -153,22 +156,25 @@ async fn calls(topology: &Topology, command: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn by_sentinels_they_exclude_and_wake_each_other() {
+async fn interoperates_with_redisson_on_sentinel() {
     let topology = Arc::new(Topology::Sentinel(Group::start().await));
-    every_kind(&topology).await;
+    check_every_kind(&topology).await;
     assert_eq!(calls(&topology, "spublish").await, 0);
-    let topology = Arc::into_inner(topology).expect("all scenes are over");
-    a_killed_master_is_followed_by_both(topology).await;
+    let topology = Arc::into_inner(topology).expect("all fixtures are dropped");
+    both_libraries_survive_a_failover(topology).await;
 }
 
 #[tokio::test]
-async fn in_a_cluster_they_exclude_and_wake_each_other() {
+async fn interoperates_with_redisson_on_cluster() {
     let topology = Arc::new(Topology::Cluster(Cluster::start().await));
-    every_kind(&topology).await;
-    // Everybody found that channels have slots here, or that they have none.
-    let whole = calls(&topology, "publish").await;
+    check_every_kind(&topology).await;
+    // All clients agree on whether the cluster supports sharded pub/sub.
+    let unsharded = calls(&topology, "publish").await;
     let sharded = calls(&topology, "spublish").await;
-    assert!((whole == 0) != (sharded == 0), "{whole} and {sharded}");
-    let topology = Arc::into_inner(topology).expect("all scenes are over");
-    a_killed_master_is_followed_by_both(topology).await;
+    assert!(
+        (unsharded == 0) != (sharded == 0),
+        "{unsharded} and {sharded}"
+    );
+    let topology = Arc::into_inner(topology).expect("all fixtures are dropped");
+    both_libraries_survive_a_failover(topology).await;
 }

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::fixture::OURS;
+use crate::fixture::PEER_BINARY;
 
 /// The number of faults: a pause and a kill, first of the holder and then of a random process.
 const FAULTS: u64 = 4;
@@ -33,10 +33,10 @@ const HOLDS_PER_LIBRARY: usize = 21;
 /// One in this many of a library's renewed holds outlasts the TTL, starting with the first.
 const LONG_HOLD_INTERVAL: usize = 500;
 const TTL: Duration = Duration::from_secs(4);
-/// How many of each process want the lock.
+/// The number of contenders in each process.
 const ACTORS: u64 = 2;
-/// Less than any holder has left, whose lease is renewed three times in its TTL.
-const STOP: Duration = Duration::from_millis(1_200);
+/// The longest pause. A lease that is renewed three times per TTL always has more time left.
+const MAX_PAUSE: Duration = Duration::from_millis(1_200);
 
 /// How long the lock may stay free while a process waits. A waiter that misses a release sleeps
 /// until the lease would expire, which is at least two thirds of the TTL.
@@ -51,25 +51,25 @@ struct Holds {
 
 type Progress = BTreeMap<Library, Holds>;
 
-/// What all processes of a run share.
+/// The state shared by all tasks of a run.
 struct Run {
     server: Server,
     lock: Thing,
     events: Mutex<Vec<Event>>,
-    /// Those that run, by their names.
+    /// The running driver processes, by name.
     drivers: Mutex<BTreeMap<String, Arc<Driver>>>,
-    /// Who was the last to get the lock.
+    /// The process that acquired the lock most recently.
     holder: Mutex<String>,
     progress: watch::Sender<Progress>,
     over: AtomicBool,
     seed: u64,
     calls: AtomicU64,
-    /// From the drivers' clock to that of histories.
+    /// Converts the drivers' clock to the history's clock.
     offset: u64,
 }
 
 impl Run {
-    fn tell(&self, at: u64, by: &str, op: u64, what: What) {
+    fn record(&self, at: u64, by: &str, op: u64, what: What) {
         let (by, lock) = (by.to_owned(), "it".to_owned());
         let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         events.push(Event {
@@ -124,54 +124,55 @@ impl Run {
         self.wait_for(|progress| total(progress) >= target).await;
     }
 
-    /// One process after the other: a new one comes for each that is killed.
-    async fn seat(self: Arc<Self>, library: Library, number: usize) {
-        for life in 1.. {
+    /// Runs one driver process, and restarts it whenever it is killed.
+    async fn supervise(self: Arc<Self>, library: Library, number: usize) {
+        for generation in 1.. {
             if self.is_over() {
                 return;
             }
-            let name = format!("{} {number}.{life}", library.word());
-            let driver = Driver::start(library, OURS);
+            let name = format!("{} {number}.{generation}", library.word());
+            let driver = Driver::start(library, PEER_BINARY);
             let peer = driver.connect(library, &self.server.url(), TTL).await;
             self.drivers().insert(name.clone(), driver);
             let mut actors = JoinSet::new();
             for actor in 0..ACTORS {
                 let (run, name) = (Arc::clone(&self), name.clone());
-                let random = Random::fixed(self.seed ^ (number as u64) << 32 ^ life << 8 ^ actor);
+                let random =
+                    Random::fixed(self.seed ^ (number as u64) << 32 ^ generation << 8 ^ actor);
                 actors.spawn(run.contend(name, peer.other(actor), random));
             }
             actors.join_all().await;
         }
     }
 
-    /// Takes the lock and gives it back until the run is over or the process dies.
+    /// Acquires and releases the lock until the run ends or the process dies.
     async fn contend(self: Arc<Self>, by: String, peer: Peer, mut random: Random) {
         while !self.is_over() {
             let op = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
-            // The others of the plain format renew nothing by themselves.
+            // The other plain-format libraries have no watchdog.
             let renews = [Library::Leasehold, Library::Redisson].contains(&peer.library);
             let lease = (!renews || random.between(0, 3) == 0).then_some(TTL);
             let lock = match lease {
                 Some(lease) => self
                     .lock
-                    .lease(lease.as_millis().try_into().expect("short")),
+                    .lease(lease.as_millis().try_into().expect("the lease fits in u64")),
                 None => self.lock.clone(),
             };
             let how = format!("{lease:?}");
-            self.tell(now(), &by, op, What::Asked { how });
+            self.record(now(), &by, op, What::Asked { how });
             // The lock is unfair, so a single call may wait for the whole run.
             let held = match peer.attempt_unbounded("lock", &lock).await {
                 Ok(held) => held,
                 Err(_) if !self.drivers().contains_key(&by) => return,
                 Err(error) => {
                     let passing = true;
-                    self.tell(now(), &by, op, What::Failed { error, passing });
-                    sleep(STOP).await;
+                    self.record(now(), &by, op, What::Failed { error, passing });
+                    sleep(MAX_PAUSE).await;
                     continue;
                 }
             };
-            // It may have stopped between the begin of the lease and the answer.
-            let ends = |lease| held.ended + self.offset + nanos(lease - STOP);
+            // The process may have been paused between the start of the lease and the reply.
+            let ends = |lease| held.ended + self.offset + nanos(lease - MAX_PAUSE);
             let until = lease.map_or(u64::MAX, ends);
             let hold = format!("{by}:{op}");
             let (token, share) = (held.value.as_u64(), 1);
@@ -181,13 +182,14 @@ impl Run {
                 until,
                 share,
             };
-            self.tell(held.ended + self.offset, &by, op, what);
+            self.record(held.ended + self.offset, &by, op, what);
             by.clone_into(&mut self.holder());
-            // Now and then so long that the lease has to be renewed.
+            // Occasionally hold the lock long enough to need a renewal.
             let is_long = self.count_hold(peer.library, lease.is_none());
-            sleep(match is_long {
-                true => TTL + random.up_to(TTL / 4),
-                false => random.up_to(Duration::from_millis(10)),
+            sleep(if is_long {
+                TTL + random.up_to(TTL / 4)
+            } else {
+                random.up_to(Duration::from_millis(10))
             })
             .await;
             let releasing = now();
@@ -198,28 +200,29 @@ impl Run {
                 Ok(released) => (released, None),
                 Err(_) if !self.drivers().contains_key(&by) => {
                     // The process may have released the lock and been killed before it replied.
-                    self.tell(releasing, &by, op, What::Left { until });
+                    self.record(releasing, &by, op, What::Left { until });
                     return;
                 }
                 Err(error) => (held, Some(error)),
             };
-            self.tell(left.began + self.offset, &by, op, What::Left { until });
-            self.tell(left.ended + self.offset, &by, op, What::Released { error });
+            self.record(left.began + self.offset, &by, op, What::Left { until });
+            self.record(left.ended + self.offset, &by, op, What::Released { error });
             sleep(random.up_to(Duration::from_millis(10))).await;
         }
     }
 
-    /// Stops or kills one process after the other, with calm in between.
-    async fn strike(self: Arc<Self>, mut random: Random) {
+    /// Alternately pauses and kills a process, and lets the run recover after each fault.
+    async fn inject_faults(self: Arc<Self>, mut random: Random) {
         let end = Instant::now() + soak(Duration::ZERO);
         self.wait_for_each_library(1).await;
         self.wait_for_round().await;
         for number in (0..).take_while(|number| *number < FAULTS || Instant::now() < end) {
             let names: Vec<_> = self.drivers().keys().cloned().collect();
             let holder = self.holder().clone();
-            let victim = match names.contains(&holder) && number % 4 < 2 {
-                true => holder,
-                false => random.one_of(&names).clone(),
+            let victim = if names.contains(&holder) && number % 4 < 2 {
+                holder
+            } else {
+                random.one_of(&names).clone()
             };
             let fault = |name: &str, begins| What::Fault {
                 name: name.to_owned(),
@@ -227,16 +230,19 @@ impl Run {
                 begins,
             };
             if number % 2 == 1 {
-                let driver = self.drivers().remove(&victim).expect("it runs");
-                self.tell(now(), "nemesis", 0, fault(KILLED, true));
+                let driver = self
+                    .drivers()
+                    .remove(&victim)
+                    .expect("the victim is running");
+                self.record(now(), "nemesis", 0, fault(KILLED, true));
                 driver.kill();
             } else {
                 let driver = Arc::clone(&self.drivers()[&victim]);
-                self.tell(now(), "nemesis", 0, fault("stopped", true));
+                self.record(now(), "nemesis", 0, fault("stopped", true));
                 driver.pause();
-                sleep(random.up_to(STOP)).await;
+                sleep(random.up_to(MAX_PAUSE)).await;
                 driver.resume();
-                self.tell(now(), "nemesis", 0, fault("stopped", false));
+                self.record(now(), "nemesis", 0, fault("stopped", false));
             }
             // `idle` ignores one TTL after a fault, so only later holds count towards the round.
             sleep(TTL).await;
@@ -257,9 +263,9 @@ fn clock_offset() -> u64 {
     (0..10).map(sample).min().expect("there are samples")
 }
 
-/// Lets two processes of each library contend, and judges what they say.
-async fn contend(what: &str, kind: &str, seats: &[Library]) {
-    let dir = TempDir::new().expect("a directory can be made");
+/// Runs one contending process per entry of `libraries`, and checks the history.
+async fn contend(what: &str, kind: &str, libraries: &[Library]) {
+    let dir = TempDir::new().expect("failed to create a directory");
     let mut random = Random::seeded(what);
     let log = Arc::new(Log::new(dir.path(), MACHINE));
     let (ttl, slack) = (nanos(TTL), nanos(MAX_IDLE));
@@ -272,31 +278,40 @@ async fn contend(what: &str, kind: &str, seats: &[Library]) {
         events: Mutex::default(),
         drivers: Mutex::default(),
         holder: Mutex::default(),
-        progress: watch::Sender::new(seats.iter().map(|seat| (*seat, Holds::default())).collect()),
+        progress: watch::Sender::new(
+            libraries
+                .iter()
+                .map(|library| (*library, Holds::default()))
+                .collect(),
+        ),
         over: AtomicBool::default(),
         seed,
         calls: AtomicU64::default(),
         offset: clock_offset(),
     });
     let mut tasks = JoinSet::new();
-    tasks.spawn(Arc::clone(&run).strike(Random::fixed(random.number())));
-    for (number, library) in seats.iter().enumerate() {
-        tasks.spawn(Arc::clone(&run).seat(*library, number));
+    tasks.spawn(Arc::clone(&run).inject_faults(Random::fixed(random.number())));
+    for (number, library) in libraries.iter().enumerate() {
+        tasks.spawn(Arc::clone(&run).supervise(*library, number));
     }
-    // Who is not woken at the end hangs here.
-    let patience = soak(Duration::ZERO) + TEST_TIMEOUT;
-    let all = tokio::time::timeout(patience, tasks.join_all()).await;
+    // A waiter that misses its last wake-up hits this timeout.
+    let limit = soak(Duration::ZERO) + TEST_TIMEOUT;
+    let all = tokio::time::timeout(limit, tasks.join_all()).await;
     drop(log);
     let mut events =
         std::mem::take(&mut *run.events.lock().unwrap_or_else(PoisonError::into_inner));
     events.extend(History::read(dir.path()).events);
     let history = History::new(events);
-    judge(what, seats, &history);
-    assert!(all.is_ok(), "no answer to {:#?}", unanswered(&history));
+    check_history(what, libraries, &history);
+    assert!(
+        all.is_ok(),
+        "unfinished calls: {:#?}",
+        unfinished_calls(&history)
+    );
 }
 
-/// The calls of those who live that have not come to an end.
-fn unanswered(history: &History) -> Vec<&Event> {
+/// Returns the unfinished calls of processes that were not killed.
+fn unfinished_calls(history: &History) -> Vec<&Event> {
     let killed = history.killed();
     let mut calls = BTreeMap::new();
     for event in &history.events {
@@ -309,21 +324,25 @@ fn unanswered(history: &History) -> Vec<&Event> {
     calls.into_values().collect()
 }
 
-/// What went wrong for those who live: nobody stops for as long as a lease, and the server is well.
+/// Returns the errors of processes that were not killed. None is expected, because pauses are
+/// shorter than a lease and the server is healthy.
 fn errors(history: &History) -> Vec<String> {
     let killed = history.killed();
-    let said = |event: &Event| match &event.what {
+    let describe = |event: &Event| match &event.what {
         What::Failed { error, .. } | What::Released { error: Some(error) } => {
             (!killed.contains_key(&*event.by)).then(|| format!("{}: {error}", event.by))
         }
         _ => None,
     };
-    history.events.iter().filter_map(said).collect()
+    history.events.iter().filter_map(describe).collect()
 }
 
-/// Writes how many holds each library had, and ends the test if a checker found something.
-fn judge(what: &str, seats: &[Library], history: &History) {
-    let mut holds: BTreeMap<&str, usize> = seats.iter().map(|seat| (seat.word(), 0)).collect();
+/// Writes a summary with the number of holds per library, and asserts that there are no violations.
+fn check_history(what: &str, libraries: &[Library], history: &History) {
+    let mut holds: BTreeMap<&str, usize> = libraries
+        .iter()
+        .map(|library| (library.word(), 0))
+        .collect();
     let entries = history.entries();
     for entry in &entries {
         let library = entry.by.split(' ').next().unwrap_or_default();
@@ -351,11 +370,11 @@ fn judge(what: &str, seats: &[Library], history: &History) {
     }
     text.push('\n');
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("interop");
-    std::fs::create_dir_all(&file).expect("the directory can be made");
+    std::fs::create_dir_all(&file).expect("failed to create the directory");
     let name = format!("soak-{}.txt", what.replace(' ', "-"));
-    std::fs::write(file.join(name), &text).expect("the counts can be written");
-    let sound = found.iter().all(|(_, wrong)| wrong.is_empty());
-    assert!(sound, "{text}{found:#?}");
+    std::fs::write(file.join(name), &text).expect("failed to write the summary");
+    let is_clean = found.iter().all(|(_, wrong)| wrong.is_empty());
+    assert!(is_clean, "{text}{found:#?}");
     assert!(
         holds.values().all(|holds| *holds >= HOLDS_PER_LIBRARY),
         "{text}"
@@ -364,13 +383,13 @@ fn judge(what: &str, seats: &[Library], history: &History) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn soak_redisson_and_leasehold() {
-    let seats = [Library::Redisson, Library::Leasehold].repeat(2);
-    contend("redisson", "fenced", &seats).await;
+    let libraries = [Library::Redisson, Library::Leasehold].repeat(2);
+    contend("redisson", "fenced", &libraries).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn soak_the_plain_format() {
-    let seats = [
+async fn soak_plain_format_libraries() {
+    let libraries = [
         Library::Leasehold,
         Library::Rslock,
         Library::Redsync,
@@ -378,5 +397,5 @@ async fn soak_the_plain_format() {
         Library::RedisPy,
         Library::Redlock,
     ];
-    contend("plain", "plain", &seats).await;
+    contend("plain", "plain", &libraries).await;
 }

@@ -1,4 +1,4 @@
-//! What was run, for `./check interop` to show.
+//! The table of passed cases that `./check interop` prints.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use leasehold_test::Library;
 
-/// For each pair, topology and kind, what was checked, with a time where one was measured.
+/// The passed cases and their optional timings, by library pair, topology and lock kind.
 type Rows = BTreeMap<String, BTreeMap<String, Option<Duration>>>;
 
 static TABLE: Mutex<Rows> = Mutex::new(BTreeMap::new());
 
-/// Puts into the table that a check has passed; the first of the pair held first.
+/// Records a passed case, in which `holder` acquired first.
 pub(crate) fn passed(
     topology: &str,
     [holder, other]: [Library; 2],
@@ -27,8 +27,8 @@ pub(crate) fn passed(
     checks.insert(check.replace('_', " "), time);
     let text: String = table.iter().map(row_text).collect();
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("interop/table.txt");
-    std::fs::create_dir_all(file.with_file_name("")).expect("the directory can be made");
-    std::fs::write(file, text).expect("the table can be written");
+    std::fs::create_dir_all(file.with_file_name("")).expect("failed to create the directory");
+    std::fs::write(file, text).expect("failed to write the table");
 }
 
 fn row_text((row, checks): (&String, &BTreeMap<String, Option<Duration>>)) -> String {

@@ -1,26 +1,26 @@
-//! Fencing tokens of two libraries are one sequence.
+//! Leasehold and Redisson issue fencing tokens from one sequence.
 
 use std::time::Duration;
 
-use crate::fixture::{Scene, facts};
+use crate::fixture::{Fixture, cases};
 
-facts! { Redisson, fenced: {
-    tokens_of_both_rise
+cases! { Redisson, fenced: {
+    tokens_increase_across_libraries
 } }
 
-pub(crate) async fn tokens_of_both_rise(scene: &Scene) -> Option<Duration> {
+pub(crate) async fn tokens_increase_across_libraries(fixture: &Fixture) -> Option<Duration> {
     let mut last = 0;
     for round in 0..20 {
         let peer = if round % 3 == 0 {
-            &scene.holder
+            &fixture.holder
         } else {
-            &scene.other
+            &fixture.other
         };
-        let token = peer.lock(&scene.lock).await.as_u64();
+        let token = peer.lock(&fixture.lock).await.as_u64();
         let token = token.expect("a fenced hold has a token");
         assert!(token > last, "{token} comes after {last}");
         last = token;
-        peer.unlock(&scene.lock).await;
+        peer.unlock(&fixture.lock).await;
     }
     None
 }

@@ -1,5 +1,5 @@
-//! Where two libraries meet.
-#![allow(clippy::panic, reason = "the helpers of tests fail as tests do")]
+//! The Redis deployments that the cases run on.
+#![allow(clippy::panic, reason = "test helpers fail by panicking")]
 
 use std::slice;
 
@@ -11,16 +11,16 @@ const DOWN_AFTER: &str = "60000";
 /// The servers of a test.
 #[derive(Debug)]
 pub(crate) enum Topology {
-    One(Server),
+    Standalone(Server),
     Sentinel(Group),
     Cluster(Cluster),
 }
 
 impl Topology {
-    /// Its word in the table.
-    pub(crate) fn word(&self) -> &'static str {
+    /// Returns its name in the table.
+    pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::One(_) => "server",
+            Self::Standalone(_) => "server",
             Self::Sentinel(_) => "sentinel",
             Self::Cluster(_) => "cluster",
         }
@@ -28,48 +28,47 @@ impl Topology {
 
     pub(crate) fn url(&self) -> String {
         match self {
-            Self::One(server) => server.url(),
+            Self::Standalone(server) => server.url(),
             Self::Sentinel(group) => group.url(),
             Self::Cluster(cluster) => cluster.url(),
         }
     }
 
-    /// All that may have keys.
+    /// Returns all data nodes, including replicas.
     pub(crate) fn servers(&self) -> &[Server] {
         match self {
-            Self::One(server) => slice::from_ref(server),
+            Self::Standalone(server) => slice::from_ref(server),
             Self::Sentinel(group) => &group.servers,
             Self::Cluster(cluster) => &cluster.servers,
         }
     }
 
-    /// Which of them is the master for a key.
+    /// Returns the index of the master for `key`.
     pub(crate) async fn master_of(&self, key: &str) -> usize {
         match self {
-            Self::One(_) => 0,
+            Self::Standalone(_) => 0,
             Self::Sentinel(group) => group.master().await,
             Self::Cluster(cluster) => cluster.master_of(key, None).await,
         }
     }
 
-    /// How many connections listen to a channel of the locks.
+    /// Counts the subscribers of a lock's channel.
     pub(crate) async fn subscribers(&self, channel: &str) -> u64 {
         let master = self.master_of(channel).await;
         self.servers()[master].subscribers(channel).await
     }
 
-    /// Kills the master for a key once its replicas have all that it has. Which server is the
-    /// master then.
+    /// Kills the master for `key` once its replicas have caught up. Returns the new master's index.
     pub(crate) async fn fail_over(&mut self, key: &str) -> usize {
         let before = self.master_of(key).await;
-        // One of a cluster's, two of a group's.
+        // A cluster master has one replica, and a Sentinel master has two.
         let replicas = match self {
             Self::Cluster(_) => 1,
             _ => 2,
         };
         self.servers()[before].is_replicated_to(replicas).await;
         match self {
-            Self::One(_) => panic!("nobody takes over from a server that is alone"),
+            Self::Standalone(_) => panic!("a standalone server cannot fail over"),
             Self::Sentinel(group) => {
                 group.servers[before].kill();
                 group.has_another_master_than(before).await;

@@ -1,8 +1,9 @@
-//! The model test: the same random steps on the memory store and on another one, compared.
+//! Differential tests: apply the same random steps to the memory store and to another store, and
+//! compare the results.
 //!
-//! The seed is printed, and `SEED=…` repeats it. A sequence that fails is cut down to the fewest
-//! steps that still fail. Nobody sleeps: time passes by making keys older, never to within
-//! [`MARGIN`] of an end, so that a slow machine cannot make a difference.
+//! The seed is printed, and `SEED=…` replays it. A failing sequence is shrunk. Instead of sleeping,
+//! a step reduces TTLs, but never to within [`EXPIRY_MARGIN`] of expiry, so the result does not
+//! depend on the machine's speed.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -15,15 +16,15 @@ use leasehold_test::server::ask;
 use leasehold_test::{Backend, Kind, Random};
 use redis::aio::MultiplexedConnection;
 
-/// How near to an end no key may come.
-const MARGIN: Duration = Duration::from_secs(10);
-/// How far two stores may be apart in what is left of a lease.
-const SLACK: Duration = Duration::from_millis(1_500);
+/// The minimum distance between an aged key and its expiry.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
+/// The allowed difference between the remaining TTLs in the two stores.
+const TTL_TOLERANCE: Duration = Duration::from_millis(1_500);
 
 const NAMES: [&str; 4] = ["m", "n", "app:{t}:a", "app:{t}:b"];
-/// Names of counts and numbers; one is a lock's, too.
-const COUNTS: [&str; 3] = ["c", "app:{t}:c", "m"];
-/// Where others may write: the names, where the tokens of two of them are counted, and a queue.
+/// Names of semaphores, latches and counters. `m` is also a lock name.
+const COUNTER_NAMES: [&str; 3] = ["c", "app:{t}:c", "m"];
+/// Keys that a foreign client may overwrite: lock names, two token counters and a fair queue.
 const KEYS: [&str; 10] = [
     "c",
     "m",
@@ -36,8 +37,8 @@ const KEYS: [&str; 10] = [
     "leasehold_waiting:{m}",
     "redisson_lock_token:app:{t}:a",
 ];
-/// What others may write: also what only looks like a whole number.
-const TEXTS: [&str; 7] = [
+/// Values that a foreign client may write, including some that only resemble valid integers.
+const FOREIGN_VALUES: [&str; 7] = [
     "text",
     "",
     "3",
@@ -53,17 +54,17 @@ const HOLDS: [&str; 4] = [
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-7",
     "0a0f2f5c-93c1-4c53-8a5e-5a0000000000:1",
 ];
-/// Two permits of one hold, and one that is among them.
+/// Permit IDs. The first covers two permits, one of which is the second ID.
 const PERMITS: [&str; 3] = [
     "71b96ce827464f0c9d6e0d7c00000000x2",
     "71b96ce827464f0c9d6e0d7c00000001",
     "0a0f2f5c93c14c538a5e5a4b7a1f6c02",
 ];
-/// Apart by more than the slack, so that a wrong one shows.
+/// TTLs that differ by more than the tolerance, so that a wrong one is detected.
 const TTLS: [u64; 4] = [30, 45, 90, 180];
 
-/// What is left of each permit and of each place in a queue, in ms, of those that have not ended.
-const ENDS: &str = "local time, left = redis.call('time'), {} \
+/// Returns the remaining time of every unexpired permit and queue entry, in ms.
+const REMAINING_SCRIPT: &str = "local time, left = redis.call('time'), {} \
     for _, key in ipairs(redis.call('keys', '*')) do \
         local sorted = redis.call('type', key)['ok'] == 'zset' \
         local seen = sorted and redis.call('zrange', key, 0, -1, 'withscores') or {} \
@@ -73,7 +74,7 @@ const ENDS: &str = "local time, left = redis.call('time'), {} \
         end \
     end return left";
 /// Ages those entries and the keys in `KEYS`. It is atomic, so that latency adds nothing to a TTL.
-const OLDER: &str = "for _, key in ipairs(redis.call('keys', '*')) do \
+const AGE_SCRIPT: &str = "for _, key in ipairs(redis.call('keys', '*')) do \
         local sorted = redis.call('type', key)['ok'] == 'zset' \
         for _, id in ipairs(sorted and redis.call('zrange', key, 0, -1) or {}) do \
             redis.call('zincrby', key, '-' .. ARGV[1], id) \
@@ -82,8 +83,8 @@ const OLDER: &str = "for _, key in ipairs(redis.call('keys', '*')) do \
     for _, key in ipairs(KEYS) do \
         redis.call('pexpire', key, redis.call('pttl', key) - ARGV[1]) \
     end";
-/// What a queue is: who waits, until when by their scores, until when by their signs of life.
-const QUEUE: [&str; 3] = [
+/// The keys of a fair queue: the waiters, their timeout scores and their heartbeat deadlines.
+const QUEUE_KEYS: [&str; 3] = [
     "redisson_lock_queue:{m}",
     "redisson_lock_timeout:{m}",
     "leasehold_waiting:{m}",
@@ -94,27 +95,27 @@ enum Step {
     Call(Call),
     /// Time passes.
     Age(Duration),
-    /// Somebody else writes a text under the key.
-    Plant(&'static str, &'static str),
-    /// Somebody removes the key.
+    /// A foreign client writes a string to the key.
+    Overwrite(&'static str, &'static str),
+    /// A foreign client deletes the key.
     Delete(&'static str),
-    /// Somebody else does this to one of the keys that there are.
-    Meddle(Meddling, usize),
-    /// A Java client stands in the queue, for so many seconds.
-    Stand(u64),
+    /// A foreign client modifies one of the existing keys.
+    Tamper(Tampering, usize),
+    /// A Redisson waiter joins the queue with this timeout, in seconds.
+    EnqueueRedisson(u64),
 }
 
-/// What others do to any key, also to those of readers.
+/// A foreign change to any key, including a reader's lease key.
 #[derive(Clone, Copy, Debug)]
-enum Meddling {
+enum Tampering {
     Persist,
-    /// Lets it end in 25 s.
+    /// Sets the TTL to 25 s.
     Expire,
     Remove,
 }
 
 impl Step {
-    fn is_of_the_queue(&self) -> bool {
+    fn affects_queue(&self) -> bool {
         match self {
             Self::Call(
                 Call::FairAcquire { name, .. }
@@ -122,20 +123,20 @@ impl Step {
                 | Call::FairForceUnlock { name }
                 | Call::FairAttend { name, .. },
             ) => name == "m",
-            Self::Delete(name) => QUEUE.contains(name),
-            Self::Age(_) | Self::Stand(_) => true,
-            Self::Call(_) | Self::Plant(..) | Self::Meddle(..) => false,
+            Self::Delete(name) => QUEUE_KEYS.contains(name),
+            Self::Age(_) | Self::EnqueueRedisson(_) => true,
+            Self::Call(_) | Self::Overwrite(..) | Self::Tamper(..) => false,
         }
     }
 }
 
-/// Which steps the other store can take.
+/// Which kinds of steps to generate.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Steps {
+enum StepKinds {
     All,
-    /// Only operations: nobody else writes there.
+    /// Only Leasehold operations, without foreign writes.
     Calls,
-    /// Those of one fair lock.
+    /// Only steps that affect one fair lock.
     Queue,
 }
 
@@ -180,7 +181,7 @@ fn random_call(random: &mut Random) -> Call {
                 ttl,
             }
         }
-        14 => random_set(random, ttl),
+        14 => random_multi_acquire(random, ttl),
         15..17 => Call::Renew(random_batch(random, &HOLDS)),
         17 => Call::ForceUnlock { name },
         _ => Call::Inspect { name },
@@ -205,29 +206,29 @@ fn random_count(random: &mut Random) -> Call {
     };
     let (one, two) = (number(), number());
     let range = [one.min(two).to_string(), one.max(two).to_string()];
-    let few = u32::try_from(random.between(1, 4)).unwrap();
-    let some = [-0.3, 0.1, 0.2, 2.5, 1e10, 1e300];
+    let small = u32::try_from(random.between(1, 4)).unwrap();
+    let floats = [-0.3, 0.1, 0.2, 2.5, 1e10, 1e300];
     let new = Some(one.to_string()).filter(|_| random.between(0, 3) > 0);
     let kind = random.between(0, 20);
     let count = match kind {
-        0..4 => Count::Acquire(few),
+        0..4 => Count::Acquire(small),
         4..6 => Count::Undo,
-        6..9 => Count::Release(random.one_of(&[1, 2, 3, one]).to_owned(), few > 1),
-        9 => Count::Make(i64::from(few), None),
-        10 => Count::Make(i64::from(few), Some(Duration::from_secs(90))),
+        6..9 => Count::Release(random.one_of(&[1, 2, 3, one]).to_owned(), small > 1),
+        9 => Count::Make(i64::from(small), None),
+        10 => Count::Make(i64::from(small), Some(Duration::from_secs(90))),
         11 => Count::Change(0),
         12 => Count::Delete,
         13..15 => Count::CountDown,
         15 => Count::Look,
         16 => Count::Add(one),
-        17 => Count::AddFloat(*random.one_of(&some)),
-        18 => Count::Replace(new, range, few > 1),
+        17 => Count::AddFloat(*random.one_of(&floats)),
+        18 => Count::Replace(new, range, small > 1),
         _ => Count::Read,
     };
     Call::Count {
-        name: (*random.one_of(&COUNTS)).to_owned(),
-        // Of one kind each, but for what undoes an acquire.
-        request: format!("{CLIENT}:{}{few}", kind.max(5)).parse().unwrap(),
+        name: (*random.one_of(&COUNTER_NAMES)).to_owned(),
+        // A request ID is reused only for the same operation, or to undo an acquire.
+        request: format!("{CLIENT}:{}{small}", kind.max(5)).parse().unwrap(),
         count,
     }
 }
@@ -317,14 +318,14 @@ fn random_rw_call(random: &mut Random, name: String, hold: HoldId, ttl: Duration
     }
 }
 
-/// Two of one slot, or one by itself.
-fn random_set(random: &mut Random, ttl: Duration) -> Call {
+/// Returns a multi-lock acquire of one lock, or of two in the same slot.
+fn random_multi_acquire(random: &mut Random, ttl: Duration) -> Call {
     let batch = random_batch(random, &HOLDS).into_iter();
     let wanted = batch.map(|(name, hold, _)| (name, hold)).collect();
     Call::AcquireAll { wanted, ttl }
 }
 
-/// Names of one slot, as a batch must have them.
+/// Returns a batch of locks, which must all be in one slot.
 fn random_batch(random: &mut Random, holds: &[&str]) -> Vec<(String, HoldId, Option<Duration>)> {
     let names = match random.between(0, 3) {
         0 => &NAMES[0..1],
@@ -345,8 +346,8 @@ fn random_queue_step(random: &mut Random) -> Step {
     let hold: HoldId = random.one_of(&HOLDS).parse().unwrap();
     match random.between(0, 20) {
         0 => Step::Age(Duration::from_millis(random.between(1, 100) * 1000 + 17)),
-        1..4 => Step::Stand(random.between(100, 900)),
-        4 if random.between(0, 2) == 0 => Step::Delete(random.one_of::<&str>(&QUEUE)),
+        1..4 => Step::EnqueueRedisson(random.between(100, 900)),
+        4 if random.between(0, 2) == 0 => Step::Delete(random.one_of::<&str>(&QUEUE_KEYS)),
         _ => {
             let ttl = Duration::from_secs(*random.one_of(&TTLS));
             Step::Call(random_fair_call(random, name, hold, ttl))
@@ -354,25 +355,25 @@ fn random_queue_step(random: &mut Random) -> Step {
     }
 }
 
-fn random_steps(random: &mut Random, steps: Steps) -> Vec<Step> {
+fn random_steps(random: &mut Random, steps: StepKinds) -> Vec<Step> {
     let length = crate::iterations(150, 300);
-    if steps == Steps::Queue {
+    if steps == StepKinds::Queue {
         return (0..length).map(|_| random_queue_step(random)).collect();
     }
     let step = |_| match random.between(0, 20) {
-        // Not in whole seconds: a score that is compared with a sum of them must not equal it.
-        0..2 if steps == Steps::All => {
+        // Avoid whole seconds, so that a score never equals a sum of TTLs that it is compared with.
+        0..2 if steps == StepKinds::All => {
             Step::Age(Duration::from_millis(random.between(1, 100) * 1000 + 17))
         }
-        2 if steps == Steps::All => {
+        2 if steps == StepKinds::All => {
             let key = random.one_of::<&str>(&KEYS);
-            Step::Plant(key, random.one_of::<&str>(&TEXTS))
+            Step::Overwrite(key, random.one_of::<&str>(&FOREIGN_VALUES))
         }
-        3 if steps == Steps::All => Step::Delete(random.one_of::<&str>(&KEYS)),
-        4 if steps == Steps::All => {
-            let all = [Meddling::Persist, Meddling::Expire, Meddling::Remove];
+        3 if steps == StepKinds::All => Step::Delete(random.one_of::<&str>(&KEYS)),
+        4 if steps == StepKinds::All => {
+            let all = [Tampering::Persist, Tampering::Expire, Tampering::Remove];
             let number = usize::try_from(random.between(0, 1000)).unwrap();
-            Step::Meddle(*random.one_of(&all), number)
+            Step::Tamper(*random.one_of(&all), number)
         }
         _ => Step::Call(random_call(random)),
     };
@@ -384,14 +385,14 @@ struct Pair {
     memory: Client,
     other: Client,
     server: Option<MultiplexedConnection>,
-    /// The newest tokens of each lock, on both.
+    /// The latest token of each lock in both stores.
     tokens: HashMap<String, [Token; 2]>,
-    /// What is compared after each step.
+    /// The names to inspect after each step.
     names: Vec<&'static str>,
 }
 
 impl Pair {
-    /// Two empty stores: a new memory, and the backend as it is, emptied where it is a server.
+    /// Pairs a new memory store with `store`, which is flushed if it is Redis.
     async fn new(store: &Backend) -> Self {
         let mut server = None;
         if let Backend::Redis(real) = store {
@@ -406,120 +407,130 @@ impl Pair {
             other,
             server,
             tokens: HashMap::new(),
-            names: [&NAMES[..], &COUNTS].concat(),
+            names: [&NAMES[..], &COUNTER_NAMES].concat(),
         }
     }
 
-    /// Each store has tokens of its own, but both give a new one, or both the same again.
-    fn fenced(&mut self, call: &Call, said: &Reply, other: &Reply) -> Result<(), String> {
+    /// Checks that both stores issue a higher token or both repeat the last. The values may differ.
+    fn compare_tokens(
+        &mut self,
+        call: &Call,
+        expected: &Reply,
+        other: &Reply,
+    ) -> Result<(), String> {
         let name = match call {
             Call::AcquireFenced { name, .. } => name,
             Call::PlainAcquire { name, fenced, .. } if *fenced => name,
             _ => return Ok(()),
         };
-        let now = match (said.token, other.token) {
-            (Some(said), Some(other)) => [said, other],
-            (None, None) if said.text != "Held" => return Ok(()),
-            (said, other) => return Err(format!("tokens {said:?} and {other:?}")),
+        let now = match (expected.token, other.token) {
+            (Some(expected), Some(other)) => [expected, other],
+            (None, None) if expected.text != "Held" => return Ok(()),
+            (expected, other) => return Err(format!("tokens {expected:?} and {other:?}")),
         };
-        let rise = match self.tokens.insert(name.clone(), now) {
+        let order = match self.tokens.insert(name.clone(), now) {
             Some(before) => [now[0].cmp(&before[0]), now[1].cmp(&before[1])],
             None => [Ordering::Greater; 2],
         };
-        match rise {
+        match order {
             [Ordering::Greater, Ordering::Greater] | [Ordering::Equal, Ordering::Equal] => Ok(()),
-            _ => Err(format!("tokens went {rise:?} to {now:?}")),
+            _ => Err(format!("tokens went {order:?} to {now:?}")),
         }
     }
 
     async fn step(&mut self, step: &Step) -> Result<(), String> {
         match step {
             Step::Call(call) => {
-                let said = testing::call(&self.memory, call).await;
+                let expected = testing::call(&self.memory, call).await;
                 let other = testing::call(&self.other, call).await;
-                let (said, other) = (said.unwrap(), other.map_err(|error| error.to_string())?);
-                same(&said, &other)?;
-                self.fenced(call, &said, &other)?;
+                let (expected, other) =
+                    (expected.unwrap(), other.map_err(|error| error.to_string())?);
+                compare_replies(&expected, &other)?;
+                self.compare_tokens(call, &expected, &other)?;
             }
             Step::Age(time) => self.age(*time).await,
-            Step::Plant(name, text) => {
+            Step::Overwrite(name, text) => {
                 testing::plant(&self.memory, name, text).unwrap();
-                self.ask::<()>(&["SET", name, text]).await;
-                // It may have been a number, and a token.
+                self.query::<()>(&["SET", name, text]).await;
+                // The write may have replaced a token counter.
                 self.tokens.clear();
             }
             Step::Delete(name) => {
                 let had = testing::delete(&self.memory, name).unwrap();
-                let other: u64 = self.ask(&["DEL", name]).await;
+                let other: u64 = self.query(&["DEL", name]).await;
                 if had != (other == 1) {
                     return Err(format!("{name} was there: {had}, on the other: {other}"));
                 }
             }
-            Step::Meddle(what, number) => self.meddle(*what, *number).await,
-            Step::Stand(time) => self.stand(*time).await,
+            Step::Tamper(what, number) => self.tamper(*what, *number).await,
+            Step::EnqueueRedisson(time) => self.enqueue_redisson(*time).await,
         }
         self.compare().await
     }
 
-    async fn meddle(&mut self, what: Meddling, number: usize) {
+    async fn tamper(&mut self, what: Tampering, number: usize) {
         let keys = self.keys().await;
         let Some(key) = keys.get(number % keys.len().max(1)) else {
             return;
         };
         match what {
-            Meddling::Persist => {
+            Tampering::Persist => {
                 testing::persist(&self.memory, key).unwrap();
-                self.ask::<u64>(&["PERSIST", key]).await;
+                self.query::<u64>(&["PERSIST", key]).await;
             }
-            Meddling::Expire => {
+            Tampering::Expire => {
                 let expire = ["PEXPIRE", key, "25000"];
                 testing::write(&self.memory, &expire).unwrap();
-                self.ask::<u64>(&expire).await;
+                self.query::<u64>(&expire).await;
             }
-            Meddling::Remove => {
+            Tampering::Remove => {
                 testing::delete(&self.memory, key).unwrap();
-                self.ask::<u64>(&["DEL", key]).await;
+                self.query::<u64>(&["DEL", key]).await;
             }
         }
     }
 
-    /// Lets a Java client stand in the queue, if there is one.
-    async fn stand(&mut self, time: u64) {
-        let [queue, scores, _] = QUEUE;
+    /// Appends a Redisson waiter to the queue, if the queue exists.
+    async fn enqueue_redisson(&mut self, time: u64) {
+        let [queue, scores, _] = QUEUE_KEYS;
         let types: [String; 2] = [
-            self.ask(&["TYPE", queue]).await,
-            self.ask(&["TYPE", scores]).await,
+            self.query(&["TYPE", queue]).await,
+            self.query(&["TYPE", scores]).await,
         ];
         if types != ["list", "zset"] {
             return;
         }
-        let (now, _): (u64, u64) = self.ask(&["TIME"]).await;
+        let (now, _): (u64, u64) = self.query(&["TIME"]).await;
         let (end, java) = (((now + time) * 1000).to_string(), format!("java:{time}"));
         for command in [&["RPUSH", queue, &java][..], &["ZADD", scores, &end, &java]] {
             testing::write(&self.memory, command).unwrap();
-            self.ask::<u64>(command).await;
+            self.query::<u64>(command).await;
         }
     }
 
-    /// Whether both have the same queue.
-    async fn queue(&mut self) -> Result<(), String> {
-        for key in QUEUE {
-            let kind: String = self.ask(&["TYPE", key]).await;
+    /// Compares the fair queues of the two stores.
+    async fn compare_queues(&mut self) -> Result<(), String> {
+        for key in QUEUE_KEYS {
+            let kind: String = self.query(&["TYPE", key]).await;
             let mut there: Vec<(String, i64)> = match &*kind {
                 "list" => {
-                    let waiters: Vec<String> = self.ask(&["LRANGE", key, "0", "-1"]).await;
+                    let waiters: Vec<String> = self.query(&["LRANGE", key, "0", "-1"]).await;
                     waiters.into_iter().zip(0..).collect()
                 }
-                "zset" => self.ask(&["ZRANGE", key, "0", "-1", "WITHSCORES"]).await,
+                "zset" => self.query(&["ZRANGE", key, "0", "-1", "WITHSCORES"]).await,
                 _ => vec![],
             };
             let mut here = testing::members(&self.memory, key).unwrap();
             here.sort();
             there.sort();
-            // Places are equal, and moments near each other.
-            let slack = if kind == "zset" { SLACK.as_millis() } else { 0 };
+            // List positions must be equal, and deadlines close.
+            let tolerance = if kind == "zset" {
+                TTL_TOLERANCE.as_millis()
+            } else {
+                0
+            };
             let near = |(one, two): (&(String, i64), &(String, i64))| {
-                one.0 == two.0 && u128::from(one.1.abs_diff(two.1)) <= slack
+                one.0 == two.0 && u128::from(one.1.abs_diff(two.1)) <= tolerance
             };
             if here.len() != there.len() || !here.iter().zip(&there).all(near) {
                 return Err(format!("{key}: memory has {here:?}, the server {there:?}"));
@@ -528,91 +539,91 @@ impl Pair {
         Ok(())
     }
 
-    /// Makes every key older, unless one would come near its end.
+    /// Advances time for every key, unless that would bring one close to its expiry.
     async fn age(&mut self, time: Duration) {
         let mut left = vec![];
         for name in self.keys().await {
-            let millis: i64 = self.ask(&["PTTL", &name]).await;
+            let millis: i64 = self.query(&["PTTL", &name]).await;
             if let Ok(millis) = u64::try_from(millis) {
                 left.push((name, Duration::from_millis(millis)));
             }
         }
-        let ends: Vec<u64> = self.ask(&["EVAL", ENDS, "0"]).await;
+        let ends: Vec<u64> = self.query(&["EVAL", REMAINING_SCRIPT, "0"]).await;
         let ends = ends.into_iter().map(Duration::from_millis);
         let mut all = left.iter().map(|(_, left)| *left).chain(ends);
-        if all.any(|left| left.abs_diff(time) < MARGIN) {
+        if all.any(|left| left.abs_diff(time) < EXPIRY_MARGIN) {
             return;
         }
         testing::age(&self.memory, time).unwrap();
         let (count, time) = (left.len().to_string(), time.as_millis().to_string());
-        let mut command = vec!["EVAL", OLDER, &count];
+        let mut command = vec!["EVAL", AGE_SCRIPT, &count];
         command.extend(left.iter().map(|(name, _)| name.as_str()));
         command.push(&time);
-        self.ask::<()>(&command).await;
+        self.query::<()>(&command).await;
     }
 
-    /// Keys, fields and what is left of each lease.
+    /// Compares keys, fields and remaining TTLs.
     async fn compare(&mut self) -> Result<(), String> {
         let mut inspects = vec![];
         for name in self.names.iter().copied().map(str::to_owned) {
             let plain = Call::PlainInspect { name: name.clone() };
             let any = Call::AnyInspect { name: name.clone() };
-            let looks = PERMITS.map(|hold| {
+            let permit_inspects = PERMITS.map(|hold| {
                 let (name, hold) = (name.clone(), hold.parse().unwrap());
                 Call::Permits(PermitCall::Inspect { name, hold })
             });
-            let looks = looks.into_iter();
+            let permit_inspects = permit_inspects.into_iter();
             let rw = Call::Rw(RwCall::Inspect { name: name.clone() });
-            inspects.extend(looks.chain([Call::Inspect { name }, plain, any, rw]));
+            inspects.extend(permit_inspects.chain([Call::Inspect { name }, plain, any, rw]));
         }
-        // All at once, which saves most of the time of this test.
+        // Send the requests concurrently: they dominate the test's run time.
         let others = inspects.iter().map(|one| testing::call(&self.other, one));
         for (inspect, other) in inspects.iter().zip(join_all(others).await) {
-            let said = testing::call(&self.memory, inspect).await.unwrap();
+            let expected = testing::call(&self.memory, inspect).await.unwrap();
             let other = other.map_err(|error| error.to_string())?;
-            same(&said, &other).map_err(|error| format!("{inspect:?}: {error}"))?;
+            compare_replies(&expected, &other).map_err(|error| format!("{inspect:?}: {error}"))?;
         }
         if self.server.is_some() {
             let keys = self.keys().await;
             let mut there = testing::keys(&self.memory).unwrap();
-            // The records of the clients are no part of the locks.
+            // Client records are not lock state.
             there.retain(|key| !key.starts_with("leasehold:client:"));
             if keys != there {
                 return Err(format!("memory has {there:?}, the server {keys:?}"));
             }
-            self.queue().await?;
+            self.compare_queues().await?;
         }
         Ok(())
     }
 
-    /// What the server has, but for the records of clients.
+    /// Returns the server's keys, except for client records.
     async fn keys(&mut self) -> Vec<String> {
-        let mut keys: Vec<String> = self.ask(&["KEYS", "*"]).await;
+        let mut keys: Vec<String> = self.query(&["KEYS", "*"]).await;
         keys.retain(|key| !key.starts_with("leasehold:client:"));
         keys.sort();
         keys
     }
 
-    async fn ask<T: redis::FromRedisValue>(&mut self, command: &[&str]) -> T {
+    async fn query<T: redis::FromRedisValue>(&mut self, command: &[&str]) -> T {
         ask(self.server.as_mut().unwrap(), command).await
     }
 }
 
-fn same(memory: &Reply, other: &Reply) -> Result<(), String> {
+fn compare_replies(memory: &Reply, other: &Reply) -> Result<(), String> {
     let near = match (memory.time, other.time) {
-        (Some(one), Some(two)) => one.abs_diff(two) <= SLACK,
+        (Some(one), Some(two)) => one.abs_diff(two) <= TTL_TOLERANCE,
         (one, two) => one == two,
     };
     if memory.text == other.text && near {
         return Ok(());
     }
-    Err(format!("memory says {memory:?}, the other {other:?}"))
+    Err(format!("memory returned {memory:?}, the other {other:?}"))
 }
 
-/// Runs the steps on empty stores; the number of the step that failed, and how.
+/// Runs the steps on empty stores. On a mismatch, returns the step's index and a description.
 async fn run(store: &Backend, steps: &[Step]) -> Result<(), (usize, String)> {
     let mut pair = Pair::new(store).await;
-    if steps.iter().all(Step::is_of_the_queue) {
+    if steps.iter().all(Step::affects_queue) {
         pair.names = vec!["m"];
     }
     for (number, step) in steps.iter().enumerate() {
@@ -622,7 +633,7 @@ async fn run(store: &Backend, steps: &[Step]) -> Result<(), (usize, String)> {
     Ok(())
 }
 
-/// Drops every step without which it still fails.
+/// Removes every step that is not needed to reproduce the failure.
 async fn shrink(kind: Kind, mut steps: Vec<Step>, mut error: String) -> (Vec<Step>, String) {
     let mut at = steps.len();
     while at > 0 {
@@ -639,14 +650,14 @@ async fn shrink(kind: Kind, mut steps: Vec<Step>, mut error: String) -> (Vec<Ste
     (steps, error)
 }
 
-async fn agrees(kind: Kind, what: &str, steps: Steps) {
+async fn assert_matches_memory(kind: Kind, what: &str, steps: StepKinds) {
     let mut random = Random::seeded(what);
     for _ in 0..crate::iterations(2, 10) {
         let mut steps = random_steps(&mut random, steps);
         let store = Backend::start(kind).await;
         if let Err((number, error)) = run(&store, &steps).await {
             steps.truncate(number + 1);
-            eprintln!("{error}\nafter {:?}; to be cut down", steps[number]);
+            eprintln!("{error}\nafter {:?}; shrinking", steps[number]);
             let (steps, error) = shrink(kind, steps, error).await;
             panic!("{kind:?} and memory disagree: {error}\nafter {steps:#?}");
         }
@@ -654,29 +665,34 @@ async fn agrees(kind: Kind, what: &str, steps: Steps) {
 }
 
 #[tokio::test]
-async fn a_server_does_what_memory_does() {
-    agrees(Kind::Redis, "a_server_does_what_memory_does", Steps::All).await;
+async fn redis_matches_the_memory_store() {
+    assert_matches_memory(
+        Kind::Redis,
+        "redis_matches_the_memory_store",
+        StepKinds::All,
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn a_server_keeps_the_queue_that_memory_keeps() {
-    let what = "a_server_keeps_the_queue_that_memory_keeps";
-    agrees(Kind::Redis, what, Steps::Queue).await;
+async fn redis_fair_queue_matches_the_memory_store() {
+    let what = "redis_fair_queue_matches_the_memory_store";
+    assert_matches_memory(Kind::Redis, what, StepKinds::Queue).await;
 }
 
 #[tokio::test]
-async fn the_local_store_does_what_memory_does() {
-    let what = "the_local_store_does_what_memory_does";
-    agrees(Kind::Local, what, Steps::Calls).await;
+async fn the_local_store_matches_the_memory_store() {
+    let what = "the_local_store_matches_the_memory_store";
+    assert_matches_memory(Kind::Local, what, StepKinds::Calls).await;
 }
 
 #[tokio::test]
-async fn two_memories_agree_and_a_difference_is_found() {
-    let mut random = Random::seeded("two_memories_agree_and_a_difference_is_found");
-    let steps = random_steps(&mut random, Steps::Calls);
+async fn the_comparison_accepts_equal_stores_and_detects_a_difference() {
+    let mut random = Random::seeded("the_comparison_accepts_equal_stores_and_detects_a_difference");
+    let steps = random_steps(&mut random, StepKinds::Calls);
     let store = Backend::start(Kind::Memory).await;
     assert_eq!(run(&store, &steps).await, Ok(()));
-    // A store that somebody else used before is another store, and the comparison sees it.
+    // The comparison must detect a lock that exists in only one store.
     let store = Backend::start(Kind::Memory).await;
     let guard = store.client().await.mutex("m").lock().await.unwrap();
     let fresh = [Step::Call(Call::Inspect {

@@ -1,8 +1,8 @@
-//! The protocol of a RedLock on three servers, in every order of its steps.
+//! Model checking of the RedLock protocol on three servers.
 //!
-//! The clients A, B and C want the lock of the servers 1, 2 and 3. Answers come late or never,
-//! holders die, servers restart and forget. Then one rule after the other is left out, and each
-//! time there is a way in which two have the lock.
+//! Clients A, B and C contend for a lock on servers 1, 2 and 3. Replies are delayed or lost,
+//! holders crash, and servers lose their data. Omitting any one rule of the protocol must produce a
+//! counterexample to mutual exclusion.
 
 mod protocol;
 mod state;
@@ -12,83 +12,94 @@ use std::io::Write;
 use protocol::{EXCLUSION, Protocol, Rule, Step};
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// Each rule, and what happens without it.
+/// Each rule, and a description of the protocol without it.
 const RULES: [(Rule, &str); 8] = [
-    (Rule::Doubt, "a server votes at once after a restart"),
+    (Rule::Quarantine, "a restarted server votes immediately"),
     (
-        Rule::LaterDoubt,
-        "a server counts at once when it is asked again after a restart",
+        Rule::LateGrantQuarantine,
+        "a late grant from a restarted server counts immediately",
     ),
-    (Rule::SteadyClock, "a clock jumps"),
+    (Rule::NoClockJump, "a clock jumps"),
     (
-        Rule::SteadyClocks,
-        "the clocks of most jump while all have the lock",
+        Rule::NoMajorityClockJump,
+        "a majority of clocks jumps while all servers are held",
     ),
-    (Rule::Majority, "half of the servers are enough"),
-    (Rule::Answers, "an error is a vote"),
-    (Rule::EarlyStart, "a lease counts from the answer"),
+    (Rule::Majority, "a minority is a quorum"),
+    (Rule::OnlyGrantsVote, "an error counts as a grant"),
+    (Rule::LeaseFromRequest, "a lease starts at the reply"),
     (
-        Rule::MostOthers,
-        "a server counts later although too few others have the lock",
+        Rule::LateGrantNeedsMajority,
+        "a late grant counts although too few other servers are held",
     ),
 ];
 
-/// Not by a macro: the test runner would keep it to itself.
-fn tell(text: &str) {
-    writeln!(std::io::stderr(), "{text}").expect("somebody reads it");
+/// Prints to stderr directly, because the test harness captures `eprintln!`.
+fn report(text: &str) {
+    writeln!(std::io::stderr(), "{text}").expect("failed to write to stderr");
 }
 
-/// Looks at every state, and tells what holds.
+/// Checks the properties in every reachable state, and prints a summary.
 fn explore(protocol: Protocol) {
     let checker = protocol.checker().threads(2).spawn_bfs().join();
     checker.assert_properties();
     let properties = protocol.properties();
     let holds: Vec<_> = properties.iter().map(|property| property.name).collect();
     let states = checker.unique_state_count();
-    tell(&format!("RedLock in {states} states: {}", holds.join("; ")));
+    report(&format!("RedLock in {states} states: {}", holds.join("; ")));
 }
 
-/// The steps in a line. A request and its answer are one where nothing comes between.
-fn in_short(steps: Vec<Step>) -> String {
+/// Formats a trace on one line, merging a request with a reply that immediately follows it.
+fn format_trace(steps: Vec<Step>) -> String {
     let mut steps = steps.into_iter().peekable();
-    let mut told = vec![];
+    let mut parts = vec![];
     while let Some(step) = steps.next() {
-        let answer = steps.next_if(|next| match (step, next) {
-            (Step::Ask(client, server), Step::Hear(by, from, _)) => {
+        let reply = steps.next_if(|next| match (step, next) {
+            (Step::Request(client, server), Step::Reply(by, from, _)) => {
                 (client, server) == (*by, *from)
             }
             _ => false,
         });
-        told.push(match answer {
-            Some(_) => step.to_string().replace("asks", "gets"),
+        parts.push(match reply {
+            Some(_) => step.to_string().replace("requests", "acquires"),
             None => step.to_string(),
         });
     }
-    told.join(", ")
+    parts.join(", ")
 }
 
 #[test]
-fn one_at_a_time_has_the_lock_in_every_order_of_steps() {
-    let (without, is_alone) = (None, false);
-    explore(Protocol { without, is_alone });
+fn mutual_exclusion_holds_in_every_interleaving() {
+    let (without, single_client) = (None, false);
+    explore(Protocol {
+        without,
+        single_client,
+    });
 }
 
 #[test]
-fn a_hold_outlives_all_servers_that_gave_it() {
-    let (without, is_alone) = (None, true);
-    explore(Protocol { without, is_alone });
+fn a_hold_can_survive_a_rolling_restart_of_all_servers() {
+    let (without, single_client) = (None, true);
+    explore(Protocol {
+        without,
+        single_client,
+    });
 }
 
 #[test]
-fn two_have_the_lock_when_any_rule_is_left_out() {
+fn omitting_any_rule_breaks_mutual_exclusion() {
     for (rule, otherwise) in RULES {
-        let (without, is_alone) = (Some(rule), false);
+        let (without, single_client) = (Some(rule), false);
         let found = HasDiscoveries::AnyOf([EXCLUSION].into());
-        let checker = Protocol { without, is_alone }.checker().finish_when(found);
-        // By one thread, which finds the shortest way.
-        let way = checker.spawn_bfs().join().discovery(EXCLUSION);
-        let way = way.unwrap_or_else(|| panic!("one at a time has it although {otherwise}"));
-        let way = in_short(way.into_actions());
-        tell(&format!("two have it if {otherwise}: {way}"));
+        let checker = Protocol {
+            without,
+            single_client,
+        }
+        .checker()
+        .finish_when(found);
+        // A single-threaded search finds the shortest counterexample.
+        let trace = checker.spawn_bfs().join().discovery(EXCLUSION);
+        let trace = trace.unwrap_or_else(|| panic!("no counterexample if {otherwise}"));
+        let trace = format_trace(trace.into_actions());
+        report(&format!("exclusion breaks if {otherwise}: {trace}"));
     }
 }

@@ -1,9 +1,9 @@
-//! The protocol in steps that may come in any order. Its rules are those of the library.
+//! The protocol as a set of interleavable steps. It calls the library's own quorum rules.
 //!
-//! Times are counted from the present, so that no run has an end. A request that takes long is as
-//! one that is sent later, with more left of the lease; so who has just lost the lock may still
-//! send some. What only keeps others out for longer is left out: a release that is lost, a request
-//! that comes after its caller has given up.
+//! Times are relative to the present, so the state space is finite although runs are unbounded. A
+//! slow request is modeled as one sent later with a longer remaining lease, so a client that has
+//! just lost the lock may still send requests. Events that only keep the lock busy for longer are
+//! omitted: lost releases, and requests that arrive after their caller has given up.
 
 use std::array::from_fn;
 use std::fmt;
@@ -12,72 +12,72 @@ use std::time::Duration;
 use leasehold::testing::quorum::{deadline, doubtful, majority, may_join, reached};
 use stateright::{Model, Property};
 
-use crate::quorum_model::state::{CLIENTS, Part, Phase, SERVERS, State};
+use crate::quorum_model::state::{CLIENTS, Grant, Phase, SERVERS, State};
 
-/// How many ticks a lease lasts. No other is longer.
+/// The length of a lease in ticks, which is also the maximum TTL.
 pub(crate) const LEASE: u8 = 2;
-/// Longer than the margin of a lease, which is for clocks that run at different rates.
+/// Longer than a lease's clock drift margin.
 const TICK: Duration = Duration::from_secs(1);
-/// The present.
+/// An arbitrary value for the current time.
 const NOW: Duration = Duration::from_secs(3_600);
 
-pub(crate) const EXCLUSION: &str = "one at a time has it";
+pub(crate) const EXCLUSION: &str = "mutual exclusion";
 
-/// A rule of the protocol, or what it relies upon.
+/// A rule or an assumption of the protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rule {
-    /// A server that may have forgotten a lock does not vote.
-    Doubt,
-    /// Nor does it count for who has the lock already.
-    LaterDoubt,
-    /// No clock steps forward.
-    SteadyClock,
-    /// The clocks of most do not, while all have the lock for the same client.
-    SteadyClocks,
-    /// More than half are needed.
+    /// A recently restarted server does not count toward the quorum.
+    Quarantine,
+    /// The same applies to a late grant for a client that already holds the lock.
+    LateGrantQuarantine,
+    /// No server clock jumps forward.
+    NoClockJump,
+    /// A majority of clocks does not jump forward, even while one client holds every server.
+    NoMajorityClockJump,
+    /// A quorum is more than half of the servers.
     Majority,
-    /// Who does not give the lock does not vote.
-    Answers,
-    /// A lease counts from before the request.
-    EarlyStart,
-    /// A server counts later only if most others have had the lock all the while.
-    MostOthers,
+    /// Only a grant counts as a vote.
+    OnlyGrantsVote,
+    /// A lease starts when the request is sent.
+    LeaseFromRequest,
+    /// A late grant counts only if a majority of the other servers has been held continuously.
+    LateGrantNeedsMajority,
 }
 
-/// What happens next, to a client, to a server, or between the two.
+/// A transition. Its indices are a client, a server, or both in that order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     Tick,
-    /// The request gets to the server.
-    Ask(usize, usize),
-    /// The answer gets to the client, and leaves it so many ticks.
-    Hear(usize, usize, u8),
-    /// The answer is lost.
-    Miss(usize, usize),
+    /// An acquire request reaches the server.
+    Request(usize, usize),
+    /// The grant reaches the client with this many ticks left.
+    Reply(usize, usize, u8),
+    /// The reply is lost.
+    LoseReply(usize, usize),
     Renew(usize, usize),
-    Leave(usize),
-    Die(usize),
-    /// The server restarts, and has forgotten who has the lock.
-    Forget(usize),
-    /// The server's clock steps forward.
-    Jump(usize),
+    Release(usize),
+    Crash(usize),
+    /// The server restarts and loses its data.
+    Restart(usize),
+    /// The server's clock jumps forward.
+    JumpClock(usize),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Protocol {
-    /// What does not hold.
+    /// The rule to omit.
     pub(crate) without: Option<Rule>,
-    /// Only one wants the lock.
-    pub(crate) is_alone: bool,
+    /// Whether only one client is active.
+    pub(crate) single_client: bool,
 }
 
-/// For how many ticks a client may rely on a lease that it asks for now.
+/// Returns the number of ticks for which a client may rely on a lease requested now.
 fn validity() -> u8 {
-    let end = deadline(NOW, TICK * u32::from(LEASE)).expect("a lease that can be");
+    let end = deadline(NOW, TICK * u32::from(LEASE)).expect("the lease is valid");
     ticks(end - NOW)
 }
 
-/// How many ticks begin within that time.
+/// Returns the number of ticks that begin within `time`.
 fn ticks(time: Duration) -> u8 {
     let begins = |tick: &u8| TICK * u32::from(*tick) < time;
     (0..LEASE).take_while(begins).fold(0, |ticks, _| ticks + 1)
@@ -88,99 +88,107 @@ impl Protocol {
         self.without != Some(rule)
     }
 
-    fn need(self) -> usize {
-        match self.has(Rule::Majority) {
-            true => majority(SERVERS),
-            false => SERVERS / 2,
+    fn quorum_size(self) -> usize {
+        if self.has(Rule::Majority) {
+            majority(SERVERS)
+        } else {
+            SERVERS / 2
         }
     }
 
-    /// Whether enough servers have the lock for the client, as far as it knows.
-    fn is_enough(self, state: &State, client: usize) -> bool {
-        reached(self.need(), state.held(client)).is_some()
+    /// Returns `true` if the client believes that it holds a quorum of the servers.
+    fn has_quorum(self, state: &State, client: usize) -> bool {
+        reached(self.quorum_size(), state.held(client)).is_some()
     }
 
-    /// Whether the client works under the lock.
-    fn works(self, state: &State, client: usize) -> bool {
-        state.clients[client].phase == Phase::Has && self.is_enough(state, client)
+    /// Returns `true` if the client is in its critical section.
+    fn is_holding(self, state: &State, client: usize) -> bool {
+        state.clients[client].phase == Phase::Acquired && self.has_quorum(state, client)
     }
 
-    /// For how many ticks a server does not count for the client, since it may have forgotten
-    /// somebody else.
-    fn doubt(self, state: &State, client: usize, server: usize) -> u8 {
+    /// Returns the number of ticks for which the client must ignore the server, which may have lost
+    /// another client's hold in a restart.
+    fn quarantine(self, state: &State, client: usize, server: usize) -> u8 {
         let rule = match state.clients[client].phase {
-            Phase::Wants => Rule::Doubt,
-            Phase::Has | Phase::Dead => Rule::LaterDoubt,
+            Phase::Acquiring => Rule::Quarantine,
+            Phase::Acquired | Phase::Dead => Rule::LateGrantQuarantine,
         };
-        let since = NOW - TICK * u32::from(state.servers[server].up);
-        match self.has(rule) {
-            true => ticks(doubtful(since, NOW, TICK * u32::from(LEASE))),
-            false => 0,
+        let since = NOW - TICK * u32::from(state.servers[server].uptime);
+        if self.has(rule) {
+            ticks(doubtful(since, NOW, TICK * u32::from(LEASE)))
+        } else {
+            0
         }
     }
 
-    /// The server gives the lock if nobody has it there.
-    fn ask(self, state: &mut State, client: usize, server: usize) {
+    /// Executes an acquire request, which the server grants if the lock is free there.
+    fn request(self, state: &mut State, client: usize, server: usize) {
         if state.servers[server].hold.is_some() {
             self.fail(state, client, server);
             return;
         }
-        let (left, doubt) = (validity(), self.doubt(state, client, server));
+        let (left, quarantine) = (validity(), self.quarantine(state, client, server));
         let there = &mut state.servers[server];
         there.hold = Some((client, LEASE));
-        there.parts[client] = Part::Given { left, doubt };
+        there.grants[client] = Grant::Pending { left, quarantine };
     }
 
-    /// The client counts what the server has given, or gives it back if that comes too late.
-    fn hear(self, state: &mut State, client: usize, server: usize, left: u8) {
+    /// Delivers a grant. The client counts it, or releases it if it arrives too late.
+    fn reply(self, state: &mut State, client: usize, server: usize, left: u8) {
         let others = state.held(client).count();
-        let is_first = state.clients[client].phase == Phase::Wants;
-        if !is_first && !may_join(self.need(), others) && self.has(Rule::MostOthers) {
-            state.give_back(client, server);
+        let is_first = state.clients[client].phase == Phase::Acquiring;
+        if !is_first
+            && !may_join(self.quorum_size(), others)
+            && self.has(Rule::LateGrantNeedsMajority)
+        {
+            state.release_on(client, server);
             return;
         }
-        let left = match self.has(Rule::EarlyStart) {
-            true => left,
-            false => validity(),
+        let left = if self.has(Rule::LeaseFromRequest) {
+            left
+        } else {
+            validity()
         };
         self.count(state, client, server, left);
     }
 
     fn count(self, state: &mut State, client: usize, server: usize, left: u8) {
-        state.servers[server].parts[client] = Part::Held(left);
-        if self.is_enough(state, client) {
-            state.clients[client].phase = Phase::Has;
+        state.servers[server].grants[client] = Grant::Held(left);
+        if self.has_quorum(state, client) {
+            state.clients[client].phase = Phase::Acquired;
         }
     }
 
-    /// The client is not told that it was given the lock.
+    /// Handles a denied request or a lost reply.
     fn fail(self, state: &mut State, client: usize, server: usize) {
-        let is_first = state.clients[client].phase == Phase::Wants;
-        match is_first && !self.has(Rule::Answers) {
-            true => self.count(state, client, server, validity()),
-            false => state.servers[server].parts[client] = Part::Nothing,
+        let is_first = state.clients[client].phase == Phase::Acquiring;
+        if is_first && !self.has(Rule::OnlyGrantsVote) {
+            self.count(state, client, server, validity());
+        } else {
+            state.servers[server].grants[client] = Grant::None;
         }
     }
 
-    /// Whether a clock may step forward.
+    /// Returns `true` if the omitted rule allows a clock jump in this state.
     fn may_jump(self, state: &State) -> bool {
         let all = |client| state.held(client).count() == SERVERS;
         match self.without {
-            Some(Rule::SteadyClock) => true,
-            Some(Rule::SteadyClocks) => (0..CLIENTS).any(all),
+            Some(Rule::NoClockJump) => true,
+            Some(Rule::NoMajorityClockJump) => (0..CLIENTS).any(all),
             _ => false,
         }
     }
 
-    /// Sees who has the lock. From when a client gets it until it has lost it, nobody else may.
-    fn look(self, mut state: State) -> State {
-        let works: [bool; CLIENTS] = from_fn(|client| self.works(&state, client));
-        let working = works.iter().filter(|works| **works).count();
-        for (client, works) in state.clients.iter_mut().zip(works) {
-            match works {
-                true if working > 1 || client.is_late => return State::broken(),
-                true => {}
-                false => client.is_late |= client.phase == Phase::Has && working > 0,
+    /// Checks that no other client holds the lock between a client's acquire and its last valid
+    /// use.
+    fn check_exclusion(self, mut state: State) -> State {
+        let is_holding: [bool; CLIENTS] = from_fn(|client| self.is_holding(&state, client));
+        let holders = is_holding.iter().filter(|is_holding| **is_holding).count();
+        for (client, is_holding) in state.clients.iter_mut().zip(is_holding) {
+            if !is_holding {
+                client.is_superseded |= client.phase == Phase::Acquired && holders > 0;
+            } else if holders > 1 || client.is_superseded {
+                return State::broken();
             }
         }
         state
@@ -192,7 +200,7 @@ impl Model for Protocol {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::new(self.is_alone)]
+        vec![State::new(self.single_client)]
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
@@ -200,36 +208,45 @@ impl Model for Protocol {
             return;
         }
         for client in 0..CLIENTS {
-            let (phase, works) = (state.clients[client].phase, self.works(state, client));
-            if works && !self.is_alone {
-                steps.push(Step::Die(client));
+            let (phase, is_holding) = (state.clients[client].phase, self.is_holding(state, client));
+            if is_holding && !self.single_client {
+                steps.push(Step::Crash(client));
             }
             if phase != Phase::Dead {
-                steps.push(Step::Leave(client));
+                steps.push(Step::Release(client));
             }
             for server in 0..SERVERS {
-                match (phase, state.servers[server].parts[client]) {
+                match (phase, state.servers[server].grants[client]) {
                     (Phase::Dead, _) => {}
-                    // Who does not have the lock gives back at once what does not count.
-                    (_, Part::Nothing) if !works && self.doubt(state, client, server) > 0 => {}
-                    // Who has lost all of it can have it again by no single server.
-                    (Phase::Has, Part::Nothing) if state.held(client).next().is_none() => {}
-                    (_, Part::Nothing) => steps.push(Step::Ask(client, server)),
-                    (_, Part::Given { left, doubt: 0 }) => {
-                        steps.push(Step::Hear(client, server, left));
-                        steps.push(Step::Miss(client, server));
+                    // A client without the lock immediately releases a grant from a quarantined
+                    // server.
+                    (_, Grant::None)
+                        if !is_holding && self.quarantine(state, client, server) > 0 => {}
+                    // A client that has lost every server cannot regain the lock through a late
+                    // grant.
+                    (Phase::Acquired, Grant::None) if state.held(client).next().is_none() => {}
+                    (_, Grant::None) => steps.push(Step::Request(client, server)),
+                    (
+                        _,
+                        Grant::Pending {
+                            left,
+                            quarantine: 0,
+                        },
+                    ) => {
+                        steps.push(Step::Reply(client, server, left));
+                        steps.push(Step::LoseReply(client, server));
                     }
-                    // Who has lost the lock only gives the rest back.
-                    (Phase::Has, _) if !works => {}
-                    (_, Part::Given { .. } | Part::Held(_)) => {
+                    // A client that has lost the lock only releases its remaining grants.
+                    (Phase::Acquired, _) if !is_holding => {}
+                    (_, Grant::Pending { .. } | Grant::Held(_)) => {
                         steps.push(Step::Renew(client, server));
                     }
                 }
             }
         }
-        steps.extend((0..SERVERS).map(Step::Forget));
+        steps.extend((0..SERVERS).map(Step::Restart));
         if self.may_jump(state) {
-            steps.extend((0..SERVERS).map(Step::Jump));
+            steps.extend((0..SERVERS).map(Step::JumpClock));
         }
         steps.push(Step::Tick);
     }
@@ -238,40 +255,46 @@ impl Model for Protocol {
         let mut state = last.clone();
         match step {
             Step::Tick => state.tick(),
-            Step::Ask(client, server) => self.ask(&mut state, client, server),
-            Step::Hear(client, server, left) => self.hear(&mut state, client, server, left),
-            Step::Miss(client, server) => self.fail(&mut state, client, server),
+            Step::Request(client, server) => self.request(&mut state, client, server),
+            Step::Reply(client, server, left) => self.reply(&mut state, client, server, left),
+            Step::LoseReply(client, server) => self.fail(&mut state, client, server),
             Step::Renew(client, server) => state.renew(client, server, validity()),
-            Step::Leave(client) => state.leave(client),
-            Step::Die(client) => state.die(client),
-            Step::Forget(server) => {
-                state.forget(server);
-                state.servers[server].has_forgotten |= self.is_alone && self.works(last, 0);
+            Step::Release(client) => state.release(client),
+            Step::Crash(client) => state.crash(client),
+            Step::Restart(server) => {
+                state.restart(server);
+                state.servers[server].has_restarted |=
+                    self.single_client && self.is_holding(last, 0);
             }
-            Step::Jump(server) => state.jump(server),
+            Step::JumpClock(server) => state.jump_clock(server),
         }
-        Some(self.look(state))
+        Some(self.check_exclusion(state))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let gets = |model: &Self, state: &State| (0..CLIENTS).any(|one| model.works(state, one));
-        let inherits = |model: &Self, state: &State| {
+        let acquires =
+            |model: &Self, state: &State| (0..CLIENTS).any(|one| model.is_holding(state, one));
+        let acquires_after_crash = |model: &Self, state: &State| {
             let died = state.clients.iter().any(|one| one.phase == Phase::Dead);
-            died && (0..CLIENTS).any(|one| model.works(state, one))
+            died && (0..CLIENTS).any(|one| model.is_holding(state, one))
         };
-        let outlives = |model: &Self, state: &State| {
-            model.works(state, 0) && state.servers.iter().all(|server| server.has_forgotten)
+        let survives_restarts = |model: &Self, state: &State| {
+            model.is_holding(state, 0) && state.servers.iter().all(|server| server.has_restarted)
         };
-        match self.is_alone {
-            true => vec![Property::sometimes(
-                "who has it keeps it although every server forgets it, one after the other",
-                outlives,
-            )],
-            false => vec![
+        if self.single_client {
+            vec![Property::sometimes(
+                "a hold survives a rolling restart of all servers",
+                survives_restarts,
+            )]
+        } else {
+            vec![
                 Property::always(EXCLUSION, |_, state: &State| !state.is_broken),
-                Property::sometimes("somebody gets it", gets),
-                Property::sometimes("somebody gets it after its holder died", inherits),
-            ],
+                Property::sometimes("a client acquires the lock", acquires),
+                Property::sometimes(
+                    "a client acquires the lock after its holder crashed",
+                    acquires_after_crash,
+                ),
+            ]
         }
     }
 }
@@ -281,14 +304,18 @@ impl fmt::Display for Step {
         let name = |client: &usize| ["A", "B", "C"][*client];
         match self {
             Self::Tick => write!(f, "a tick"),
-            Self::Ask(client, server) => write!(f, "{} asks {}", name(client), server + 1),
-            Self::Hear(client, server, _) => write!(f, "{} hears {}", name(client), server + 1),
-            Self::Miss(client, server) => write!(f, "{} misses {}", name(client), server + 1),
+            Self::Request(client, server) => write!(f, "{} requests {}", name(client), server + 1),
+            Self::Reply(client, server, _) => {
+                write!(f, "{} is granted {}", name(client), server + 1)
+            }
+            Self::LoseReply(client, server) => {
+                write!(f, "{} gets no reply from {}", name(client), server + 1)
+            }
             Self::Renew(client, server) => write!(f, "{} renews {}", name(client), server + 1),
-            Self::Leave(client) => write!(f, "{} leaves", name(client)),
-            Self::Die(client) => write!(f, "{} dies", name(client)),
-            Self::Forget(server) => write!(f, "{} forgets", server + 1),
-            Self::Jump(server) => write!(f, "the clock of {} jumps", server + 1),
+            Self::Release(client) => write!(f, "{} releases", name(client)),
+            Self::Crash(client) => write!(f, "{} crashes", name(client)),
+            Self::Restart(server) => write!(f, "{} restarts", server + 1),
+            Self::JumpClock(server) => write!(f, "the clock of {} jumps", server + 1),
         }
     }
 }

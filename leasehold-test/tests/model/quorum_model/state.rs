@@ -1,4 +1,4 @@
-//! Where everybody stands between two steps.
+//! The state of the clients and servers between two steps.
 
 use std::array::from_fn;
 use std::hash::{Hash, Hasher};
@@ -7,8 +7,8 @@ use crate::quorum_model::protocol::LEASE;
 
 pub(crate) const SERVERS: usize = 3;
 pub(crate) const CLIENTS: usize = 3;
-/// Every order of the clients.
-const ORDERS: [[usize; CLIENTS]; 6] = [
+/// Every permutation of the clients.
+const PERMUTATIONS: [[usize; CLIENTS]; 6] = [
     [0, 1, 2],
     [0, 2, 1],
     [1, 0, 2],
@@ -17,111 +17,112 @@ const ORDERS: [[usize; CLIENTS]; 6] = [
     [2, 1, 0],
 ];
 
-/// What a client has of a server. Numbers are in ticks.
+/// A client's grant from one server. Times are in ticks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Part {
-    Nothing,
-    /// The server has given the lock, and that does not count yet.
-    Given {
-        /// For how long it may be relied upon.
+pub(crate) enum Grant {
+    None,
+    /// The server has granted the lock, but the client does not count the grant yet.
+    Pending {
+        /// The remaining validity.
         left: u8,
-        /// For how long the server may still have forgotten somebody else.
-        doubt: u8,
+        /// The server's remaining quarantine after a restart.
+        quarantine: u8,
     },
-    /// It counts for so long.
+    /// The grant counts toward the quorum for this long.
     Held(u8),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
-    Wants,
-    /// It was given the lock. It may have lost it since.
-    Has,
-    /// It died while it had the lock.
+    Acquiring,
+    /// The client acquired the lock. It may have lost it since.
+    Acquired,
+    /// The client crashed while it held the lock.
     Dead,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Client {
     pub(crate) phase: Phase,
-    /// It has lost the lock, and somebody else has had it since.
-    pub(crate) is_late: bool,
+    /// The client lost the lock, and another client has held it since.
+    pub(crate) is_superseded: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Server {
-    /// Who has the lock here, and for how many ticks.
+    /// The holder on this server, and its remaining TTL in ticks.
     pub(crate) hold: Option<(usize, u8)>,
-    /// For how many ticks it has been up, as far as that matters.
-    pub(crate) up: u8,
-    /// It has forgotten the lock of a client that is alone.
-    pub(crate) has_forgotten: bool,
-    pub(crate) parts: [Part; CLIENTS],
+    /// The uptime in ticks, capped at [`LEASE`].
+    pub(crate) uptime: u8,
+    /// In the single-client model, whether the server restarted while the lock was held.
+    pub(crate) has_restarted: bool,
+    pub(crate) grants: [Grant; CLIENTS],
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct State {
-    /// Two have had the lock at a time. What comes then does not matter.
+    /// Whether mutual exclusion was violated. Such a state is terminal.
     pub(crate) is_broken: bool,
     pub(crate) clients: [Client; CLIENTS],
     pub(crate) servers: [Server; SERVERS],
 }
 
-impl Part {
-    /// The same a tick later.
-    fn later(self) -> Self {
+impl Grant {
+    /// Returns the grant one tick later.
+    fn after_tick(self) -> Self {
         match self {
-            Self::Given { left, doubt } if left > 1 => Self::Given {
+            Self::Pending { left, quarantine } if left > 1 => Self::Pending {
                 left: left - 1,
-                doubt: doubt.saturating_sub(1),
+                quarantine: quarantine.saturating_sub(1),
             },
             Self::Held(left) if left > 1 => Self::Held(left - 1),
-            Self::Nothing | Self::Given { .. } | Self::Held(_) => Self::Nothing,
+            Self::None | Self::Pending { .. } | Self::Held(_) => Self::None,
         }
     }
 
-    /// A number of four bits.
+    /// Encodes the grant in 4 bits.
     fn code(self) -> u64 {
         match self {
-            Self::Nothing => 0,
-            Self::Given { left, doubt } => u64::from(left) << 2 | u64::from(doubt),
+            Self::None => 0,
+            Self::Pending { left, quarantine } => u64::from(left) << 2 | u64::from(quarantine),
             Self::Held(left) => u64::from(left),
         }
     }
 }
 
 impl Server {
-    /// A number of nineteen bits, for clients in this order.
+    /// Encodes the server in 19 bits, with the clients permuted by `order`.
     fn code(&self, order: [usize; CLIENTS]) -> u64 {
         let mut code = match self.hold {
             Some((client, left)) => (order[client] as u64) << 2 | u64::from(left),
             None => 0,
         };
-        code = code << 3 | u64::from(self.up) << 1 | u64::from(self.has_forgotten);
+        code = code << 3 | u64::from(self.uptime) << 1 | u64::from(self.has_restarted);
         code <<= 4 * CLIENTS;
-        for (part, place) in self.parts.iter().zip(order) {
-            code |= part.code() << (4 * place);
+        for (grant, position) in self.grants.iter().zip(order) {
+            code |= grant.code() << (4 * position);
         }
         code
     }
 }
 
 impl State {
-    /// Nobody has anything, and the servers have been up for long. Beside one that is alone, all
-    /// are dead.
-    pub(crate) fn new(is_alone: bool) -> Self {
+    /// Creates a state with a free lock and no quarantined server. With `single_client`, all
+    /// clients but the first are dead.
+    pub(crate) fn new(single_client: bool) -> Self {
         let client = |client| Client {
-            phase: match is_alone && client > 0 {
-                true => Phase::Dead,
-                false => Phase::Wants,
+            phase: if single_client && client > 0 {
+                Phase::Dead
+            } else {
+                Phase::Acquiring
             },
-            is_late: false,
+            is_superseded: false,
         };
         let server = Server {
             hold: None,
-            up: LEASE,
-            has_forgotten: false,
-            parts: [Part::Nothing; CLIENTS],
+            uptime: LEASE,
+            has_restarted: false,
+            grants: [Grant::None; CLIENTS],
         };
         Self {
             is_broken: false,
@@ -137,90 +138,90 @@ impl State {
         }
     }
 
-    /// For how many ticks each server counts that the client has.
+    /// Returns the remaining ticks of each grant that the client counts.
     pub(crate) fn held(&self, client: usize) -> impl Iterator<Item = u8> {
-        let parts = self.servers.iter().map(move |server| server.parts[client]);
-        parts.filter_map(|part| match part {
-            Part::Held(left) => Some(left),
-            Part::Nothing | Part::Given { .. } => None,
+        let grants = self.servers.iter().map(move |server| server.grants[client]);
+        grants.filter_map(|grant| match grant {
+            Grant::Held(left) => Some(left),
+            Grant::None | Grant::Pending { .. } => None,
         })
     }
 
     pub(crate) fn tick(&mut self) {
         for server in &mut self.servers {
-            let lasting = server.hold.filter(|(_, left)| *left > 1);
-            server.hold = lasting.map(|(client, left)| (client, left - 1));
-            server.up = LEASE.min(server.up + 1);
-            server.parts = server.parts.map(Part::later);
+            let unexpired = server.hold.filter(|(_, left)| *left > 1);
+            server.hold = unexpired.map(|(client, left)| (client, left - 1));
+            server.uptime = LEASE.min(server.uptime + 1);
+            server.grants = server.grants.map(Grant::after_tick);
         }
     }
 
-    /// The server is asked and its answer heard at once: later, less would be left of the lease.
+    /// Renews with an immediate reply. A delayed reply would only leave a shorter lease.
     pub(crate) fn renew(&mut self, client: usize, server: usize, validity: u8) {
         let server = &mut self.servers[server];
-        let part = &mut server.parts[client];
+        let grant = &mut server.grants[client];
         match &mut server.hold {
             Some((holder, ticks)) if *holder == client => {
                 *ticks = LEASE;
-                if let Part::Given { left, .. } | Part::Held(left) = part {
+                if let Grant::Pending { left, .. } | Grant::Held(left) = grant {
                     *left = validity;
                 }
             }
-            _ => *part = Part::Nothing,
+            _ => *grant = Grant::None,
         }
     }
 
-    pub(crate) fn give_back(&mut self, client: usize, server: usize) {
+    pub(crate) fn release_on(&mut self, client: usize, server: usize) {
         let server = &mut self.servers[server];
-        server.parts[client] = Part::Nothing;
+        server.grants[client] = Grant::None;
         server.hold = server.hold.filter(|(holder, _)| *holder != client);
     }
 
-    pub(crate) fn leave(&mut self, client: usize) {
+    pub(crate) fn release(&mut self, client: usize) {
         for server in 0..SERVERS {
-            self.give_back(client, server);
-            self.servers[server].has_forgotten = false;
+            self.release_on(client, server);
+            self.servers[server].has_restarted = false;
         }
         self.clients[client] = Client {
-            phase: Phase::Wants,
-            is_late: false,
+            phase: Phase::Acquiring,
+            is_superseded: false,
         };
     }
 
-    /// What servers have for it stays until the leases end.
-    pub(crate) fn die(&mut self, client: usize) {
+    /// Crashes the client. Its keys remain until they expire.
+    pub(crate) fn crash(&mut self, client: usize) {
         for server in &mut self.servers {
-            server.parts[client] = Part::Nothing;
+            server.grants[client] = Grant::None;
         }
         self.clients[client].phase = Phase::Dead;
     }
 
-    /// The server restarts.
-    pub(crate) fn forget(&mut self, server: usize) {
+    /// Restarts the server without its data.
+    pub(crate) fn restart(&mut self, server: usize) {
         let server = &mut self.servers[server];
-        (server.hold, server.up) = (None, 0);
+        (server.hold, server.uptime) = (None, 0);
     }
 
-    /// The clock of the server steps forward by a lease.
-    pub(crate) fn jump(&mut self, server: usize) {
+    /// Moves the server's clock forward by one lease.
+    pub(crate) fn jump_clock(&mut self, server: usize) {
         let server = &mut self.servers[server];
-        (server.hold, server.up) = (None, LEASE);
+        (server.hold, server.uptime) = (None, LEASE);
     }
 }
 
-/// States that differ only in who is who count as one.
+/// Symmetry reduction: states that differ only by a permutation of clients or servers hash alike.
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let mut least = u64::MAX;
-        for order in ORDERS {
+        for order in PERMUTATIONS {
             let mut servers = self.servers.each_ref().map(|server| server.code(order));
             servers.sort_unstable();
             let mut code = servers[0] << 38 | servers[1] << 19 | servers[2];
             code <<= 2 * CLIENTS;
-            for (client, place) in self.clients.iter().zip(order) {
-                // Only who has been given the lock can be late.
-                let phase = client.phase as u64 | u64::from(client.is_late) << 1;
-                code |= phase << (2 * place);
+            for (client, position) in self.clients.iter().zip(order) {
+                // Only a client in `Acquired` can be superseded, so the bits do not collide.
+                let phase = client.phase as u64 | u64::from(client.is_superseded) << 1;
+                code |= phase << (2 * position);
             }
             least = least.min(code);
         }
