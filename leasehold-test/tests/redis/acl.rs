@@ -2,7 +2,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "the helpers of these tests are tests, too"
+    reason = "test helpers fail by panicking"
 )]
 
 use std::sync::Arc;
@@ -18,20 +18,20 @@ use tokio::time::timeout;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LEASE: Duration = Duration::from_secs(3);
 
-/// How something went with a right less.
+/// The outcome of a feature when one ACL rule is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Went {
-    Well,
-    /// Slower, or with less to see, as the manual says.
-    Poorly,
-    /// With an error that names what is missing.
+enum Outcome {
+    Works,
+    /// It is slower or reports less, as the manual documents.
+    Degraded,
+    /// It fails with an error that names the missing permission.
     Refused,
 }
 
-/// The command of the manual that makes the user, without what this server does not know.
+/// Returns the manual's `ACL SETUSER` command, without commands that this server lacks.
 async fn manual_user(server: &mut MultiplexedConnection) -> Vec<&'static str> {
-    let page = include_str!("../../../leasehold/src/manual/operations.md");
-    let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
+    let manual = include_str!("../../../leasehold/src/manual/operations.md");
+    let line = manual.lines().find(|line| line.starts_with("ACL SETUSER "));
     let mut user = Vec::new();
     for word in line.unwrap().split(' ') {
         let mut probe = redis::cmd("ACL");
@@ -74,8 +74,8 @@ async fn until_blocked(client: &Client, failed: impl Fn() -> bool) {
     }
 }
 
-/// Two clients take turns: one holds, is renewed and releases, and wakes the other.
-async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result<Went> {
+/// Hands a lock over: `one` holds, renews and releases it, which wakes `two`.
+async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result<Outcome> {
     let guard = one.mutex(name).wire(wire).ttl(LEASE).lock().await?;
     let next = two.mutex(name).wire(wire);
     let next = tokio::spawn(async move { next.lock().await });
@@ -86,27 +86,27 @@ async fn hand_over(one: &Client, two: &Client, name: &str, wire: Wire) -> Result
     let next = next.await.unwrap();
     released?;
     next?.release().await?;
-    assert!(waits, "two have the lock");
-    // Who waits for a plain lock also looks by itself.
+    assert!(waits, "two holders");
+    // A waiter for a plain lock also polls.
     let woken = wire == Wire::Plain || testing::stats(two).woken_by_message > 0;
     Ok(match woken && renewed {
-        true => Went::Well,
-        false => Went::Poorly,
+        true => Outcome::Works,
+        false => Outcome::Degraded,
     })
 }
 
-/// One thing that a client can do, with every call that belongs to it. What is said must be true.
+/// Runs every operation of one feature and checks the results.
 #[expect(
     clippy::too_many_lines,
     reason = "one scenario that uses every permission"
 )]
-async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
-    let (mutex, other) = (one.mutex(what), two.mutex(what));
-    match what {
-        "lock" => return hand_over(one, two, what, Wire::Redisson).await,
-        "plain" => return hand_over(one, two, what, Wire::Plain).await,
+async fn exercise(feature: &str, one: &Client, two: &Client) -> Result<Outcome> {
+    let (mutex, other) = (one.mutex(feature), two.mutex(feature));
+    match feature {
+        "lock" => return hand_over(one, two, feature, Wire::Redisson).await,
+        "plain" => return hand_over(one, two, feature, Wire::Plain).await,
         "fenced" | "plain-fenced" => {
-            let wire = match what {
+            let wire = match feature {
                 "fenced" => Wire::Redisson,
                 _ => Wire::Plain,
             };
@@ -140,7 +140,7 @@ async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
             guard.release().await?;
         }
         "read-write" => {
-            let (lock, next) = (one.rw_lock(what), two.rw_lock(what));
+            let (lock, next) = (one.rw_lock(feature), two.rw_lock(feature));
             let reader = lock.ttl(LEASE).read().await?;
             let next = tokio::spawn(async move { next.write().await });
             let held = is_renewed(one, reader.lease()).await;
@@ -150,10 +150,10 @@ async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
             released?;
             next?.downgrade().await?.release().await?;
             if !held || testing::stats(two).woken_by_message == 0 {
-                return Ok(Went::Poorly);
+                return Ok(Outcome::Degraded);
             }
         }
-        "look" => {
+        "status" => {
             let guard = mutex.lock().await?;
             assert!(other.is_locked().await?);
             assert!(other.remaining().await?.is_some());
@@ -172,43 +172,45 @@ async fn does(what: &str, one: &Client, two: &Client) -> Result<Went> {
             assert_eq!(&holder.hold, guard.hold_id());
             guard.release().await?;
             if holder.label.is_none() || holder.since.is_none() {
-                return Ok(Went::Poorly);
+                return Ok(Outcome::Degraded);
             }
         }
         "list" => {
             let guard = mutex.lock().await?;
-            assert_eq!(two.list(what).await?.len(), 1);
+            assert_eq!(two.list(feature).await?.len(), 1);
             assert_eq!(two.list("lis?").await?.len(), 1);
             guard.release().await?;
         }
         "any" => {
             for wire in [Wire::Redisson, Wire::Plain] {
-                let guard = one.mutex(what).wire(wire).lock().await?;
-                let status = two.status(what).await?.unwrap();
+                let guard = one.mutex(feature).wire(wire).lock().await?;
+                let status = two.status(feature).await?.unwrap();
                 assert_eq!(&status.holders[0].hold, guard.hold_id());
-                assert!(two.force_unlock(what).await?);
+                assert!(two.force_unlock(feature).await?);
                 match guard.release().await {
                     Err(Error::Lost(_)) => {}
-                    other => return other.map(|()| panic!("it was broken")),
+                    other => {
+                        return other.map(|()| panic!("released after a force-unlock"));
+                    }
                 }
             }
         }
-        "break" => {
+        "force-unlock" => {
             let guard = mutex.lock().await?;
             assert!(other.force_unlock().await?);
             assert!(matches!(guard.release().await, Err(Error::Lost(_))));
         }
-        "semaphore" | "latch" | "counter" => return counts(what, one, two).await,
-        _ => panic!("nobody does {what}"),
+        "semaphore" | "latch" | "counter" => return exercise_count(feature, one, two).await,
+        _ => panic!("unknown feature {feature}"),
     }
-    Ok(Went::Well)
+    Ok(Outcome::Works)
 }
 
-/// The same of what is counted.
-async fn counts(what: &str, one: &Client, two: &Client) -> Result<Went> {
-    match what {
+/// Exercises a semaphore, latch or counter.
+async fn exercise_count(feature: &str, one: &Client, two: &Client) -> Result<Outcome> {
+    match feature {
         "semaphore" => {
-            let (semaphore, other) = (one.semaphore(what), two.semaphore(what));
+            let (semaphore, other) = (one.semaphore(feature), two.semaphore(feature));
             semaphore.try_set_permits_with_ttl(1, LONG).await?;
             semaphore.acquire().await?;
             let release = async {
@@ -221,7 +223,7 @@ async fn counts(what: &str, one: &Client, two: &Client) -> Result<Went> {
             assert!(semaphore.delete().await?);
         }
         "latch" => {
-            let (latch, other) = (one.latch(what), two.latch(what));
+            let (latch, other) = (one.latch(feature), two.latch(feature));
             latch.try_set(2).await?;
             latch.count_down().await?;
             let count_down = async {
@@ -232,24 +234,25 @@ async fn counts(what: &str, one: &Client, two: &Client) -> Result<Went> {
             assert!(open);
         }
         _ => {
-            let counter = one.counter(what);
+            let counter = one.counter(feature);
             counter.fetch_add(2).await?;
-            assert_eq!(two.float_counter(what).fetch_add(0.5).await?, 2.0);
-            assert_eq!(two.float_counter(what).take().await?, 2.5);
-            return Ok(Went::Well);
+            assert_eq!(two.float_counter(feature).fetch_add(0.5).await?, 2.0);
+            assert_eq!(two.float_counter(feature).take().await?, 2.5);
+            return Ok(Outcome::Works);
         }
     }
     Ok(match testing::stats(two).woken_by_message {
-        0 => Went::Poorly,
-        _ => Went::Well,
+        0 => Outcome::Degraded,
+        _ => Outcome::Works,
     })
 }
 
-/// What neither asks for a TTL nor raises one.
+/// The features that neither read nor extend a TTL.
 const WITHOUT_TTL: [&str; 4] = ["plain-fenced", "semaphore", "latch", "counter"];
-/// What uses the reentrant format.
-const REENTRANT: &str = "lock read-write fenced owner extend adopt look holders list break any";
-const EVERYTHING: [&str; 16] = [
+/// The features that use the reentrant format.
+const REENTRANT: &str =
+    "lock read-write fenced owner extend adopt status holders list force-unlock any";
+const FEATURES: [&str; 16] = [
     "lock",
     "read-write",
     "plain",
@@ -258,71 +261,72 @@ const EVERYTHING: [&str; 16] = [
     "owner",
     "extend",
     "adopt",
-    "look",
+    "status",
     "holders",
     "list",
-    "break",
+    "force-unlock",
     "any",
     "semaphore",
     "latch",
     "counter",
 ];
 
-/// How one of them goes on a server whose user lacks `missing`.
-async fn goes(server: Arc<Server>, what: &'static str, missing: &'static str) -> Went {
+/// Runs one feature on a server whose user lacks `missing`.
+async fn run_feature(server: Arc<Server>, feature: &'static str, missing: &'static str) -> Outcome {
     let work = async {
         let (one, two) = (client(&server).await?, client(&server).await?);
-        let went = does(what, &one, &two).await;
+        let outcome = exercise(feature, &one, &two).await;
         let left = one.close().await.unreleased + two.close().await.unreleased;
-        assert!(left == 0 || went.is_err(), "{what} without {missing}");
-        went
+        assert!(left == 0 || outcome.is_err(), "{feature} without {missing}");
+        outcome
     };
     match timeout(HANG * 2, work).await {
-        Err(_) => panic!("{what} hangs without {missing}"),
-        Ok(Ok(went)) => went,
+        Err(_) => panic!("{feature} hangs without {missing}"),
+        Ok(Ok(outcome)) => outcome,
         Ok(Err(Error::Refused(Refusal::Permission(why)))) => {
-            // The name of the command, or what all such keys begin with.
+            // The error names the command or the key prefix.
             let name = missing.trim_start_matches(['+', '~']);
             let name = name.split(['|', '*']).next().unwrap();
-            assert!(why.contains(name), "{what} without {missing}: {why}");
-            Went::Refused
+            assert!(why.contains(name), "{feature} without {missing}: {why}");
+            Outcome::Refused
         }
-        Ok(Err(other)) => panic!("{what} without {missing}: {other:?}"),
+        Ok(Err(other)) => panic!("{feature} without {missing}: {other:?}"),
     }
 }
 
-/// What is refused and what goes poorly on a server whose user lacks `missing`.
-async fn without(missing: &'static str) -> [Vec<&'static str>; 2] {
+/// Returns the refused and the degraded features on a server whose user lacks `missing`.
+async fn outcomes_without(missing: &'static str) -> [Vec<&'static str>; 2] {
     let server = Arc::new(Server::start().await);
     let mut raw = server.connection().await;
     let mut user = manual_user(&mut raw).await;
     user.retain(|word| *word != missing);
     ask::<()>(&mut raw, &user).await;
-    let went = EVERYTHING.map(|what| tokio::spawn(goes(Arc::clone(&server), what, missing)));
-    let (mut refused, mut poorly) = (Vec::new(), Vec::new());
-    for (what, went) in EVERYTHING.into_iter().zip(went) {
-        match went.await.unwrap() {
-            Went::Well => {}
-            Went::Poorly => poorly.push(what),
-            Went::Refused => refused.push(what),
+    let outcome =
+        FEATURES.map(|feature| tokio::spawn(run_feature(Arc::clone(&server), feature, missing)));
+    let (mut refused, mut degraded) = (Vec::new(), Vec::new());
+    for (feature, outcome) in FEATURES.into_iter().zip(outcome) {
+        match outcome.await.unwrap() {
+            Outcome::Works => {}
+            Outcome::Degraded => degraded.push(feature),
+            Outcome::Refused => refused.push(feature),
         }
     }
-    // In the database of the clients: whatever could not be given back ends by itself.
+    // Every lock that could not be released must have a TTL.
     ask::<()>(&mut raw, &["SELECT", "2"]).await;
     for key in ask::<Vec<String>>(&mut raw, &["KEYS", "*"]).await {
         let left: i64 = ask(&mut raw, &["PTTL", &key]).await;
         let number = ["redisson_lock_token:", "app:latch", "app:counter"];
         let stays = number.iter().any(|begin| key.starts_with(begin));
-        assert!(stays || left != -1, "without {missing} {key} has no end");
+        assert!(stays || left != -1, "without {missing}, {key} has no TTL");
     }
-    [refused, poorly]
+    [refused, degraded]
 }
 
-/// What the manual says of a right that is missing: what is refused, and what goes poorly.
-fn said(missing: &str) -> [Vec<&'static str>; 2] {
-    let (refused, poorly) = match missing {
+/// Returns the refused and the degraded features that the manual documents for a missing rule.
+fn documented_outcomes(missing: &str) -> [Vec<&'static str>; 2] {
+    let (refused, degraded) = match missing {
         "~app:*" | "+select" | "+evalsha" | "+script|load" | "+del" => {
-            return [EVERYTHING.to_vec(), vec![]];
+            return [FEATURES.to_vec(), vec![]];
         }
         "+hdel" | "+hget" | "+hset" => (REENTRANT, ""),
         "+exists" => {
@@ -332,18 +336,18 @@ fn said(missing: &str) -> [Vec<&'static str>; 2] {
         "+pexpire" => (REENTRANT, "plain"),
         "+pttl" => {
             return [
-                EVERYTHING
+                FEATURES
                     .into_iter()
-                    .filter(|what| !WITHOUT_TTL.contains(what))
+                    .filter(|feature| !WITHOUT_TTL.contains(feature))
                     .collect(),
                 vec![],
             ];
         }
         "+hlen" => (
-            "lock read-write owner adopt look holders list break any",
+            "lock read-write owner adopt status holders list force-unlock any",
             "",
         ),
-        "+hgetall" => ("lock owner adopt look holders list break any", ""),
+        "+hgetall" => ("lock owner adopt status holders list force-unlock any", ""),
         "+get" => ("plain fenced plain-fenced any semaphore latch", ""),
         "+set" => (
             "read-write plain fenced plain-fenced any semaphore latch counter",
@@ -366,30 +370,30 @@ fn said(missing: &str) -> [Vec<&'static str>; 2] {
         "&redisson_rwlock:{app:*}" => ("", "read-write"),
         _ => ("", ""),
     };
-    [refused, poorly].map(|words| words.split_whitespace().collect())
+    [refused, degraded].map(|words| words.split_whitespace().collect())
 }
 
 #[tokio::test]
-async fn the_user_of_the_manual_does_everything_and_misses_each_right() {
+async fn the_documented_acl_allows_every_feature_and_each_rule_has_its_effect() {
     let server = Server::start().await;
     let user = manual_user(&mut server.connection().await).await;
-    let rights = user
+    let rules = user
         .into_iter()
         .filter(|word| word.starts_with(['+', '~', '&']));
-    let mut rights: Vec<_> = rights.collect();
-    assert!(rights.len() >= 28, "{rights:?}");
-    rights.push("nothing");
-    let all = rights.into_iter().map(async |right| {
-        let went = tokio::spawn(without(right)).await.unwrap();
-        assert_eq!(went, said(right), "without {right}");
+    let mut rules: Vec<_> = rules.collect();
+    assert!(rules.len() >= 28, "{rules:?}");
+    rules.push("nothing");
+    let all = rules.into_iter().map(async |rule| {
+        let outcome = tokio::spawn(outcomes_without(rule)).await.unwrap();
+        assert_eq!(outcome, documented_outcomes(rule), "without {rule}");
     });
-    // A few at a time, so that none waits for the processor.
+    // Limit the concurrency, so that no case is starved of CPU time.
     let mut all = stream::iter(all).buffer_unordered(6);
     while all.next().await.is_some() {}
 }
 
 #[tokio::test]
-async fn the_user_of_the_manual_does_nothing_outside_of_its_prefix() {
+async fn the_documented_acl_denies_keys_outside_its_prefix() {
     let server = Server::start().await;
     let mut raw = server.connection().await;
     let user = manual_user(&mut raw).await;
@@ -404,8 +408,8 @@ async fn the_user_of_the_manual_does_nothing_outside_of_its_prefix() {
     assert!(server.keys().await.is_empty());
 }
 
-/// What only the queue of a fair lock needs.
-const FAIR: [&str; 15] = [
+/// The rules that the queue of a fair lock needs.
+const FAIR_RULES: [&str; 15] = [
     "~redisson_lock_queue:{app:*}",
     "~redisson_lock_timeout:{app:*}",
     "~leasehold_waiting:{app:*}",
@@ -423,8 +427,8 @@ const FAIR: [&str; 15] = [
     "&redisson_lock__channel:{app:*}:*",
 ];
 
-/// Two clients take turns on a fair lock, and somebody gives up in between.
-async fn fair_turns(server: &Server) -> Result<()> {
+/// Hands a fair lock from one client to another, after an attempt that times out.
+async fn fair_handover(server: &Server) -> Result<()> {
     let (one, two) = (client(server).await?, client(server).await?);
     let guard = one.fair_mutex("fair").ttl(LEASE).lock().await?;
     let tried = two.fair_mutex("fair").try_lock_for(WAIT).await;
@@ -435,29 +439,37 @@ async fn fair_turns(server: &Server) -> Result<()> {
     }
     let released = guard.release().await;
     let next = next.await.unwrap();
-    assert!(tried?.is_none(), "two have the lock");
+    assert!(tried?.is_none(), "two holders");
     released?;
     next?.release().await
 }
 
 #[tokio::test]
-async fn the_user_of_the_manual_takes_turns_on_a_fair_lock_or_is_told_what_is_missing() {
+async fn the_documented_acl_supports_fair_locks_and_a_missing_rule_never_hangs() {
     let mut tests = vec![];
-    for missing in ["nothing"].iter().chain(&FAIR) {
+    for missing in ["nothing"].iter().chain(&FAIR_RULES) {
         tests.push(tokio::spawn(async move {
             let server = Server::start().await;
             let mut raw = server.connection().await;
             let mut user = manual_user(&mut raw).await;
-            let rights = user.len();
+            let rules = user.len();
             user.retain(|word| word != missing);
-            assert!(user.len() < rights || *missing == "nothing", "{missing}");
+            assert!(user.len() < rules || *missing == "nothing", "{missing}");
             ask::<()>(&mut raw, &user).await;
-            let turns = timeout(HANG, fair_turns(&server)).await;
-            let turns = turns.unwrap_or_else(|_| panic!("it hangs without {missing}"));
-            match turns {
-                // Who is not woken looks by itself, and finds the lock.
+            let handover = timeout(HANG, fair_handover(&server)).await;
+            let handover =
+                handover.unwrap_or_else(|_| panic!("the handover hangs without {missing}"));
+            match handover {
+                // A waiter that gets no notification acquires the lock by polling.
                 Ok(()) => assert!(
-                    ["nothing", "+lrange", "+ltrim", "+zrangebyscore", FAIR[14]].contains(missing),
+                    [
+                        "nothing",
+                        "+lrange",
+                        "+ltrim",
+                        "+zrangebyscore",
+                        FAIR_RULES[14]
+                    ]
+                    .contains(missing),
                     "{missing}"
                 ),
                 Err(Error::Refused(Refusal::Permission(_))) => {}

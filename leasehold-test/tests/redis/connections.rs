@@ -1,11 +1,11 @@
-//! Ways to a server: Unix sockets, labels, prefixes. Against real servers.
+//! Unix sockets, connection labels and key prefixes, against real servers.
 
 use leasehold::{Client, Error, Refusal};
 use leasehold_test::{HANG, Server, TTL, eventually};
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn a_unix_socket_is_used_with_database_user_and_password() {
+async fn a_unix_socket_url_supports_database_user_and_password() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a socket");
     let path = path.to_str().unwrap();
@@ -21,8 +21,8 @@ async fn a_unix_socket_is_used_with_database_user_and_password() {
         "+@all",
     ];
     server.query::<()>(&user).await;
-    let place = format!("unix://{}", path.replace(' ', "%20"));
-    let url = format!("{place}?db=3&user=ann&pass=hun%26ter@2");
+    let base_url = format!("unix://{}", path.replace(' ', "%20"));
+    let url = format!("{base_url}?db=3&user=ann&pass=hun%26ter@2");
     let (one, two) = (
         Client::connect(&url).await.unwrap(),
         Client::connect(&url).await.unwrap(),
@@ -33,7 +33,7 @@ async fn a_unix_socket_is_used_with_database_user_and_password() {
     assert_eq!(list.matches("user=ann").count(), 2, "{list}");
     let mutex = two.mutex("m");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("the waiter listens", async || {
+    eventually("the waiter is subscribed", async || {
         server
             .query::<Vec<String>>(&["PUBSUB", "CHANNELS"])
             .await
@@ -43,16 +43,16 @@ async fn a_unix_socket_is_used_with_database_user_and_password() {
     .await;
     guard.release().await.unwrap();
     let guard = timeout(HANG, waiting).await.unwrap().unwrap();
-    // Connections that follow lost ones use all of it, too.
+    // A reconnect uses the same database and credentials.
     server
         .query::<u64>(&["CLIENT", "KILL", "USER", "ann"])
         .await;
     guard.release().await.unwrap();
     assert!(!two.mutex("m").is_locked().await.unwrap());
-    let plain = Client::connect(&place).await.unwrap();
+    let plain = Client::connect(&base_url).await.unwrap();
     assert!(!plain.mutex("m").is_locked().await.unwrap());
 
-    let wrong = Client::connect(&format!("{place}?user=ann&pass=hunter2")).await;
+    let wrong = Client::connect(&format!("{base_url}?user=ann&pass=hunter2")).await;
     let wrong = wrong.unwrap_err();
     assert!(
         matches!(wrong, Error::Refused(Refusal::Auth(_))),
@@ -61,12 +61,12 @@ async fn a_unix_socket_is_used_with_database_user_and_password() {
     assert!(!format!("{wrong} {wrong:?}").contains("hunter2"));
     let dir = tempfile::tempdir().unwrap();
     let unix = format!("unix://{}", dir.path().join("missing").display());
-    let nobody = Client::connect(&unix).await.unwrap_err();
-    assert!(matches!(nobody, Error::Unavailable { .. }), "{nobody:?}");
+    let missing = Client::connect(&unix).await.unwrap_err();
+    assert!(matches!(missing, Error::Unavailable { .. }), "{missing:?}");
 }
 
 #[tokio::test]
-async fn connections_are_called_by_the_label() {
+async fn connections_are_named_after_the_label() {
     let server = Server::start().await;
     let builder = || Client::builder().label("night ly\u{e9}");
     let (one, two) = (
@@ -76,7 +76,7 @@ async fn connections_are_called_by_the_label() {
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("all three connections have it", async || {
+    eventually("all three connections are named", async || {
         let list: String = server.query(&["CLIENT", "LIST"]).await;
         list.matches("name=leasehold:night_ly_ ").count() == 3
     })
@@ -90,7 +90,7 @@ async fn connections_are_called_by_the_label() {
 }
 
 #[tokio::test]
-async fn kn_07_each_key_and_channel_has_the_prefix_once() {
+async fn kn_07_each_key_and_channel_is_prefixed_once() {
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
     let server = Server::start().await;
     let builder = || Client::builder().prefix("p:");
@@ -105,13 +105,13 @@ async fn kn_07_each_key_and_channel_has_the_prefix_once() {
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m").ttl(TTL);
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || {
+    eventually("the waiter is subscribed", async || {
         leasehold::testing::stats(&two).listening == 1
     })
     .await;
     guard.release().await.unwrap();
     let guard = timeout(HANG, waiting).await.unwrap().unwrap();
-    eventually("it is renewed", async || {
+    eventually("the lease is renewed", async || {
         leasehold::testing::stats(&two).renewal_batches > 0
     })
     .await;
@@ -124,7 +124,7 @@ async fn kn_07_each_key_and_channel_has_the_prefix_once() {
     while !seen.contains("the end") {
         seen.clear();
         monitor.read_line(&mut seen).await.unwrap();
-        // What names a key or channel of the lock: the words that end in its name.
+        // Keys and channels of the lock are the arguments that end in its name.
         let words = seen.split('"').filter(|word| word.ends_with(['m', '}']));
         for word in words.filter(|word| !word.contains(' ') && word.contains([':', '{'])) {
             let good = ["p:m", "redisson_lock__channel:{p:m}"].contains(&word);

@@ -11,17 +11,17 @@ async fn examine(url: &str) -> Vec<Examined> {
     Client::builder().examine(url).await.unwrap()
 }
 
-/// What was found of that topic at a server.
-fn found<'a>(all: &'a [Examined], server: &Server, topic: Topic) -> Option<&'a Finding> {
+/// Returns the finding for `topic` on `server`.
+fn find_finding<'a>(all: &'a [Examined], server: &Server, topic: Topic) -> Option<&'a Finding> {
     let end = format!(":{}", server.port());
     let server = all.iter().find(|one| one.name.ends_with(&end));
-    let server = server.unwrap_or_else(|| panic!("{end} was not looked at: {all:#?}"));
+    let server = server.unwrap_or_else(|| panic!("{end} was not examined: {all:#?}"));
     let mut findings = server.findings.iter();
     findings.find(|finding| finding.topic == topic)
 }
 
 fn severity(all: &[Examined], server: &Server, topic: Topic) -> Option<Severity> {
-    found(all, server, topic).map(|finding| finding.severity)
+    find_finding(all, server, topic).map(|finding| finding.severity)
 }
 
 #[track_caller]
@@ -31,7 +31,7 @@ fn assert_fix(finding: &Finding, expected: &str) {
 }
 
 /// Runs the first command of a fix of the form `CONFIG SET name value, …`.
-async fn cure(server: &Server, finding: &Finding) {
+async fn apply_fix(server: &Server, finding: &Finding) {
     let cure = finding.cure.as_ref().unwrap();
     let command: Vec<_> = cure.split(',').next().unwrap().split(' ').collect();
     assert_eq!(command[..2], ["CONFIG", "SET"], "{cure}");
@@ -39,7 +39,7 @@ async fn cure(server: &Server, finding: &Finding) {
 }
 
 #[tokio::test]
-async fn nothing_is_found_at_a_sound_server_and_nothing_is_changed() {
+async fn a_healthy_server_has_no_findings_and_is_not_modified() {
     let server = Server::start_with(&DURABLE).await;
     let before: u64 = server.query(&["LASTSAVE"]).await;
     let all = examine(&server.url()).await;
@@ -61,7 +61,7 @@ async fn nothing_is_found_at_a_sound_server_and_nothing_is_changed() {
 }
 
 #[tokio::test]
-async fn a_server_that_deletes_locks_is_found_and_cured() {
+async fn an_unsafe_eviction_policy_is_reported_with_a_working_fix() {
     let policy = ["--maxmemory-policy", "volatile-lru"];
     let server = Server::start_with(&[&DURABLE[..], &policy].concat()).await;
     let all = examine(&server.url()).await;
@@ -75,21 +75,21 @@ async fn a_server_that_deletes_locks_is_found_and_cured() {
             server.query::<()>(&set).await;
         }
         let all = examine(&server.url()).await;
-        let finding = found(&all, &server, Topic::Eviction).unwrap();
+        let finding = find_finding(&all, &server, Topic::Eviction).unwrap();
         assert_eq!(finding.severity, Severity::Error);
         assert!(finding.seen.contains(policy), "{finding:?}");
-        cure(&server, finding).await;
+        apply_fix(&server, finding).await;
         let all = examine(&server.url()).await;
         assert_eq!(all[0].findings, vec![]);
     }
 }
 
 #[tokio::test]
-async fn what_a_restart_forgets_is_told() {
+async fn weak_persistence_is_reported() {
     let server = Server::start().await;
     let persistence = async || {
         let all = examine(&server.url()).await;
-        let finding = found(&all, &server, Topic::Persistence);
+        let finding = find_finding(&all, &server, Topic::Persistence);
         finding.map(|finding| (finding.severity, finding.seen.clone()))
     };
     let (severity, seen) = persistence().await.unwrap();
@@ -102,15 +102,23 @@ async fn what_a_restart_forgets_is_told() {
     assert_eq!(severity, Severity::Warning);
     assert!(seen.contains("snapshots"), "{seen}");
     let all = examine(&server.url()).await;
-    cure(&server, found(&all, &server, Topic::Persistence).unwrap()).await;
+    apply_fix(
+        &server,
+        find_finding(&all, &server, Topic::Persistence).unwrap(),
+    )
+    .await;
     assert_eq!(persistence().await.unwrap().0, Severity::Note);
     let all = examine(&server.url()).await;
-    cure(&server, found(&all, &server, Topic::Persistence).unwrap()).await;
+    apply_fix(
+        &server,
+        find_finding(&all, &server, Topic::Persistence).unwrap(),
+    )
+    .await;
     assert_eq!(persistence().await, None);
 }
 
 #[tokio::test]
-async fn a_server_that_takes_no_writes_or_soon_no_more_is_found() {
+async fn exhausted_or_nearly_exhausted_memory_is_reported() {
     let server = Server::start_with(&DURABLE).await;
     let used: String = server.query(&["INFO", "memory"]).await;
     let used = used
@@ -125,18 +133,18 @@ async fn a_server_that_takes_no_writes_or_soon_no_more_is_found() {
         let set = ["CONFIG", "SET", "maxmemory", &limit];
         server.query::<()>(&set).await;
         let all = examine(&server.url()).await;
-        let found = found(&all, &server, topic);
+        let found = find_finding(&all, &server, topic);
         assert_eq!(found.map(|it| it.severity), Some(severity), "{all:#?}");
     }
 }
 
 #[tokio::test]
-async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
+async fn a_replica_is_examined_through_its_master_and_through_its_own_url() {
     let master = Server::start_with(&[&DURABLE[..], &NO_SYNC_DELAY].concat()).await;
     let port = master.port().to_string();
     let of = ["--replicaof", "127.0.0.1", &port];
     let replica = Server::start_with(&[&DURABLE[..], &of].concat()).await;
-    eventually("the replica follows", async || {
+    eventually("the replica is in sync", async || {
         let info: String = master.query(&["INFO", "replication"]).await;
         let link: String = replica.query(&["INFO", "replication"]).await;
         info.contains("state=online") && link.contains("master_link_status:up")
@@ -144,26 +152,30 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
     .await;
 
     let all = examine(&master.url()).await;
-    let finding = found(&all, &master, Topic::Failover).unwrap();
+    let finding = find_finding(&all, &master, Topic::Failover).unwrap();
     assert_eq!(finding.severity, Severity::Warning);
-    cure(&master, finding).await;
+    apply_fix(&master, finding).await;
     assert!(all[1].what.starts_with("replica, "), "{all:#?}");
     let all = examine(&master.url()).await;
     assert_eq!(
         severity(&all, &master, Topic::Failover),
         Some(Severity::Note)
     );
-    let finding = found(&all, &master, Topic::Failover).unwrap();
+    let finding = find_finding(&all, &master, Topic::Failover).unwrap();
     assert_fix(finding, "`replicas` to 1");
-    assert_eq!(all[1].findings, vec![], "it follows, and keeps all");
+    assert_eq!(
+        all[1].findings,
+        vec![],
+        "the replica is in sync and durable"
+    );
 
     let alone = replica.url();
     assert!(Client::connect(&alone).await.is_err());
     let all = examine(&alone).await;
-    let finding = found(&all, &replica, Topic::Role).unwrap();
+    let finding = find_finding(&all, &replica, Topic::Role).unwrap();
     assert_eq!(finding.severity, Severity::Error);
     assert!(finding.cure.as_ref().unwrap().contains(&port));
-    // With its master beside it in the URL there is nothing wrong with it.
+    // A replica is acceptable if the URL also lists its master.
     let both = format!("redis://127.0.0.1:{},127.0.0.1:{port}", replica.port());
     assert_eq!(severity(&examine(&both).await, &replica, Topic::Role), None);
 
@@ -171,7 +183,7 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
     let both = Client::builder().connect_timeout(WAIT);
     let all = both.examine(&master.url()).await.unwrap();
     assert_eq!(severity(&all, &replica, Topic::Reach), Some(Severity::Note));
-    let finding = found(&all, &replica, Topic::Reach).unwrap();
+    let finding = find_finding(&all, &replica, Topic::Reach).unwrap();
     assert_fix(finding, "`map_addresses`");
     replica.resume();
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
@@ -183,12 +195,12 @@ async fn a_replica_is_found_by_its_master_and_by_its_own_url() {
 }
 
 #[tokio::test]
-async fn what_a_server_does_not_know_is_found() {
+async fn a_missing_command_is_reported() {
     for (command, severity) in [("GETEX", Severity::Warning), ("EVALSHA", Severity::Error)] {
         let rename = ["--rename-command", command, ""];
         let server = Server::start_with(&[&DURABLE[..], &rename].concat()).await;
         let all = examine(&server.url()).await;
-        let finding = found(&all, &server, Topic::Commands).unwrap();
+        let finding = find_finding(&all, &server, Topic::Commands).unwrap();
         assert_eq!(finding.severity, severity);
         assert!(finding.seen.contains(command), "{finding:?}");
         assert_eq!(all[0].findings.len(), 1, "{all:#?}");
@@ -196,12 +208,12 @@ async fn what_a_server_does_not_know_is_found() {
 }
 
 #[tokio::test]
-async fn each_right_that_is_missing_is_named() {
+async fn each_missing_acl_rule_is_reported() {
     let server = Server::start_with(&DURABLE).await;
     let mut raw = server.connection().await;
-    let page = include_str!("../../../leasehold/src/manual/operations.md");
-    let line = page.lines().find(|line| line.starts_with("ACL SETUSER "));
-    // Old servers do not know it, and nothing is missing without.
+    let manual = include_str!("../../../leasehold/src/manual/operations.md");
+    let line = manual.lines().find(|line| line.starts_with("ACL SETUSER "));
+    // Old servers lack this subcommand, and the client works without it.
     let line = line.unwrap().replace(" +client|setinfo", "");
     let user: Vec<_> = line.split(' ').collect();
     let examine = async || {
@@ -215,11 +227,11 @@ async fn each_right_that_is_missing_is_named() {
     assert_eq!(topics, [Topic::Unseen], "{all:#?}");
     assert!(!format!("{all:?}").contains("change-me"));
 
-    let is_right = |word: &&&str| word.starts_with(['+', '~', '&']);
-    let rights: Vec<_> = user.iter().filter(is_right).collect();
-    assert!(rights.len() > 50, "{rights:?}");
-    for missing in rights {
-        // Only the number of the database needs it, and what is within another one is granted.
+    let is_rule = |word: &&&str| word.starts_with(['+', '~', '&']);
+    let rules: Vec<_> = user.iter().filter(is_rule).collect();
+    assert!(rules.len() > 50, "{rules:?}");
+    for missing in rules {
+        // Only a non-default database needs `SELECT`, and a wider pattern covers this channel.
         let covered = ["+select", "&redisson_lock__channel:{app:*}:*"];
         if covered.contains(missing) {
             continue;
@@ -239,7 +251,7 @@ async fn each_right_that_is_missing_is_named() {
         };
         let finding = all[0].findings.iter().find(names);
         let finding = finding.unwrap_or_else(|| panic!("without {missing}: {all:#?}"));
-        // The cure does what it says.
+        // The suggested fix is a valid command.
         let cure: Vec<_> = finding.cure.as_ref().unwrap().split(' ').collect();
         let cure = [&["ACL", "SETUSER", "locks"], &cure[3..]].concat();
         ask::<()>(&mut raw, &cure).await;
@@ -253,13 +265,13 @@ async fn a_user_restricted_to_a_prefix_is_advised_to_set_it() {
     let acl = ["ACL", "SETUSER", "app", "on", ">secret", "~app:*", "+@all"];
     server.query::<()>(&acl).await;
     let all = examine(&format!("redis://app:secret@127.0.0.1:{}", server.port())).await;
-    let finding = found(&all, &server, Topic::Rights).unwrap();
+    let finding = find_finding(&all, &server, Topic::Rights).unwrap();
     assert_eq!(finding.seen, r#"ACL user "app" lacks ~*"#);
     assert_fix(finding, "`prefix`");
 }
 
 #[tokio::test]
-async fn sentinels_that_are_too_few_are_found() {
+async fn unreachable_sentinels_and_a_lost_quorum_are_reported() {
     let mut group = Group::start_with(&DURABLE, &[]).await;
     let all = examine(&group.url()).await;
     assert_eq!(all.len(), 4, "the sentinels, and three servers: {all:#?}");
@@ -280,7 +292,7 @@ async fn sentinels_that_are_too_few_are_found() {
     // Only now, so that the sentinel does not report a slow peer as down in the checks above.
     let detect = ["SENTINEL", "SET", "locks", "down-after-milliseconds", "500"];
     group.sentinels[0].query::<()>(&detect).await;
-    eventually("nobody could choose another master", async || {
+    eventually("the sentinels have lost their quorum", async || {
         let all = examine(&group.url()).await;
         let findings = all[0].findings.iter();
         let mut seen = findings.filter(|finding| finding.topic == Topic::Sentinels);
@@ -294,12 +306,12 @@ async fn sentinels_that_are_too_few_are_found() {
 }
 
 #[tokio::test]
-async fn slots_without_a_server_and_masters_without_a_replica_are_found() {
+async fn unassigned_slots_and_masters_without_a_replica_are_reported() {
     let mut cluster = Cluster::start_with(3, &DURABLE).await;
     let all = examine(&cluster.url()).await;
     assert_eq!(all.len(), 7, "the cluster, and six servers: {all:#?}");
     let expected = |finding: &Finding| {
-        // Only servers from 7.0 on have channels with slots.
+        // Sharded pub/sub requires Redis 7.0.
         [Topic::Failover, Topic::Announcements].contains(&finding.topic)
     };
     let mut findings = all.iter().flat_map(|server| &server.findings);
@@ -314,7 +326,7 @@ async fn slots_without_a_server_and_masters_without_a_replica_are_found() {
         server.query::<()>(&["CLUSTER", "DELSLOTS", "7"]).await;
     }
     cluster.servers[4].kill();
-    eventually("both are found", async || {
+    eventually("both problems are reported", async || {
         let all = examine(&cluster.url()).await;
         let slots = all[0].findings.iter().find(|it| it.topic == Topic::Slots);
         slots.is_some_and(|it| it.severity == Severity::Error)
@@ -325,7 +337,7 @@ async fn slots_without_a_server_and_masters_without_a_replica_are_found() {
 }
 
 #[tokio::test]
-async fn a_server_that_cannot_be_looked_at_is_an_error() {
+async fn examine_fails_if_it_cannot_connect() {
     let server = Server::start_with(&["--requirepass", "hunter2"]).await;
     let examine = async |url: &str| Client::builder().examine(url).await;
     let error = examine(&server.url()).await.unwrap_err();
@@ -345,7 +357,7 @@ async fn a_server_that_cannot_be_looked_at_is_an_error() {
 }
 
 #[tokio::test]
-async fn stores_without_a_server_say_whom_they_are_for() {
+async fn local_and_memory_stores_report_their_scope() {
     let owner_only = fs::Permissions::from_mode(0o700);
     let dir = tempfile::Builder::new().permissions(owner_only).tempdir();
     let dir = dir.unwrap();

@@ -1,4 +1,4 @@
-//! Fencing tokens: they rise, whatever a store forgets, and a resource can go by them.
+//! Fencing tokens increase even if the store loses data, so a resource can reject stale holders.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,8 +9,8 @@ use leasehold_test::{Backend, Kind, Server, TTL, eventually};
 
 const KEY: &str = "redisson_lock_token:{m}";
 
-/// One hold, and its token.
-async fn mint(client: &Client) -> Token {
+/// Acquires and releases the lock, and returns its token.
+async fn next_token(client: &Client) -> Token {
     let guard = client.mutex("m").fenced().lock().await.unwrap();
     let token = guard.token().unwrap();
     guard.release().await.unwrap();
@@ -23,7 +23,7 @@ async fn redis() -> (Server, Client) {
     (server, client)
 }
 
-async fn tokens_rise_in_the_order_of_the_holds(kind: Kind) {
+async fn tokens_increase_in_acquisition_order(kind: Kind) {
     let store = Backend::start(kind).await;
     let order = Arc::new(Mutex::new(vec![]));
     let mut tasks = tokio::task::JoinSet::new();
@@ -49,21 +49,21 @@ async fn tokens_rise_in_the_order_of_the_holds(kind: Kind) {
     assert!(order.is_sorted_by(|earlier, later| earlier < later));
 }
 
-async fn tokens_rise_through_a_reopened_store(kind: Kind) {
+async fn tokens_increase_across_store_reopens(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mut last = mint(&client).await;
+    let mut last = next_token(&client).await;
     client.close().await;
     for _ in 0..3 {
         let client = store.client().await;
-        let token = mint(&client).await;
+        let token = next_token(&client).await;
         assert!(token > last);
         last = token;
         client.close().await;
     }
 }
 
-async fn a_hold_has_one_token_as_long_as_it_is_known(kind: Kind) {
+async fn a_hold_keeps_its_token_through_reentry_renewal_and_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m").ttl(TTL).fenced();
@@ -73,14 +73,18 @@ async fn a_hold_has_one_token_as_long_as_it_is_known(kind: Kind) {
     let again = guard.reenter();
     assert_eq!(again.token(), token);
     drop(guard);
-    // Renewals mint nothing.
+    // A renewal issues no new token.
     let deadline = || testing::deadline(&again.lease());
     let first = deadline();
     eventually("the lease is renewed", async || deadline() > first).await;
     assert_eq!(again.token(), token);
     store.remove("m").await;
     again.lost().await;
-    assert_eq!(again.token(), token, "it is still told after the loss");
+    assert_eq!(
+        again.token(),
+        token,
+        "the token is still available after the loss"
+    );
     let next = mutex.lock().await.unwrap();
     assert_eq!(
         next.token().unwrap().get().cmp(&token.unwrap().get()),
@@ -88,11 +92,11 @@ async fn a_hold_has_one_token_as_long_as_it_is_known(kind: Kind) {
     );
     next.release().await.unwrap();
     let plain = client.mutex("m").lock().await.unwrap();
-    assert_eq!(plain.token(), None, "it did not ask for one");
+    assert_eq!(plain.token(), None, "the lock is not fenced");
     plain.release().await.unwrap();
 }
 
-macro_rules! on {
+macro_rules! on_store {
     ($store:ident $kind:ident $paused:tt; $($name:ident),* $(,)?) => {
         mod $store {
             $(
@@ -106,66 +110,66 @@ macro_rules! on {
     };
 }
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
-        on!(memory Memory true; $($tests)*);
-        on!(local Local false; $($tests)*);
-        on!(redis_server Redis false; $($tests)*);
+        on_store!(memory Memory true; $($tests)*);
+        on_store!(local Local false; $($tests)*);
+        on_store!(redis_server Redis false; $($tests)*);
     };
 }
 
-everywhere! {
-    tokens_rise_in_the_order_of_the_holds,
-    tokens_rise_through_a_reopened_store,
-    a_hold_has_one_token_as_long_as_it_is_known,
+on_all_stores! {
+    tokens_increase_in_acquisition_order,
+    tokens_increase_across_store_reopens,
+    a_hold_keeps_its_token_through_reentry_renewal_and_loss,
 }
 
 #[tokio::test]
-async fn tokens_rise_however_often_the_server_is_emptied() {
+async fn tokens_increase_across_flushall() {
     let (server, client) = redis().await;
     let mut raw = server.connection().await;
-    let mut last = mint(&client).await;
+    let mut last = next_token(&client).await;
     for number in 0..100 {
         if number % 10 == 9 {
             leasehold_test::server::ask::<()>(&mut raw, &["FLUSHALL"]).await;
         }
-        let token = mint(&client).await;
+        let token = next_token(&client).await;
         assert!(token > last, "{token} after {last}");
         last = token;
     }
 }
 
 #[tokio::test]
-async fn tokens_rise_through_a_restart_without_persistence() {
+async fn tokens_increase_across_a_restart_without_persistence() {
     let (mut server, client) = redis().await;
-    let mut last = mint(&client).await;
+    let mut last = next_token(&client).await;
     for _ in 0..3 {
         server.restart().await;
         assert_eq!(server.keys().await, Vec::<String>::new());
-        let token = mint(&client).await;
+        let token = next_token(&client).await;
         assert!(token > last, "{token} after {last}");
         last = token;
     }
 }
 
 #[tokio::test]
-async fn what_a_java_program_counts_is_part_of_the_sequence() {
+async fn tokens_share_one_sequence_with_java_clients() {
     let (server, client) = redis().await;
-    let ours = mint(&client).await;
+    let ours = next_token(&client).await;
     let theirs: u64 = server.query(&["INCR", KEY]).await;
     assert_eq!(theirs, ours.get() + 1);
-    // Far ahead of the clock, and of what a float can count.
+    // These values are far ahead of the clock and too large for an exact float.
     for ahead in ["9007199254740993", "9223372036854775800"] {
         server.query::<()>(&["SET", KEY, ahead]).await;
         let ahead: u64 = ahead.parse().unwrap();
-        assert_eq!(mint(&client).await.get(), ahead + 1);
+        assert_eq!(next_token(&client).await.get(), ahead + 1);
         assert_eq!(server.query::<u64>(&["INCR", KEY]).await, ahead + 2);
-        assert_eq!(mint(&client).await.get(), ahead + 3);
+        assert_eq!(next_token(&client).await.get(), ahead + 3);
     }
 }
 
 #[tokio::test]
-async fn at_03_a_token_is_exact_to_the_end_of_the_numbers() {
+async fn at_03_tokens_are_exact_up_to_i64_max() {
     let (server, client) = redis().await;
     for start in [1_u64 << 53, (1 << 53) + 1, i64::MAX.unsigned_abs() - 2] {
         server.query::<()>(&["SET", KEY, &start.to_string()]).await;
@@ -176,7 +180,7 @@ async fn at_03_a_token_is_exact_to_the_end_of_the_numbers() {
                 assert_eq!(server.keys().await, [KEY], "no lock is left");
                 continue;
             }
-            let token = mint(&client).await.get();
+            let token = next_token(&client).await.get();
             assert_eq!(token, start + step);
             assert_eq!(server.query::<u64>(&["GET", KEY]).await, token);
         }
@@ -184,7 +188,7 @@ async fn at_03_a_token_is_exact_to_the_end_of_the_numbers() {
 }
 
 #[tokio::test]
-async fn fn_03_one_counter_for_each_name_and_none_is_missed() {
+async fn fn_03_each_name_has_one_counter_and_deleting_it_is_safe() {
     let (server, client) = redis().await;
     for number in 0..100 {
         let name = format!("m:{number}");
@@ -197,20 +201,20 @@ async fn fn_03_one_counter_for_each_name_and_none_is_missed() {
         assert!(key.starts_with("redisson_lock_token:{m:"), "{key}");
         assert_eq!(server.query::<i64>(&["PTTL", key]).await, -1);
     }
-    let before = mint(&client).await;
+    let before = next_token(&client).await;
     let guard = client.mutex("m").ttl(TTL).fenced().lock().await.unwrap();
     assert_eq!(server.query::<u64>(&["DEL", KEY]).await, 1);
     let sent = testing::stats(&client).renewal_batches;
-    eventually("it is renewed", async || {
+    eventually("the lease is renewed", async || {
         testing::stats(&client).renewal_batches > sent + 1
     })
     .await;
     assert!(guard.token().unwrap() > before);
     let token = guard.token().unwrap();
     guard.release().await.unwrap();
-    let next = mint(&client).await;
+    let next = next_token(&client).await;
     assert!(next > token);
-    // Breaking a lock, held or free, keeps its counter.
+    // Force-unlock keeps the counter, whether the lock is held or free.
     let guard = client.mutex("m").fenced().lock().await.unwrap();
     for held in [true, false] {
         let counted: String = server.query(&["GET", KEY]).await;
@@ -218,16 +222,16 @@ async fn fn_03_one_counter_for_each_name_and_none_is_missed() {
         assert_eq!(server.query::<String>(&["GET", KEY]).await, counted);
     }
     drop(guard);
-    assert!(mint(&client).await > next);
+    assert!(next_token(&client).await > next);
 }
 
 #[tokio::test]
-async fn a_counter_that_is_behind_is_set_to_the_clock_digit_by_digit() {
+async fn a_counter_behind_the_clock_is_set_to_it_exactly() {
     let (server, client) = redis().await;
     for behind in ["1", "-5", "99999999999999"] {
         server.query::<()>(&["SET", KEY, behind]).await;
         let before: (u64, u64) = server.query(&["TIME"]).await;
-        let token = mint(&client).await.get();
+        let token = next_token(&client).await.get();
         let after: (u64, u64) = server.query(&["TIME"]).await;
         let floor = |(seconds, micros): (u64, u64)| (seconds << 20) + micros;
         assert!(token >= floor(before) && token <= floor(after), "{token}");
@@ -237,7 +241,7 @@ async fn a_counter_that_is_behind_is_set_to_the_clock_digit_by_digit() {
 }
 
 #[tokio::test]
-async fn a_key_that_counts_no_tokens_is_told_and_nothing_is_held() {
+async fn an_invalid_token_counter_fails_the_acquire_and_leaves_no_lock() {
     let (server, client) = redis().await;
     let mut odd: Vec<Vec<&str>> = vec![vec!["RPUSH", KEY, "x"]];
     odd.extend(["text", "", "1.5", "9223372036854775807"].map(|text| vec!["SET", KEY, text]));
@@ -248,8 +252,8 @@ async fn a_key_that_counts_no_tokens_is_told_and_nothing_is_held() {
             client.mutex("m").fenced().wire(leasehold::Wire::Plain),
         ] {
             let error = mutex.lock().await.unwrap_err();
-            let told = matches!(&error, Error::Protocol(why) if why.contains("tokens"));
-            assert!(told, "{put:?}: {error:?}");
+            let reported = matches!(&error, Error::Protocol(why) if why.contains("tokens"));
+            assert!(reported, "{put:?}: {error:?}");
         }
         assert_eq!(server.keys().await, [KEY], "{put:?}");
         server.query::<u64>(&["DEL", KEY]).await;
@@ -257,7 +261,7 @@ async fn a_key_that_counts_no_tokens_is_told_and_nothing_is_held() {
 }
 
 #[tokio::test]
-async fn a_full_server_mints_nothing() {
+async fn no_token_is_issued_when_out_of_memory() {
     let server = Server::start_with(&["--maxmemory-policy", "noeviction"]).await;
     let client = Client::connect(&server.url()).await.unwrap();
     let held = client.mutex("m").fenced().lock().await.unwrap();
@@ -267,18 +271,17 @@ async fn a_full_server_mints_nothing() {
         .await;
     held.release().await.unwrap();
     for wire in [leasehold::Wire::Redisson, leasehold::Wire::Plain] {
-        let answer = client.mutex("m").wire(wire).fenced().try_lock().await;
-        let full = matches!(answer, Err(Error::Refused(Refusal::OutOfMemory(_))));
-        assert!(full, "{answer:?}");
+        let result = client.mutex("m").wire(wire).fenced().try_lock().await;
+        let full = matches!(result, Err(Error::Refused(Refusal::OutOfMemory(_))));
+        assert!(full, "{result:?}");
     }
     assert_eq!(server.keys().await, [KEY]);
     assert_eq!(server.query::<String>(&["GET", KEY]).await, token);
 }
 
-/// The counter may go away under a hold. Whoever repeats a request then gets a later number, which
-/// is as good.
+/// If the counter is deleted during a hold, a retried acquire gets a greater token, which is safe.
 #[tokio::test]
-async fn a_hold_whose_counter_was_deleted_gets_a_later_token() {
+async fn a_retry_after_the_counter_is_deleted_gets_a_greater_token() {
     let (server, client) = redis().await;
     let hold: HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap();
     for plain in [false, true] {
@@ -308,7 +311,7 @@ async fn a_hold_whose_counter_was_deleted_gets_a_later_token() {
     }
 }
 
-/// The recipe of the manual.
+/// The script from the manual.
 const GUARDED_WRITE: &str = "\
 local last = redis.call('get', KEYS[2]) or '0'
 if #ARGV[1] < #last or (#ARGV[1] == #last and ARGV[1] < last) then
@@ -320,9 +323,12 @@ return 1
 ";
 
 #[tokio::test]
-async fn a_guarded_write_refuses_a_holder_that_has_been_overtaken() {
+async fn a_guarded_write_rejects_a_stale_token() {
     let manual = include_str!("../../../leasehold/src/manual/fencing.md");
-    assert!(manual.contains(GUARDED_WRITE), "the manual has the recipe");
+    assert!(
+        manual.contains(GUARDED_WRITE),
+        "the manual contains the script"
+    );
     let (server, client) = redis().await;
     let other = Client::connect(&server.url()).await.unwrap();
     let write = async |token: u64, value: &str| {
@@ -335,17 +341,20 @@ async fn a_guarded_write_refuses_a_holder_that_has_been_overtaken() {
     let slow = slow.lock().await.unwrap();
     let stale = slow.token().unwrap().get();
     assert!(write(stale, "begun").await);
-    eventually("the lease runs out", async || {
+    eventually("the lease expires", async || {
         !other.mutex("m").is_locked().await.unwrap()
     })
     .await;
     let next = other.mutex("m").fenced().lock().await.unwrap();
     let fresh = next.token().unwrap().get();
     assert!(write(fresh, "next").await);
-    assert!(!write(stale, "late").await, "it was overtaken");
-    assert!(write(fresh, "again").await, "the same holder may go on");
+    assert!(!write(stale, "late").await, "the token is stale");
+    assert!(
+        write(fresh, "again").await,
+        "the same holder can write again"
+    );
     assert_eq!(server.query::<String>(&["GET", "{stock}"]).await, "again");
-    // Digits count: neighbours that are one and the same float, and numbers of different length.
+    // The comparison is exact for integers that round to the same float, or differ in length.
     assert!(write(9_007_199_254_740_993, "x").await);
     assert!(!write(9_007_199_254_740_992, "y").await);
     assert!(!write(999, "y").await);
@@ -354,23 +363,23 @@ async fn a_guarded_write_refuses_a_holder_that_has_been_overtaken() {
 }
 
 #[tokio::test]
-async fn only_the_rights_that_are_used_are_needed() {
-    const RIGHTS: &str = "few on nopass resetchannels ~m ~redisson_lock_token:{m} \
+async fn a_minimal_acl_is_sufficient() {
+    const ACL_RULES: &str = "few on nopass resetchannels ~m ~redisson_lock_token:{m} \
         &redisson_lock__channel:{m} -@all +hello +evalsha +script|load +hdel +hget +hset +exists \
         +pttl +pexpire +del +publish";
     let (server, _) = redis().await;
     let mut user = vec!["ACL", "SETUSER"];
-    user.extend(RIGHTS.split_whitespace());
+    user.extend(ACL_RULES.split_whitespace());
     server.query::<()>(&user).await;
     let url = format!("redis://few@127.0.0.1:{}", server.port());
-    let few = Client::connect(&url).await.unwrap();
-    for right in ["+time", "+incr", "+set", "+get"] {
-        let taken = few.mutex("m").fenced().try_lock().await;
+    let restricted = Client::connect(&url).await.unwrap();
+    for rule in ["+time", "+incr", "+set", "+get"] {
+        let taken = restricted.mutex("m").fenced().try_lock().await;
         let refused = matches!(taken, Err(Error::Refused(Refusal::Permission(_))));
-        assert!(refused, "without {right}: {taken:?}");
+        assert!(refused, "without {rule}: {taken:?}");
         assert!(!server.keys().await.contains(&"m".to_owned()));
-        server.query::<()>(&["ACL", "SETUSER", "few", right]).await;
+        server.query::<()>(&["ACL", "SETUSER", "few", rule]).await;
     }
-    let first = mint(&few).await;
-    assert!(mint(&few).await > first);
+    let first = next_token(&restricted).await;
+    assert!(next_token(&restricted).await > first);
 }

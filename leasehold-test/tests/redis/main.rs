@@ -6,11 +6,11 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod acl;
 mod bug_cases;
 mod connections;
 mod damaged_keys;
 mod doctor;
-mod errands;
 mod error_messages;
 mod fair;
 mod fencing;
@@ -18,14 +18,14 @@ mod golden;
 mod host_lists;
 mod late_requests;
 mod permits;
-mod plain_wire;
-mod protocol_page;
+mod pipelining;
+mod plain_format;
+mod protocol_doc;
 mod red_lock;
 mod red_lock_cases;
 mod red_lock_members;
 mod redis_store;
-mod rights;
-mod rw_wire;
+mod rw_format;
 mod scripts;
 mod shutdown;
 mod smoke;

@@ -1,16 +1,16 @@
-//! Semaphores whose permits have leases, on a real server: their key states beside those of
-//! Redisson, and what a server may refuse.
+//! Semaphores with leased permits on a real server: key states compared with Redisson's, and
+//! rejected requests.
 //!
-//! Where we deviate, and on purpose:
+//! Deliberate differences from Redisson:
 //!
-//! | Redisson | we | why |
+//! | Redisson | Leasehold | Reason |
 //! |---|---|---|
-//! | the ends of leases go by the client's clock | by the server's | clients whose clocks differ agree |
-//! | who takes k permits first strikes off k that ran out | what ran out counts as free, and up to 100 more are struck off | a call is exact and short, however many holders died |
-//! | looking strikes off all that ran out | looking changes nothing | the same |
-//! | a permit that is released after its end comes back, and the reply says no | the same | |
-//! | releasing several, one of which is gone, releases none | those that are out come back, and the reply says lost | a release must leave nothing behind |
-//! | adding permits drops the TTL of the semaphore | it stays | no operation changes the life of another's key |
+//! | deadlines use the client's clock | they use the server's clock | clients with clock skew agree |
+//! | acquiring k permits first prunes k expired ones | expired permits count as available, and up to 100 more are pruned | a call is exact and short, however many holders died |
+//! | a query prunes all expired permits | a query changes nothing | as above |
+//! | a permit released after expiry is returned, and the reply is negative | the same | |
+//! | releasing several permits releases none if one is missing | the others are returned, and the reply reports a loss | a release must not leak permits |
+//! | adding permits removes the semaphore's TTL | the TTL is kept | no operation changes a TTL that another client set |
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
@@ -31,10 +31,10 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::support::raw_connection;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The end that Redisson gives to a permit without a lease.
-const NEVER: u64 = 922_337_203_685_477;
-const ONE: &str = "71b96ce827464f0c9d6e0d7c1f3a5b11";
-const OUT: &str = "{s}:timeout";
+/// The deadline that Redisson stores for a permit without a lease.
+const NO_DEADLINE: u64 = 922_337_203_685_477;
+const PERMIT_ID: &str = "71b96ce827464f0c9d6e0d7c1f3a5b11";
+const HELD_KEY: &str = "{s}:timeout";
 const CHANNEL: &str = "redisson_sc:{s}";
 
 async fn server_and_client() -> (Server, Client, PermitSemaphore) {
@@ -44,61 +44,61 @@ async fn server_and_client() -> (Server, Client, PermitSemaphore) {
     (server, client, semaphore)
 }
 
-async fn number(server: &Server) -> Option<i64> {
+async fn stored_count(server: &Server) -> Option<i64> {
     server.query(&["GET", "s"]).await
 }
 
-/// The ids of the permits that are out, as they can be read, with their ends.
-async fn out(server: &Server) -> Vec<(String, u64)> {
+/// Returns the hex IDs and deadlines of the held permits.
+async fn held_permits(server: &Server) -> Vec<(String, u64)> {
     let script = "local seen, all = redis.call('zrange', KEYS[1], 0, -1, 'withscores'), {} \
         for i = 1, #seen, 2 do \
             all[i] = string.gsub(seen[i], '.', function(c) \
                 return string.format('%02x', string.byte(c)) end) \
             all[i + 1] = string.format('%.0f', tonumber(seen[i + 1])) \
         end return all";
-    server.query(&["EVAL", script, "1", OUT]).await
+    server.query(&["EVAL", script, "1", HELD_KEY]).await
 }
 
-/// Does what Redisson does when it takes a permit: `id` is written as 16 bytes.
-async fn redisson_takes(server: &Server, id: &str, end: u64) {
+/// Acquires a permit as Redisson does, storing `id` as 16 bytes.
+async fn redisson_acquire(server: &Server, id: &str, end: u64) {
     let script = "redis.call('decrby', KEYS[1], 1) \
         local id = string.gsub(ARGV[1], '%x%x', function(pair) \
             return string.char(tonumber(pair, 16)) end) \
         return redis.call('zadd', KEYS[2], ARGV[2], id)";
     let end = end.to_string();
-    let call = ["EVAL", script, "2", "s", OUT, id, &end];
+    let call = ["EVAL", script, "2", "s", HELD_KEY, id, &end];
     assert_eq!(server.query::<u64>(&call).await, 1);
 }
 
-/// Lets so many permits have been taken by holders that died.
-async fn leave_expired(server: &Server, count: u64) {
+/// Adds `count` expired permits, as if their holders had died.
+async fn add_expired(server: &Server, count: u64) {
     let script = "redis.call('decrby', KEYS[1], ARGV[1]) \
         for i = 1, ARGV[1] do \
             redis.call('zadd', KEYS[2], i, struct.pack('>I4I4I4I4', 0, 0, 0, i)) \
         end return 1";
-    let call = ["EVAL", script, "2", "s", OUT, &count.to_string()];
+    let call = ["EVAL", script, "2", "s", HELD_KEY, &count.to_string()];
     assert_eq!(server.query::<u64>(&call).await, 1);
 }
 
-/// The server's time of day in ms.
+/// Returns the server's Unix time in ms.
 async fn now(server: &Server) -> u64 {
     let (seconds, micros): (u64, u64) = server.query(&["TIME"]).await;
     seconds * 1000 + micros / 1000
 }
 
 #[tokio::test]
-async fn the_states_are_those_that_redisson_sees() {
+async fn key_states_match_redisson() {
     let (server, _client, semaphore) = server_and_client().await;
-    let mut told = server.listen(CHANNEL).await;
+    let mut messages = server.listen(CHANNEL).await;
     assert!(semaphore.try_set_permits(2).await.unwrap());
-    assert_eq!(told.next().await, "2");
+    assert_eq!(messages.next().await, "2");
     assert_eq!(server.keys().await, ["s"]);
     let begun = now(&server).await;
     let permit = semaphore.acquire().await.unwrap();
-    assert_eq!(server.keys().await, ["s", OUT]);
-    assert_eq!(number(&server).await, Some(1));
-    let [(id, end)] = &out(&server).await[..] else {
-        unreachable!("one permit is out");
+    assert_eq!(server.keys().await, ["s", HELD_KEY]);
+    assert_eq!(stored_count(&server).await, Some(1));
+    let [(id, end)] = &held_permits(&server).await[..] else {
+        unreachable!("one permit is held");
     };
     assert_eq!(id, permit.hold_id().as_str());
     assert!(
@@ -107,24 +107,24 @@ async fn the_states_are_those_that_redisson_sees() {
     );
     semaphore.set_permits(5).await.unwrap();
     assert_eq!(
-        (number(&server).await, told.next().await),
+        (stored_count(&server).await, messages.next().await),
         (Some(4), "5".into())
     );
     semaphore.set_permits(5).await.unwrap();
     semaphore.set_permits(0).await.unwrap();
     assert_eq!(
-        (number(&server).await, told.next().await),
+        (stored_count(&server).await, messages.next().await),
         (Some(-1), "0".into())
     );
     semaphore.add_permits(-1).await.unwrap();
     semaphore.add_permits(3).await.unwrap();
     assert_eq!(
-        (number(&server).await, told.next().await),
+        (stored_count(&server).await, messages.next().await),
         (Some(1), "3".into())
     );
     permit.release().await.unwrap();
     assert_eq!(
-        (number(&server).await, told.next().await),
+        (stored_count(&server).await, messages.next().await),
         (Some(2), "2".into())
     );
     assert_eq!(server.keys().await, ["s"]);
@@ -133,75 +133,82 @@ async fn the_states_are_those_that_redisson_sees() {
 }
 
 #[tokio::test]
-async fn several_permits_are_as_many_entries() {
+async fn each_permit_has_its_own_entry() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(5).await.unwrap();
     let permits = semaphore.acquire_many(3).await.unwrap();
-    let ids: Vec<_> = out(&server).await.into_iter().map(|(id, _)| id).collect();
+    let ids: Vec<_> = held_permits(&server)
+        .await
+        .into_iter()
+        .map(|(id, _)| id)
+        .collect();
     let first = permits.hold_id().as_str().strip_suffix("x3").unwrap();
     assert_eq!(ids[0], first);
     assert!(
         ids.iter()
             .all(|id| id.len() == 32 && id[..24] == first[..24])
     );
-    assert_eq!((ids.len(), number(&server).await), (3, Some(2)));
+    assert_eq!((ids.len(), stored_count(&server).await), (3, Some(2)));
     permits.release().await.unwrap();
     assert_eq!(
-        (server.keys().await, number(&server).await),
+        (server.keys().await, stored_count(&server).await),
         (vec!["s".to_owned()], Some(5))
     );
 }
 
 #[tokio::test]
-async fn permits_of_redisson_count_and_come_back_with_their_leases() {
+async fn a_redisson_permit_is_held_until_its_lease_expires() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(1).await.unwrap();
-    redisson_takes(&server, ONE, now(&server).await + 1_500).await;
+    redisson_acquire(&server, PERMIT_ID, now(&server).await + 1_500).await;
     assert!(semaphore.try_acquire().await.unwrap().is_none());
     let permit = step("the permit", semaphore.acquire()).await.unwrap();
     assert_eq!(
-        (out(&server).await.len(), number(&server).await),
+        (
+            held_permits(&server).await.len(),
+            stored_count(&server).await
+        ),
         (1, Some(0))
     );
     permit.release().await.unwrap();
 }
 
-/// Redisson before 3.17 wrote texts of 32 digits.
+/// Redisson before 3.17 stored IDs as strings of 32 hex digits.
 #[tokio::test]
-async fn permits_with_ids_of_another_form_are_shown_and_left_alone() {
+async fn legacy_permit_ids_are_listed_and_preserved() {
     let (server, client, semaphore) = server_and_client().await;
     assert!(semaphore.try_set_permits(1).await.unwrap());
-    let never = NEVER.to_string();
-    let texts = ["ZADD", OUT, &never, ONE, &never, "a\n"];
+    let never = NO_DEADLINE.to_string();
+    let texts = ["ZADD", HELD_KEY, &never, PERMIT_ID, &never, "a\n"];
     assert_eq!(server.query::<u64>(&texts).await, 2);
     let status = client.status("s").await.unwrap().unwrap();
     let shown: Vec<_> = status.holders.iter().map(|it| it.hold.as_str()).collect();
-    assert_eq!(shown, [&format!("[{ONE}]"), r"[a\n]"]);
+    assert_eq!(shown, [&format!("[{PERMIT_ID}]"), r"[a\n]"]);
     assert_eq!(semaphore.holders().await.unwrap(), status.holders);
-    let broken = client.force_unlock("s").await;
-    assert!(matches!(broken, Err(Error::Protocol(_))), "{broken:?}");
-    assert_eq!(server.query::<u64>(&["ZCARD", OUT]).await, 2);
+    let unlocked = client.force_unlock("s").await;
+    assert!(matches!(unlocked, Err(Error::Protocol(_))), "{unlocked:?}");
+    assert_eq!(server.query::<u64>(&["ZCARD", HELD_KEY]).await, 2);
 }
 
 #[tokio::test]
-async fn ten_thousand_expired_permits_are_free_and_no_call_does_much() {
+async fn thousands_of_expired_permits_are_available_and_pruned_in_batches() {
     const ALL: i64 = 20_000;
     let (server, _client, semaphore) = server_and_client().await;
     semaphore
         .set_permits(ALL.try_into().unwrap())
         .await
         .unwrap();
-    leave_expired(&server, 20_000).await;
-    assert_eq!(number(&server).await, Some(0));
+    add_expired(&server, 20_000).await;
+    assert_eq!(stored_count(&server).await, Some(0));
     assert_eq!(semaphore.available_permits().await.unwrap(), ALL);
-    let left = async || server.query::<usize>(&["ZCARD", OUT]).await;
+    let left = async || server.query::<usize>(&["ZCARD", HELD_KEY]).await;
     assert_eq!(left().await, 20_000);
     let mut before = 20_000;
     for permits in [1, 1000, 7] {
         let held = semaphore.try_acquire_many(permits).await.unwrap().unwrap();
         let held_now = usize::from(permits);
-        let struck = before + held_now - left().await;
-        assert_eq!(struck, 100 + held_now, "for {permits}");
+        let pruned = before + held_now - left().await;
+        assert_eq!(pruned, 100 + held_now, "for {permits}");
         let free = ALL - i64::from(permits);
         assert_eq!(semaphore.available_permits().await.unwrap(), free);
         held.release().await.unwrap();
@@ -215,35 +222,38 @@ async fn ten_thousand_expired_permits_are_free_and_no_call_does_much() {
 async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
     let (server, client, semaphore) = server_and_client().await;
     semaphore.set_permits(1).await.unwrap();
-    redisson_takes(&server, ONE, NEVER).await;
+    redisson_acquire(&server, PERMIT_ID, NO_DEADLINE).await;
     let before = server.calls("evalsha").await;
     let (begun, wait) = (Instant::now(), WAIT);
     assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
     assert_timed_out(Kind::Redis, begun, wait);
-    let asked = server.calls("evalsha").await - before;
-    assert!(asked <= 3, "it asked {asked} times");
+    let attempts = server.calls("evalsha").await - before;
+    assert!(attempts <= 3, "{attempts} attempts");
     let waiter = tokio::spawn({
         let semaphore = semaphore.clone();
         async move { semaphore.acquire().await.unwrap() }
     });
-    let listens = async || testing::stats(&client).listening == 1;
-    eventually("it listens", listens).await;
-    let adopted = semaphore.adopt(ONE.parse().unwrap()).await.unwrap();
-    // A lease that has no end is not given one.
-    assert_eq!(out(&server).await, [(ONE.to_owned(), NEVER)]);
+    let subscribed = async || testing::stats(&client).listening == 1;
+    eventually("the waiter is subscribed", subscribed).await;
+    let adopted = semaphore.adopt(PERMIT_ID.parse().unwrap()).await.unwrap();
+    // Adoption does not add a deadline.
+    assert_eq!(
+        held_permits(&server).await,
+        [(PERMIT_ID.to_owned(), NO_DEADLINE)]
+    );
     adopted.release().await.unwrap();
     let next = within("the waiter", waiter).await.unwrap();
     next.release().await.unwrap();
-    assert_eq!(number(&server).await, Some(1));
+    assert_eq!(stored_count(&server).await, Some(1));
 }
 
 #[tokio::test]
-async fn permits_that_ran_out_are_free_also_where_fewer_were_set() {
+async fn expired_permits_are_available_after_the_total_is_reduced() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(1_000).await.unwrap();
-    leave_expired(&server, 1_000).await;
+    add_expired(&server, 1_000).await;
     semaphore.set_permits(2).await.unwrap();
-    assert_eq!(number(&server).await, Some(-998));
+    assert_eq!(stored_count(&server).await, Some(-998));
     let two = semaphore.try_acquire_many(2).await.unwrap().unwrap();
     assert!(semaphore.try_acquire().await.unwrap().is_none());
     two.release().await.unwrap();
@@ -251,13 +261,13 @@ async fn permits_that_ran_out_are_free_also_where_fewer_were_set() {
 }
 
 #[tokio::test]
-async fn a_semaphore_with_an_end_leaves_no_key() {
+async fn a_semaphore_with_a_ttl_leaves_no_key() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(2).await.unwrap();
     assert_eq!(server.query::<u64>(&["PEXPIRE", "s", "2000"]).await, 1);
     semaphore.add_permits(1).await.unwrap();
     let permit = semaphore.acquire().await.unwrap();
-    for key in ["s", OUT] {
+    for key in ["s", HELD_KEY] {
         let left: i64 = server.query(&["PTTL", key]).await;
         assert!((1..=2000).contains(&left), "{key} {left}");
     }
@@ -267,7 +277,7 @@ async fn a_semaphore_with_an_end_leaves_no_key() {
 }
 
 #[tokio::test]
-async fn a_key_that_counts_no_permits_is_refused_and_left_alone() {
+async fn an_invalid_permit_count_is_rejected_and_preserved() {
     let (server, _client, semaphore) = server_and_client().await;
     for text in [
         "abc",
@@ -299,11 +309,11 @@ async fn a_key_that_counts_no_permits_is_refused_and_left_alone() {
     let refused = semaphore.add_permits(1_000).await;
     assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
     semaphore.acquire().await.unwrap().release().await.unwrap();
-    assert_eq!(number(&server).await, Some(9_007_199_254_740_000));
+    assert_eq!(stored_count(&server).await, Some(9_007_199_254_740_000));
 }
 
 #[tokio::test]
-async fn a_full_server_gives_no_permit_and_takes_them_back() {
+async fn acquire_fails_and_release_succeeds_when_out_of_memory() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(3).await.unwrap();
     let held = semaphore.acquire_many(2).await.unwrap();
@@ -321,7 +331,7 @@ async fn a_full_server_gives_no_permit_and_takes_them_back() {
     assert_eq!(semaphore.available_permits().await.unwrap(), 3);
 }
 
-/// A script on the semaphore `s`, for a permit that is out or not.
+/// Runs the script `name` on the semaphore `s` for the permit [`PERMIT_ID`].
 async fn eval(
     connection: &mut redis::aio::MultiplexedConnection,
     name: &str,
@@ -329,12 +339,17 @@ async fn eval(
     let (_, text) = testing::scripts()
         .find(|(known, _)| *known == name)
         .unwrap();
-    let id = uuid::Uuid::parse_str(ONE).unwrap();
+    let id = uuid::Uuid::parse_str(PERMIT_ID).unwrap();
     let mut eval = redis::cmd("EVAL");
     eval.arg(text);
     match name {
-        "permit_renew" => eval.arg(1).arg(OUT).arg(30_000).arg(1).arg(id.as_bytes()),
-        _ => eval.arg(2).arg("s").arg(OUT),
+        "permit_renew" => eval
+            .arg(1)
+            .arg(HELD_KEY)
+            .arg(30_000)
+            .arg(1)
+            .arg(id.as_bytes()),
+        _ => eval.arg(2).arg("s").arg(HELD_KEY),
     };
     match name {
         "permit_acquire" => eval
@@ -356,7 +371,7 @@ fn scripts() -> impl Iterator<Item = &'static str> {
 }
 
 #[tokio::test]
-async fn a_replica_answers_no_script_whatever_stands_there() {
+async fn a_replica_rejects_every_permit_script_in_every_state() {
     let (master, replica) = (
         Server::start_with(&NO_SYNC_DELAY).await,
         Server::start().await,
@@ -373,11 +388,11 @@ async fn a_replica_answers_no_script_whatever_stands_there() {
                 master.query::<()>(&["SET", "s", value]).await;
             }
             if taken && value != Some("text") {
-                redisson_takes(&master, ONE, NEVER).await;
+                redisson_acquire(&master, PERMIT_ID, NO_DEADLINE).await;
             }
             let keys = master.keys().await;
             let follows = async || replica.keys().await == keys;
-            eventually("the replica has it all", follows).await;
+            eventually("the replica is in sync", follows).await;
             for name in scripts() {
                 let error = eval(&mut connection, name)
                     .await
@@ -390,41 +405,41 @@ async fn a_replica_answers_no_script_whatever_stands_there() {
     }
 }
 
-/// Rights are looked at call by call, so that a script may fail in the midst of its work.
+/// Redis checks ACLs per command, so a script can fail partway through.
 #[tokio::test]
-async fn a_missing_right_leaves_no_permit_half_taken_or_half_returned() {
+async fn a_missing_permission_leaves_no_partial_acquire_or_release() {
     let (server, _client, _) = server_and_client().await;
     let commands = "get pttl time zcard zscore zcount zadd zrem decrby incrby zremrangebyrank \
         pexpire publish set";
-    for right in commands.split_whitespace() {
-        let but = format!("-{right}");
+    for rule in commands.split_whitespace() {
+        let deny = format!("-{rule}");
         let user = [
-            "ACL", "SETUSER", right, "reset", "on", "nopass", "~*", "&*", "+@all", &but,
+            "ACL", "SETUSER", rule, "reset", "on", "nopass", "~*", "&*", "+@all", &deny,
         ];
         server.query::<()>(&user).await;
-        let url = format!("redis://{right}:any@127.0.0.1:{}/", server.port());
+        let url = format!("redis://{rule}:any@127.0.0.1:{}/", server.port());
         let mut connection = raw_connection(&url).await;
         for name in ["permit_acquire", "permit_release"] {
-            server.query::<()>(&["DEL", OUT]).await;
+            server.query::<()>(&["DEL", HELD_KEY]).await;
             server.query::<()>(&["SET", "s", "3"]).await;
-            leave_expired(&server, 1).await;
+            add_expired(&server, 1).await;
             if name == "permit_release" {
-                redisson_takes(&server, ONE, NEVER).await;
+                redisson_acquire(&server, PERMIT_ID, NO_DEADLINE).await;
             }
             let reply = eval(&mut connection, name).await;
-            // Whatever came of it: as many as before, out or available.
-            let out = out(&server).await;
-            let all = number(&server).await.unwrap() + i64::try_from(out.len()).unwrap();
-            assert_eq!(all, 3, "{name} without {right}: {reply:?}");
-            let taken = out.iter().any(|(id, _)| id == ONE);
+            // Held and available permits add up to the total, whatever the reply.
+            let held = held_permits(&server).await;
+            let all = stored_count(&server).await.unwrap() + i64::try_from(held.len()).unwrap();
+            assert_eq!(all, 3, "{name} without {rule}: {reply:?}");
+            let taken = held.iter().any(|(id, _)| id == PERMIT_ID);
             let done = taken == (name == "permit_acquire");
-            assert_eq!(reply.is_ok(), done, "{name} without {right}: {reply:?}");
+            assert_eq!(reply.is_ok(), done, "{name} without {rule}: {reply:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_late_copy_of_a_request_changes_no_count() {
+async fn a_delayed_duplicate_request_changes_no_count() {
     let (server, client, semaphore) = server_and_client().await;
     semaphore.set_permits(5).await.unwrap();
     let permits = semaphore.acquire_many(2).await.unwrap();
@@ -433,7 +448,7 @@ async fn a_late_copy_of_a_request_changes_no_count() {
     let again = PermitCall::Acquire { name, hold, ttl };
     let reply = testing::call(&client, &Call::Permits(again)).await.unwrap();
     assert_eq!(
-        (reply.text.as_str(), number(&server).await),
+        (reply.text.as_str(), stored_count(&server).await),
         ("Held", Some(3))
     );
     let (name, hold) = ("s".to_owned(), permits.hold_id().clone());
@@ -441,52 +456,56 @@ async fn a_late_copy_of_a_request_changes_no_count() {
     let again = PermitCall::Release { name, hold };
     let reply = testing::call(&client, &Call::Permits(again)).await.unwrap();
     assert_eq!(
-        (reply.text.as_str(), number(&server).await),
+        (reply.text.as_str(), stored_count(&server).await),
         ("Gone", Some(5))
     );
 }
 
-/// Its own entry is struck off no more, since it lives again; nor is one that lives in its place.
+/// The retry revives its own expired entry, so it must prune neither that entry nor a live one.
 #[tokio::test]
-async fn a_request_that_comes_after_its_lease_takes_no_permit_of_others() {
+async fn an_acquire_retried_after_expiry_does_not_affect_other_permits() {
     let (server, client, semaphore) = server_and_client().await;
     semaphore.set_permits(2).await.unwrap();
     let other = semaphore.acquire().await.unwrap();
-    redisson_takes(&server, ONE, 1).await;
-    let (name, hold) = ("s".to_owned(), ONE.parse().unwrap());
+    redisson_acquire(&server, PERMIT_ID, 1).await;
+    let (name, hold) = ("s".to_owned(), PERMIT_ID.parse().unwrap());
     let ttl = 60 * SECOND;
     let late = PermitCall::Acquire { name, hold, ttl };
     let reply = testing::call(&client, &Call::Permits(late)).await.unwrap();
     assert_eq!(reply.text, "Held");
-    let ids: Vec<_> = out(&server).await.into_iter().map(|(id, _)| id).collect();
-    assert_eq!(ids, [other.hold_id().as_str(), ONE]);
-    assert_eq!(number(&server).await, Some(0));
+    let ids: Vec<_> = held_permits(&server)
+        .await
+        .into_iter()
+        .map(|(id, _)| id)
+        .collect();
+    assert_eq!(ids, [other.hold_id().as_str(), PERMIT_ID]);
+    assert_eq!(stored_count(&server).await, Some(0));
     other.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_shorter_renewal_shortens_nothing() {
+async fn a_renewal_never_shortens_a_lease() {
     let (server, client, semaphore) = server_and_client().await;
     semaphore.set_permits(1).await.unwrap();
     let long = semaphore.fixed_lease(3600 * SECOND);
     let permit = long.acquire().await.unwrap();
-    let before = out(&server).await;
+    let before = held_permits(&server).await;
     sleep(Duration::from_millis(5)).await;
     let renewal = ("s".to_owned(), permit.hold_id().clone(), Some(SECOND));
     let renew = Call::Permits(PermitCall::Renew(vec![renewal]));
     let reply = testing::call(&client, &renew).await.unwrap();
     assert_eq!(reply.text, "[true]");
-    assert_eq!(out(&server).await, before);
+    assert_eq!(held_permits(&server).await, before);
     permit.release().await.unwrap();
 }
 
-/// A request for two of three permits that is struck on its way. Whether its caller stays for the
-/// answer or goes: in the end nothing is missing, and nothing is there twice.
-async fn struck(server: &Server, script: &str, point: Point, then: Then, stays: bool) {
-    let what = format!("{script} {point:?} {then:?} {stays}");
+/// Injects a fault into a request for two of three permits. Checks that no permit is lost or
+/// duplicated, whether the caller waits for the reply or cancels.
+async fn check_fault(server: &Server, script: &str, point: Point, then: Then, awaits_reply: bool) {
+    let what = format!("{script} {point:?} {then:?} {awaits_reply}");
     let proxy = Proxy::start(server.port()).await;
-    let hasty = Client::builder().response_timeout(SECOND / 2);
-    let subject = hasty
+    let builder = Client::builder().response_timeout(SECOND / 2);
+    let subject = builder
         .connect_timeout(HANG)
         .call_timeout(HANG)
         .connect(&proxy.url())
@@ -510,7 +529,7 @@ async fn struck(server: &Server, script: &str, point: Point, then: Then, stays: 
         }
     });
     fault.fired().await;
-    if stays {
+    if awaits_reply {
         let held = step.await.unwrap();
         let held = held.unwrap_or_else(|error| panic!("{what}: {error}"));
         let free = others.available_permits().await.unwrap();
@@ -520,14 +539,14 @@ async fn struck(server: &Server, script: &str, point: Point, then: Then, stays: 
         assert!(step.await.is_err(), "{what}");
     }
     let all = async || others.available_permits().await.unwrap() == 3;
-    eventually(&format!("all are back: {what}"), all).await;
+    eventually(&format!("all permits are available: {what}"), all).await;
     let done = async || testing::stats(&subject).left() == 0;
-    eventually(&format!("nothing is left: {what}"), done).await;
+    eventually(&format!("the client is idle: {what}"), done).await;
     assert_eq!(others.permits().await.unwrap(), 3, "{what}");
 }
 
 #[tokio::test]
-async fn a_request_for_permits_may_fail_anywhere() {
+async fn a_fault_at_any_point_preserves_the_permit_count() {
     let server = Arc::new(Server::start().await);
     let (local, mut cells) = (LocalSet::new(), JoinSet::new());
     for script in ["permit_acquire", "permit_release", "permit_renew"] {
@@ -536,14 +555,15 @@ async fn a_request_for_permits_may_fail_anywhere() {
             Point::HalfSent,
             Point::AfterExecution,
         ] {
-            for (then, stays) in [
+            for (then, awaits_reply) in [
                 (Then::Cut, true),
                 (Then::Cut, false),
                 (Then::Mute, true),
                 (Then::Mute, false),
             ] {
                 let server = Arc::clone(&server);
-                let cell = async move { struck(&server, script, point, then, stays).await };
+                let cell =
+                    async move { check_fault(&server, script, point, then, awaits_reply).await };
                 cells.spawn_local_on(cell, &local);
             }
         }
@@ -553,7 +573,7 @@ async fn a_request_for_permits_may_fail_anywhere() {
             cell.unwrap();
         }
     };
-    within("one of them", local.run_until(all)).await;
+    within("the fault cases", local.run_until(all)).await;
 }
 
 #[tokio::test]
@@ -561,23 +581,23 @@ async fn a_hold_that_lost_one_of_its_permits_is_lost() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(5).await.unwrap();
     let three = semaphore.ttl(TTL).acquire_many(3).await.unwrap();
-    // Somebody gives one of them back, as a Java program can.
-    let ids: Vec<Vec<u8>> = server.query(&["ZRANGE", OUT, "1", "1"]).await;
+    // Release one of the permits externally, as a Java client can.
+    let ids: Vec<Vec<u8>> = server.query(&["ZRANGE", HELD_KEY, "1", "1"]).await;
     let mut connection = server.connection().await;
     let mut zrem = redis::cmd("ZREM");
-    zrem.arg(OUT).arg(&ids[0]);
+    zrem.arg(HELD_KEY).arg(&ids[0]);
     assert_eq!(zrem.query_async::<u64>(&mut connection).await, Ok(1));
     server.query::<i64>(&["INCR", "s"]).await;
     within("the loss", three.lost()).await;
     let released = three.release().await;
     assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
-    let back = async || number(&server).await == Some(5);
-    eventually("the others are back", back).await;
+    let back = async || stored_count(&server).await == Some(5);
+    eventually("the other permits are released", back).await;
     assert_eq!(server.keys().await, ["s"]);
 }
 
-/// Takes permits, waits for them, counts and changes them. Whether an announcement woke who waited.
-async fn everything(url: &str) -> leasehold::Result<bool> {
+/// Acquires, waits for, counts and sets permits. Returns whether a notification woke the waiter.
+async fn run_all_operations(url: &str) -> leasehold::Result<bool> {
     let connect = async || Client::builder().prefix("app:").connect(url).await;
     let (one, two) = (connect().await?, connect().await?);
     let (ours, theirs) = (one.permit_semaphore("s"), two.permit_semaphore("s"));
@@ -605,12 +625,12 @@ async fn everything(url: &str) -> leasehold::Result<bool> {
 }
 
 #[tokio::test]
-async fn the_user_of_the_manual_takes_permits_and_misses_each_right() {
-    let page = include_str!("../../../leasehold/src/manual/operations.md");
-    let mut lines = page.lines();
+async fn the_documented_acl_supports_permits_and_each_rule_has_its_effect() {
+    let manual = include_str!("../../../leasehold/src/manual/operations.md");
+    let mut lines = manual.lines();
     let user = lines.find_map(|line| line.strip_prefix("ACL SETUSER locks "));
     let user: Vec<_> = user.unwrap().split(' ').collect();
-    let rights = [
+    let rules = [
         "~{app:*}:*",
         "&redisson_sc:{app:*}",
         "+incrby",
@@ -623,21 +643,21 @@ async fn the_user_of_the_manual_takes_permits_and_misses_each_right() {
         "+zrangebyscore",
         "+zremrangebyrank",
     ];
-    assert!(rights.iter().all(|right| user.contains(right)));
-    for missing in rights.into_iter().chain(["nothing"]) {
+    assert!(rules.iter().all(|rule| user.contains(rule)));
+    for missing in rules.into_iter().chain(["nothing"]) {
         let server = Server::start().await;
         let mut connection = server.connection().await;
-        for right in user.iter().copied().filter(|right| *right != missing) {
-            let set = ["ACL", "SETUSER", "locks", right];
-            // Not every server knows every command.
+        for rule in user.iter().copied().filter(|rule| *rule != missing) {
+            let set = ["ACL", "SETUSER", "locks", rule];
+            // Old servers lack some `CLIENT` subcommands.
             let known = redis::cmd("ACL")
                 .arg(&set[1..])
                 .query_async::<()>(&mut connection)
                 .await;
-            assert!(known.is_ok() || right.starts_with("+client|"), "{right}");
+            assert!(known.is_ok() || rule.starts_with("+client|"), "{rule}");
         }
         let url = format!("redis://locks:change-me@127.0.0.1:{}/", server.port());
-        let done = within(missing, everything(&url)).await;
+        let done = within(missing, run_all_operations(&url)).await;
         match missing {
             "nothing" | "+zremrangebyrank" => assert!(done.unwrap(), "{missing}"),
             "&redisson_sc:{app:*}" => assert!(!done.unwrap()),
@@ -649,12 +669,12 @@ async fn the_user_of_the_manual_takes_permits_and_misses_each_right() {
     }
 }
 
-/// So many rounds prove something.
+/// The minimum number of rounds for a meaningful test.
 const ROUNDS: usize = 100;
 
-/// One worker behind connections that are cut at random, which also gives up at random. It goes on
+/// Acquires and releases permits with random timeouts, over connections that are killed at random,
 /// until the workers have together completed more than [`ROUNDS`] rounds.
-async fn works(
+async fn run_worker(
     client: Client,
     inside: Arc<AtomicU16>,
     rounds: Arc<AtomicUsize>,
@@ -664,17 +684,17 @@ async fn works(
     let end = Instant::now() + soak(Duration::ZERO);
     while Instant::now() < end || rounds.load(Ordering::SeqCst) <= ROUNDS {
         let want = if random.between(0, 3) == 0 { 2 } else { 1 };
-        let patience = SECOND / 100 + random.up_to(SECOND);
-        let Ok(Ok(held)) = timeout(patience, semaphore.acquire_many(want)).await else {
+        let wait_timeout = SECOND / 100 + random.up_to(SECOND);
+        let Ok(Ok(held)) = timeout(wait_timeout, semaphore.acquire_many(want)).await else {
             continue;
         };
         let now = inside.fetch_add(want, Ordering::SeqCst) + want;
-        assert!(now <= 3, "{now} of 3 are at work");
+        assert!(now <= 3, "{now} of 3 permits are in use");
         sleep(random.up_to(SECOND / 100)).await;
-        assert!(held.is_held(), "no lease is that short");
+        assert!(held.is_held(), "the lease expired early");
         inside.fetch_sub(want, Ordering::SeqCst);
         if random.between(0, 2) == 0 {
-            // An answer that is lost is no harm: the client goes on by itself.
+            // A lost reply is harmless: the client retries in the background.
             let _ = held.release().await;
         }
         rounds.fetch_add(1, Ordering::SeqCst);
@@ -683,30 +703,30 @@ async fn works(
 }
 
 #[tokio::test]
-async fn connections_that_fail_at_random_neither_add_nor_lose_a_permit() {
+async fn random_disconnects_neither_add_nor_lose_a_permit() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(3).await.unwrap();
     let mut random = Random::seeded("connections_that_fail_at_random");
     let (inside, rounds) = (Arc::new(AtomicU16::new(0)), Arc::new(AtomicUsize::new(0)));
     let (mut proxies, mut workers) = (vec![], JoinSet::new());
-    for number in 0..5 {
+    for index in 0..5 {
         let proxy = Proxy::start(server.port()).await;
-        let own = Random::seeded(&format!("worker {number}"));
-        let hasty = Client::builder().response_timeout(SECOND / 2);
-        let client = hasty.connect(&proxy.url()).await.unwrap();
+        let own = Random::seeded(&format!("worker {index}"));
+        let builder = Client::builder().response_timeout(SECOND / 2);
+        let client = builder.connect(&proxy.url()).await.unwrap();
         let (inside, rounds) = (Arc::clone(&inside), Arc::clone(&rounds));
-        workers.spawn(works(client, inside, rounds, own));
+        workers.spawn(run_worker(client, inside, rounds, own));
         proxy.disturb(random.between(0, u64::MAX), 30);
         proxies.push(proxy);
     }
     let clients = timeout(TEST_TIMEOUT + soak(Duration::ZERO), workers.join_all())
         .await
         .expect("the workers hang");
-    // Who closes while nothing gets through leaves permits to their leases.
+    // Stop the faults first: a client that closes while disconnected leaves its permits to expire.
     proxies.iter().for_each(Proxy::calm);
     for client in clients {
-        let owes_nothing = async || testing::stats(&client).left() == 0;
-        eventually("a client owes nothing", owes_nothing).await;
+        let idle = async || testing::stats(&client).left() == 0;
+        eventually("no release is pending", idle).await;
         assert_eq!(client.close().await.unreleased, 0);
     }
     let permits = (
@@ -715,5 +735,5 @@ async fn connections_that_fail_at_random_neither_add_nor_lose_a_permit() {
     );
     assert_eq!(permits, (3, 0));
     let all = async || semaphore.available_permits().await.unwrap() == 3;
-    eventually("all permits are back", all).await;
+    eventually("all permits are available", all).await;
 }

@@ -1,4 +1,4 @@
-//! What is handed to a connection and not waited for: many locks of several servers at once.
+//! Request pipelining, tested with many concurrent RedLocks on several servers.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 use crate::support::red_lock;
 
-const MANY: usize = 64;
+const LOCK_COUNT: usize = 64;
 const WIRES: [Wire; 2] = [Wire::Redisson, Wire::Plain];
 
-async fn three() -> (Vec<Server>, Vec<Client>) {
+async fn three_servers() -> (Vec<Server>, Vec<Client>) {
     let (mut servers, mut clients) = (vec![], vec![]);
     for _ in 0..3 {
         let server = Server::start_with(&DURABLE).await;
@@ -34,7 +34,7 @@ async fn three() -> (Vec<Server>, Vec<Client>) {
 
 fn locks(clients: &[Client], wire: Wire) -> Vec<RedLock> {
     let lock = |number| red_lock(clients, &format!("x{number}")).wire(wire);
-    (0..MANY).map(lock).collect()
+    (0..LOCK_COUNT).map(lock).collect()
 }
 
 async fn lock_and_release(locks: Vec<RedLock>) {
@@ -42,13 +42,13 @@ async fn lock_and_release(locks: Vec<RedLock>) {
     for lock in locks {
         tasks.spawn(async move { lock.lock().await.unwrap().release().await.unwrap() });
     }
-    within("all have had theirs", tasks.join_all()).await;
+    within("all lock cycles", tasks.join_all()).await;
 }
 
-/// Nothing owed, and no lock at any server.
-async fn nothing_is_left(servers: &[Server], clients: &[Client]) {
-    let paid = async || clients.iter().all(|client| stats(client).owed == 0);
-    eventually("nothing is owed", paid).await;
+/// Waits until no release is pending, then asserts that no server has a lock.
+async fn assert_no_locks(servers: &[Server], clients: &[Client]) {
+    let drained = async || clients.iter().all(|client| stats(client).owed == 0);
+    eventually("no release is pending", drained).await;
     for server in servers {
         let keys = server.keys().await;
         assert!(!keys.iter().any(|key| key.starts_with('x')), "{keys:?}");
@@ -56,8 +56,8 @@ async fn nothing_is_left(servers: &[Server], clients: &[Client]) {
 }
 
 #[tokio::test]
-async fn those_who_ask_at_the_same_moment_share_a_write() {
-    let (servers, clients) = three().await;
+async fn concurrent_requests_share_a_socket_write() {
+    let (servers, clients) = three_servers().await;
     let reads = async || {
         let stats: String = servers[0].query(&["INFO", "stats"]).await;
         let field = "total_reads_processed:";
@@ -70,16 +70,16 @@ async fn those_who_ask_at_the_same_moment_share_a_write() {
         lock_and_release(locks(&clients, wire)).await;
         let reads = reads().await - before;
         assert!(
-            reads < MANY / 2,
-            "{reads} for {MANY} acquires and as many releases"
+            reads < LOCK_COUNT / 2,
+            "{reads} for {LOCK_COUNT} acquires and as many releases"
         );
     }
-    nothing_is_left(&servers, &clients).await;
+    assert_no_locks(&servers, &clients).await;
 }
 
 #[tokio::test]
-async fn a_server_that_forgot_the_scripts_is_told_them_again() {
-    let (servers, clients) = three().await;
+async fn flushed_scripts_are_reloaded() {
+    let (servers, clients) = three_servers().await;
     for wire in WIRES {
         for _ in 0..2 {
             for server in &servers {
@@ -88,13 +88,13 @@ async fn a_server_that_forgot_the_scripts_is_told_them_again() {
             lock_and_release(locks(&clients, wire)).await;
         }
     }
-    nothing_is_left(&servers, &clients).await;
+    assert_no_locks(&servers, &clients).await;
 }
 
 #[tokio::test]
-async fn a_connection_that_ends_on_the_way_loses_no_lock_and_keeps_none() {
-    let (servers, clients) = three().await;
-    let mut random = Random::seeded("a connection that ends on the way");
+async fn killed_connections_neither_lose_nor_leak_a_lock() {
+    let (servers, clients) = three_servers().await;
+    let mut random = Random::seeded("killed connections");
     for wire in WIRES {
         let (done, completed) = (Cell::new(false), Cell::new(0));
         let workers = locks(&clients, wire).into_iter().map(async |lock| {
@@ -118,30 +118,30 @@ async fn a_connection_that_ends_on_the_way_loses_no_lock_and_keeps_none() {
             done.set(true);
         };
         tokio::join!(within("the workers", join_all(workers)), killer);
-        nothing_is_left(&servers, &clients).await;
+        assert_no_locks(&servers, &clients).await;
     }
 }
 
-/// At any moment: before it was sent, on the way, and when some have answered.
+/// Cancels before the request is sent, while it is in flight, and after some servers have replied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_gives_up_at_any_moment_leaves_nothing() {
-    let (servers, clients) = three().await;
-    let mut random = Random::seeded("who gives up at any moment leaves nothing");
+async fn cancellation_at_any_point_leaks_no_lock() {
+    let (servers, clients) = three_servers().await;
+    let mut random = Random::seeded("cancellation at any point");
     for round in 0..20 {
         let mut tasks = JoinSet::new();
         for lock in locks(&clients, WIRES[round % 2]) {
-            let patience = random.up_to(Duration::from_millis(4));
-            tasks.spawn(async move { timeout(patience, lock.lock()).await });
+            let wait_timeout = random.up_to(Duration::from_millis(4));
+            tasks.spawn(async move { timeout(wait_timeout, lock.lock()).await });
         }
-        // Some guards are dropped here, and that must reach their servers, too.
+        // This drops some guards, whose releases must also reach the servers.
         tasks.join_all().await;
-        nothing_is_left(&servers, &clients).await;
+        assert_no_locks(&servers, &clients).await;
     }
 }
 
-/// There is one server, so what it is believed to say decides.
+/// With a single server, the interpretation of its reply decides the outcome.
 #[tokio::test]
-async fn an_answer_that_gets_lost_makes_nobody_busy_and_no_loss() {
+async fn a_lost_reply_is_reported_as_neither_busy_nor_lost() {
     let server = Server::start_with(&DURABLE).await;
     let proxy = Proxy::start(server.port()).await;
     let client = Client::connect(&proxy.url()).await.unwrap();
@@ -153,26 +153,26 @@ async fn an_answer_that_gets_lost_makes_nobody_busy_and_no_loss() {
             Point::HalfSent,
             Point::AfterExecution,
         ] {
-            let strike = || {
-                let is_about_it = |words: &[String]| words.iter().any(|word| word == "x");
-                proxy.plan(Aim::fitting(is_about_it), point, Then::Cut)
+            let inject_fault = || {
+                let names_lock = |words: &[String]| words.iter().any(|word| word == "x");
+                proxy.plan(Aim::fitting(names_lock), point, Then::Cut)
             };
-            let fault = strike();
+            let fault = inject_fault();
             let guard = lock.try_lock().await.unwrap();
             fault.fired().await;
-            let fault = strike();
-            guard.expect("nobody has it").release().await.unwrap();
+            let fault = inject_fault();
+            guard.expect("the member is free").release().await.unwrap();
             fault.fired().await;
             assert!(!lock.is_locked().await.unwrap());
         }
     }
-    nothing_is_left(&[server], &[client]).await;
+    assert_no_locks(&[server], &[client]).await;
 }
 
-/// So nothing stays there until its TTL when the process has ended before the server wakes.
+/// Otherwise the lock would remain until its TTL if the process exits before the server resumes.
 #[tokio::test]
-async fn a_mute_server_finds_the_release_right_behind_the_request() {
-    let (servers, _) = three().await;
+async fn a_release_is_pipelined_behind_the_acquire_to_an_unresponsive_server() {
+    let (servers, _) = three_servers().await;
     let (servers, before) = in_time("the client", || {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let before = runtime.block_on(async {
@@ -182,17 +182,18 @@ async fn a_mute_server_finds_the_release_right_behind_the_request() {
             }
             let lock = RedLock::new(&clients, "x");
             let guard = lock.lock().await.unwrap();
-            eventually("all servers granted it", async || {
+            eventually("all servers granted the lock", async || {
                 guard.hold_ids().len() == 3
             })
             .await;
             guard.release().await.unwrap();
             let is_free = async || servers[2].keys().await.is_empty();
-            eventually("it is free everywhere", is_free).await;
+            eventually("the third server has released the lock", is_free).await;
             let before = servers[2].calls("evalsha").await;
             servers[2].pause();
             lock.lock().await.unwrap().release().await.unwrap();
-            // What was handed over before has left when others have answered what came later.
+            // Once the other servers have replied to these requests, the earlier ones have been
+            // written.
             lock.lock().await.unwrap().release().await.unwrap();
             before
         });
@@ -201,15 +202,18 @@ async fn a_mute_server_finds_the_release_right_behind_the_request() {
     });
     servers[2].resume();
     let all = async || servers[2].calls("evalsha").await >= before + 4;
-    eventually("what was sent is run", all).await;
+    eventually("the pipelined requests have executed", all).await;
     assert_eq!(servers[2].keys().await, [""; 0]);
 }
 
 #[tokio::test]
-async fn a_server_that_was_busy_for_who_gave_up_is_asked_no_further() {
-    let (servers, clients) = three().await;
+async fn an_abandoned_attempt_sends_only_an_acquire_and_a_release() {
+    let (servers, clients) = three_servers().await;
     let guard = RedLock::new(&clients, "x").lock().await.unwrap();
-    eventually("all have it", async || guard.hold_ids().len() == 3).await;
+    eventually("all servers granted the lock", async || {
+        guard.hold_ids().len() == 3
+    })
+    .await;
     let calls = async || {
         (
             servers[2].calls("evalsha").await,
@@ -223,14 +227,17 @@ async fn a_server_that_was_busy_for_who_gave_up_is_asked_no_further() {
         Ok(None)
     ));
     servers[2].resume();
-    eventually("nothing is owed", async || stats(&clients[2]).owed == 0).await;
-    // The request, and the release behind it.
+    eventually("no release is pending", async || {
+        stats(&clients[2]).owed == 0
+    })
+    .await;
+    // One acquire, and the release pipelined behind it.
     assert_eq!(calls().await, (scripts + 2, roles));
     assert!(guard.is_held());
 }
 
 #[tokio::test]
-async fn a_release_ends_although_nobody_runs_its_clients() {
+async fn a_release_times_out_when_the_client_runtime_is_idle() {
     let server = Server::start_with(&DURABLE).await;
     let url = server.url();
     let released = in_time("the release", move || {
@@ -251,16 +258,16 @@ async fn a_release_ends_although_nobody_runs_its_clients() {
     assert!(error.outcome_is_unknown(), "{error}");
 }
 
-/// The first client's runtime stands still, and with it the task that would look.
+/// The first client's runtime is never polled, so no task on it can process replies.
 #[tokio::test]
-async fn a_late_answer_counts_before_anybody_looks() {
+async fn a_late_grant_counts_while_the_first_client_runtime_is_idle() {
     let (mut servers, mut urls) = (vec![], vec![]);
     for _ in 0..5 {
         let server = Server::start_with(&DURABLE).await;
         urls.push(server.url());
         servers.push(server);
     }
-    in_time("the late answer", move || {
+    in_time("the late reply", move || {
         let runtime = || {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -268,7 +275,7 @@ async fn a_late_answer_counts_before_anybody_looks() {
         };
         let (idle, other) = (runtime().unwrap(), runtime().unwrap());
         let first = idle.block_on(Client::connect(&urls[0])).unwrap();
-        // It takes no errands.
+        // A memory client has no connection to pipeline requests on.
         let memory = idle.block_on(async { Client::memory() });
         other.block_on(async {
             let mut clients = vec![first];
@@ -276,18 +283,18 @@ async fn a_late_answer_counts_before_anybody_looks() {
                 clients.push(Client::connect(url).await.unwrap());
             }
             let memories = vec![memory, Client::memory(), Client::memory()];
-            for (clients, can_answer) in [(clients, 4), (memories, 3)] {
+            for (clients, responsive) in [(clients, 4), (memories, 3)] {
                 let guard = RedLock::new(&clients, "x").lock().await.unwrap();
-                let all = async || guard.hold_ids().len() == can_answer;
-                eventually("all have it that can answer", all).await;
+                let all = async || guard.hold_ids().len() == responsive;
+                eventually("all responsive servers granted the lock", all).await;
             }
         });
     });
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_as_to_anybody_who_waits() {
-    let (servers, clients) = three().await;
+async fn an_acl_rejection_is_reported_per_server() {
+    let (servers, clients) = three_servers().await;
     lock_and_release(locks(&clients, Wire::Plain)).await;
     for server in &servers[..2] {
         for command in ["-set", "-eval", "-evalsha"] {
@@ -309,18 +316,21 @@ async fn a_refusal_is_told_as_to_anybody_who_waits() {
         };
         assert_eq!(answers.iter().filter(is_refusal).count(), 2, "{refused}");
     }
-    nothing_is_left(&servers, &clients).await;
+    assert_no_locks(&servers, &clients).await;
 }
 
 #[tokio::test]
-async fn a_release_of_what_somebody_took_away_tells_the_loss() {
-    let (servers, clients) = three().await;
+async fn releasing_a_lock_deleted_on_a_majority_reports_the_loss() {
+    let (servers, clients) = three_servers().await;
     for wire in WIRES {
         let guard = RedLock::new(&clients, "x").wire(wire).lock().await.unwrap();
         for server in &servers[..2] {
-            eventually("it is there", async || server.query(&["DEL", "x"]).await).await;
+            eventually("the key is deleted", async || {
+                server.query(&["DEL", "x"]).await
+            })
+            .await;
         }
         assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     }
-    nothing_is_left(&servers, &clients).await;
+    assert_no_locks(&servers, &clients).await;
 }

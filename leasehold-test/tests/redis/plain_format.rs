@@ -1,4 +1,4 @@
-//! The plain format, beside a client that keeps locks as redsync does, on one server.
+//! The plain format, interoperating with a simulated redsync client on one server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use crate::support::raw_subscriber;
 
 const CHANNEL: &str = "leasehold_plain:{m}";
 
-/// Frees the lock if it has the value: 1; -1 if there is none, 0 if it is another's.
+/// Deletes the lock if it has this value and returns 1. Returns -1 if it is free, otherwise 0.
 const RELEASE: &str = "
 local value = redis.call('GET', KEYS[1])
 if value == ARGV[1] then
@@ -25,17 +25,17 @@ elseif value == false then
     return -1
 end
 return 0";
-/// Lets the lock last from now, if it has the value.
+/// Resets the TTL if the lock has this value.
 const EXTEND: &str = "
 if redis.call('GET', KEYS[1]) == ARGV[1] then
     return redis.call('PEXPIRE', KEYS[1], ARGV[2])
 end
 return 0";
 
-/// A client of redsync's protocol: `SET NX PX`, and scripts that compare first.
+/// A client of redsync's protocol: `SET NX PX`, and scripts that compare the value first.
 struct Peer {
     connection: MultiplexedConnection,
-    /// The base64 of sixteen bytes.
+    /// Sixteen bytes in base64.
     value: &'static str,
 }
 
@@ -80,9 +80,9 @@ fn plain(client: &Client) -> Mutex {
 }
 
 #[tokio::test]
-async fn a_plain_lock_is_a_string_under_the_very_name() {
+async fn a_plain_lock_is_a_string_at_the_unmodified_name() {
     let (server, client, _) = start().await;
-    let mut heard = server.listen(CHANNEL).await;
+    let mut messages = server.listen(CHANNEL).await;
     let guard = plain(&client).lock().await.unwrap();
     assert_eq!(server.keys().await, ["m"]);
     let value: String = server.query(&["GET", "m"]).await;
@@ -91,11 +91,11 @@ async fn a_plain_lock_is_a_string_under_the_very_name() {
     assert!(left <= 30_000 && left > 20_000, "{left}");
     guard.release().await.unwrap();
     assert_eq!(server.keys().await, Vec::<String>::new());
-    assert_eq!(heard.next().await, "0");
+    assert_eq!(messages.next().await, "0");
 }
 
 #[tokio::test]
-async fn the_peer_and_we_exclude_each_other() {
+async fn redsync_and_leasehold_exclude_each_other() {
     let (_server, client, mut peer) = start().await;
     let mutex = plain(&client);
     assert!(peer.lock("30000").await);
@@ -114,11 +114,14 @@ async fn the_peer_and_we_exclude_each_other() {
 }
 
 #[tokio::test]
-async fn neither_frees_what_the_other_has_taken_over() {
+async fn a_late_release_does_not_free_the_peers_lock() {
     let (_server, client, mut peer) = start().await;
     let mutex = plain(&client).fixed_lease(Duration::from_millis(100));
     let guard = mutex.lock().await.unwrap();
-    eventually("our lease runs out", async || peer.lock("30000").await).await;
+    eventually("the Leasehold lease expires", async || {
+        peer.lock("30000").await
+    })
+    .await;
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     let probe = client.clone();
     client.close().await;
@@ -129,32 +132,35 @@ async fn neither_frees_what_the_other_has_taken_over() {
 }
 
 #[tokio::test]
-async fn a_holder_that_was_replaced_learns_it_at_the_next_renewal() {
+async fn a_replaced_holder_detects_the_loss_at_the_next_renewal() {
     let (server, client, mut peer) = start().await;
     let guard = plain(&client).ttl(TTL).lock().await.unwrap();
-    let sound = client.mutex("sound").wire(Wire::Plain).ttl(TTL);
-    let sound = sound.lock().await.unwrap();
+    let healthy = client.mutex("sound").wire(Wire::Plain).ttl(TTL);
+    let healthy = healthy.lock().await.unwrap();
     let hash = client.mutex("hash").ttl(TTL).lock().await.unwrap();
     server.query::<u64>(&["DEL", "m"]).await;
     assert!(peer.lock("30000").await);
     within("the loss", guard.lost()).await;
     tokio::time::sleep(TTL).await;
-    for guard in [&sound, &hash] {
+    for guard in [&healthy, &hash] {
         assert!(guard.is_held());
     }
     assert_eq!(peer.value().await.as_deref(), Some(peer.value));
     drop(guard);
-    sound.release().await.unwrap();
+    healthy.release().await.unwrap();
     hash.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_release_that_nobody_announces_is_found_by_looking() {
+async fn an_unpublished_release_is_detected_by_polling() {
     let (_server, client, mut peer) = start().await;
     assert!(peer.lock("30000").await);
     let mutex = plain(&client);
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it looks", async || stats(&client).woken_to_look > 4).await;
+    eventually("the waiter polls", async || {
+        stats(&client).woken_to_look > 4
+    })
+    .await;
     assert_eq!(peer.unlock().await, 1);
     let guard = step("the waiter", waiter).await.unwrap();
     let seen = stats(&client);
@@ -163,7 +169,7 @@ async fn a_release_that_nobody_announces_is_found_by_looking() {
 }
 
 #[tokio::test]
-async fn a_waiter_looks_a_few_times_a_second_and_not_more() {
+async fn a_waiter_polls_at_a_bounded_rate() {
     let (server, client, mut peer) = start().await;
     assert!(peer.lock("30000").await);
     let before = server.calls("evalsha").await;
@@ -175,14 +181,14 @@ async fn a_waiter_looks_a_few_times_a_second_and_not_more() {
         result = mutex.lock() => panic!("the wait ended: {result:?}"),
         () = polled => {}
     }
-    let looks = server.calls("evalsha").await - before;
-    // Pauses of 20, 40, 80, 160 ms, then 250 ms, each down to its half.
+    let polls = server.calls("evalsha").await - before;
+    // The backoff is 20, 40, 80, 160 and then 250 ms. Jitter shortens each delay by up to half.
     let most = 8 + begun.elapsed().as_millis() / 125;
-    assert!((12..=most).contains(&u128::from(looks)), "{looks}");
+    assert!((12..=most).contains(&u128::from(polls)), "{polls}");
 }
 
 #[tokio::test]
-async fn the_end_of_a_peers_lease_is_not_slept_through() {
+async fn a_waiter_acquires_when_the_peers_lease_expires() {
     let (_server, client, mut peer) = start().await;
     let begun = Instant::now();
     assert!(peer.lock("600").await);
@@ -192,7 +198,7 @@ async fn the_end_of_a_peers_lease_is_not_slept_through() {
     guard.release().await.unwrap();
 }
 
-/// The exact upper bounds for the three tests above.
+/// Checks the exact upper bounds for the three tests above.
 #[tokio::test(start_paused = true)]
 async fn a_waiter_polls_every_250_ms_and_at_expiry() {
     let memory = leasehold::Memory::new();
@@ -214,7 +220,7 @@ async fn a_waiter_polls_every_250_ms_and_at_expiry() {
 }
 
 #[tokio::test]
-async fn our_own_release_wakes_a_waiter_by_an_announcement() {
+async fn a_leasehold_release_publishes_a_notification() {
     let (server, one, _) = start().await;
     let two = Client::connect(&server.url()).await.unwrap();
     let guard = plain(&one).lock().await.unwrap();
@@ -250,7 +256,7 @@ async fn a_notification_wakes_a_waiter_between_polls() {
 }
 
 #[tokio::test]
-async fn work_of_peers_and_ours_never_overlaps() {
+async fn critical_sections_of_peers_and_leasehold_never_overlap() {
     let server = Server::start().await;
     let (inside, total) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let work = async |inside: &AtomicU64, total: &AtomicU64| {
@@ -297,7 +303,7 @@ async fn work_of_peers_and_ours_never_overlaps() {
 }
 
 #[tokio::test]
-async fn a_repeated_acquire_knows_its_own_token() {
+async fn a_retried_acquire_recognizes_its_own_hold_id() {
     let (server, client, _) = start().await;
     let acquire = async |serial: u64, seconds: u64| {
         let hold = format!("71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:{serial}");
@@ -314,7 +320,7 @@ async fn a_repeated_acquire_knows_its_own_token() {
     };
     assert_eq!(acquire(11, 30).await, "Held");
     assert_eq!(acquire(11, 60).await, "Held");
-    // One that begins as it does, or as which it begins, is another.
+    // An ID that is a prefix or an extension of the holder's is a different ID.
     assert_eq!(acquire(1, 30).await, "Busy");
     assert_eq!(acquire(111, 30).await, "Busy");
     let left: i64 = server.query(&["PTTL", "m"]).await;
@@ -325,7 +331,7 @@ async fn a_repeated_acquire_knows_its_own_token() {
 }
 
 #[tokio::test]
-async fn each_format_refuses_the_key_of_the_other_and_leaves_it_alone() {
+async fn each_format_rejects_and_preserves_the_key_of_the_other() {
     let (server, client, _) = start().await;
     let hash = client.mutex("m");
     for (mine, theirs, kind) in [
@@ -333,14 +339,14 @@ async fn each_format_refuses_the_key_of_the_other_and_leaves_it_alone() {
         (hash, plain(&client), "hash"),
     ] {
         let guard = mine.lock().await.unwrap();
-        for answer in [
+        for error in [
             theirs.lock().await.err(),
             theirs.try_lock().await.err(),
             theirs.try_lock_for(Duration::from_secs(5)).await.err(),
             theirs.status().await.err(),
             theirs.force_unlock().await.err(),
         ] {
-            assert!(matches!(answer, Some(Error::Protocol(_))), "{answer:?}");
+            assert!(matches!(error, Some(Error::Protocol(_))), "{error:?}");
         }
         assert_eq!(server.query::<String>(&["TYPE", "m"]).await, kind);
         guard.release().await.unwrap();
@@ -348,11 +354,11 @@ async fn each_format_refuses_the_key_of_the_other_and_leaves_it_alone() {
 }
 
 #[tokio::test]
-async fn whatever_stands_there_is_another_holder() {
+async fn any_string_value_counts_as_a_holder() {
     let (server, client, _) = start().await;
     let mut raw = server.connection().await;
     let mutex = plain(&client);
-    // Raw bytes, nothing at all, and a counter: a lock is a lock.
+    // Binary data, an empty string and an integer all count as held.
     for (bytes, shown) in [
         (&b"\x00\xffbytes"[..], r"\x00\xffbytes"),
         (b"", ""),
@@ -367,36 +373,39 @@ async fn whatever_stands_there_is_another_holder() {
             (status.holders[0].hold.as_str(), status.holders[0].count),
             (shown, 1)
         );
-        assert_eq!(status.remaining, None, "it has no end");
+        assert_eq!(status.remaining, None, "the key has no TTL");
         assert!(mutex.force_unlock().await.unwrap());
         assert!(!mutex.force_unlock().await.unwrap());
     }
 }
 
 #[tokio::test]
-async fn a_text_too_long_for_a_token_is_not_broken() {
+async fn force_unlock_rejects_a_string_too_long_for_a_hold_id() {
     let (server, client, _) = start().await;
     let mutex = plain(&client);
-    for (length, breaks) in [(1024, true), (1025, false)] {
+    for (length, accepted) in [(1024, true), (1025, false)] {
         server.query::<()>(&["SET", "m", &"x".repeat(length)]).await;
         assert!(mutex.try_lock().await.unwrap().is_none());
-        let broken = mutex.force_unlock().await;
-        match breaks {
-            true => assert!(broken.unwrap()),
-            false => assert!(matches!(broken, Err(Error::Protocol(_)))),
+        let unlocked = mutex.force_unlock().await;
+        match accepted {
+            true => assert!(unlocked.unwrap()),
+            false => assert!(matches!(unlocked, Err(Error::Protocol(_)))),
         }
     }
     assert_eq!(server.query::<u64>(&["STRLEN", "m"]).await, 1025);
 }
 
 #[tokio::test]
-async fn breaking_a_peers_lock_wakes_a_waiter() {
+async fn force_unlocking_a_peers_lock_wakes_a_waiter() {
     let (server, client, mut peer) = start().await;
     let operator = Client::connect(&server.url()).await.unwrap();
     assert!(peer.lock("30000").await);
     let mutex = plain(&client);
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it looks", async || stats(&client).woken_to_look > 0).await;
+    eventually("the waiter polls", async || {
+        stats(&client).woken_to_look > 0
+    })
+    .await;
     assert!(plain(&operator).force_unlock().await.unwrap());
     within("the waiter", waiter)
         .await
@@ -421,34 +430,34 @@ async fn a_plain_lock_can_be_fenced() {
     let key = "redisson_lock_token:{m}";
     assert_eq!(server.query::<u64>(&["GET", key]).await, token.get());
     guard.release().await.unwrap();
-    // One sequence for both formats.
+    // Both formats share one token sequence.
     let hash = client.mutex("m").fenced().lock().await.unwrap();
     assert!(hash.token().unwrap() > token);
     hash.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn only_the_rights_that_are_used_are_needed() {
-    const RIGHTS: &str = "few on nopass resetchannels ~m ~redisson_lock_token:{m} \
+async fn a_minimal_acl_is_sufficient() {
+    const ACL_RULES: &str = "few on nopass resetchannels ~m ~redisson_lock_token:{m} \
         &leasehold_plain:{m} -@all +hello +evalsha +script|load +get +getex +set +pttl +pexpire \
         +del +publish +subscribe +unsubscribe +ping";
     let (server, _, mut peer) = start().await;
     let mut user = vec!["ACL", "SETUSER"];
-    user.extend(RIGHTS.split_whitespace());
+    user.extend(ACL_RULES.split_whitespace());
     server.query::<()>(&user).await;
     let url = format!("redis://few@127.0.0.1:{}", server.port());
-    let few = Client::connect(&url).await.unwrap();
-    let mutex = plain(&few).ttl(TTL);
+    let restricted = Client::connect(&url).await.unwrap();
+    let mutex = plain(&restricted).ttl(TTL);
     assert!(peer.lock("300").await);
     let guard = within("the lock", mutex.lock()).await.unwrap();
     let deadline = || testing::deadline(&guard.lease());
     let first = deadline();
-    eventually("it is renewed", async || deadline() > first).await;
+    eventually("the lease is renewed", async || deadline() > first).await;
     assert!(guard.is_held());
     assert!(mutex.is_locked().await.unwrap());
     guard.release().await.unwrap();
     assert!(!mutex.force_unlock().await.unwrap());
-    // Fencing needs two more.
+    // Fencing needs two more commands.
     let fenced = mutex.fenced();
     assert!(matches!(fenced.lock().await, Err(Error::Refused(_))));
     server

@@ -30,8 +30,8 @@ async fn clients(servers: &[Server]) -> Vec<Client> {
     clients
 }
 
-/// How many of the servers have a key of that name.
-async fn having(servers: impl IntoIterator<Item = &Server>, name: &str) -> usize {
+/// Counts the servers that have the key `name`.
+async fn count_with_key(servers: impl IntoIterator<Item = &Server>, name: &str) -> usize {
     let mut count = 0;
     for server in servers {
         count += server.query::<usize>(&["EXISTS", name]).await;
@@ -40,14 +40,14 @@ async fn having(servers: impl IntoIterator<Item = &Server>, name: &str) -> usize
 }
 
 #[tokio::test]
-async fn two_of_five_may_be_dead_and_not_three() {
+async fn five_servers_tolerate_two_failures_but_not_three() {
     let mut servers = servers(5, &DURABLE).await;
     let clients = clients(&servers).await;
     let lock = RedLock::new(&clients, "x")
         .outage(SECOND)
         .answer_timeout(WAIT);
     let guard = lock.lock().await.unwrap();
-    eventually("all servers granted it", async || {
+    eventually("all servers granted the lock", async || {
         guard.hold_ids().len() == 5
     })
     .await;
@@ -75,12 +75,12 @@ async fn two_of_five_may_be_dead_and_not_three() {
     assert_eq!(answers.iter().filter(failed).count(), 3, "{refused}");
     assert!(refused.is_retryable());
     assert_eq!(refused.to_string().lines().count(), 6, "{refused}");
-    let left = async || having([&servers[2], &servers[4]], "x").await == 0;
-    eventually("what two have given is given back", left).await;
+    let left = async || count_with_key([&servers[2], &servers[4]], "x").await == 0;
+    eventually("the two grants are released", left).await;
 }
 
 #[tokio::test]
-async fn a_mute_server_slows_nobody_and_keeps_nothing() {
+async fn an_unresponsive_server_causes_no_delay_and_keeps_no_lock() {
     let servers = servers(5, &DURABLE).await;
     let mut clients = vec![];
     for server in &servers {
@@ -98,14 +98,14 @@ async fn a_mute_server_slows_nobody_and_keeps_nothing() {
         testing::stats(&clients[2]).owed == 0
     })
     .await;
-    let gone = async || having(&servers, "x").await == 0;
-    eventually("nothing is left on any server", gone).await;
+    let gone = async || count_with_key(&servers, "x").await == 0;
+    eventually("no server has the lock", gone).await;
     sleep(Duration::from_millis(500)).await;
-    assert_eq!(having(&servers, "x").await, 0);
+    assert_eq!(count_with_key(&servers, "x").await, 0);
 }
 
 #[tokio::test]
-async fn a_server_that_may_have_forgotten_does_not_count_yet() {
+async fn a_recently_restarted_server_does_not_count_towards_the_quorum() {
     let mut servers = servers(3, &DURABLE).await;
     let begun = Instant::now();
     servers[2] = Server::start().await;
@@ -118,38 +118,45 @@ async fn a_server_that_may_have_forgotten_does_not_count_yet() {
         panic!("{refused}");
     };
     assert!(matches!(answers[2], Answer::Forgetful(_)), "{refused}");
-    let guard = within("it counts", lock.lock()).await.unwrap();
+    let guard = within("the restarted server to count", lock.lock())
+        .await
+        .unwrap();
     assert!(begun.elapsed() >= SECOND * 3, "{:?}", begun.elapsed());
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_server_that_lost_the_lock_gets_it_again_while_most_have_it() {
+async fn a_restarted_server_is_refilled_while_a_majority_holds_the_lock() {
     let mut servers = servers(3, &[]).await;
     let clients = clients(&servers).await;
     let lock = red_lock(&clients, "x").longest_lease(TTL);
-    let guard = within("they count", lock.ttl(TTL).lock()).await.unwrap();
+    let guard = within("the servers to count", lock.ttl(TTL).lock())
+        .await
+        .unwrap();
     for at in [0, 1, 0] {
-        // It may have forgotten somebody else, and counts only when it cannot have.
+        // A restarted server may have lost another client's lock, so wait until it counts again.
         sleep(TTL + SECOND * 3 / 2).await;
         servers[at].restart().await;
         let all = async || {
-            assert!(guard.is_held(), "too few have it while {at} begins again");
-            having(&servers, "x").await == 3
+            assert!(
+                guard.is_held(),
+                "the quorum was lost while server {at} restarted"
+            );
+            count_with_key(&servers, "x").await == 3
         };
-        eventually("it has the lock again", all).await;
+        eventually("the restarted server has the lock again", all).await;
     }
     servers[1].restart().await;
     servers[2].restart().await;
-    within("it is lost", guard.lost()).await;
+    within("the loss", guard.lost()).await;
     assert_eq!(guard.lease().state(), LeaseState::Lost);
-    let none = async || having(&servers, "x").await == 0;
-    eventually("the rest is given back", none).await;
+    let none = async || count_with_key(&servers, "x").await == 0;
+    eventually("the remaining grant is released", none).await;
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 }
 
 #[tokio::test]
-async fn who_was_busy_gives_the_lock_as_soon_as_it_can() {
+async fn a_busy_server_is_acquired_as_soon_as_it_is_free() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(&servers).await;
     // The holder must retry the busy server long before the first renewal.
@@ -159,18 +166,21 @@ async fn who_was_busy_gives_the_lock_as_soon_as_it_can() {
         let guard = lock.lock().await.unwrap();
         assert_eq!(guard.hold_ids().len(), 2);
         other.release().await.unwrap();
-        eventually("all have it", async || guard.hold_ids().len() == 3).await;
+        eventually("all servers granted the lock", async || {
+            guard.hold_ids().len() == 3
+        })
+        .await;
         guard.release().await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_lock_that_stays_busy_is_no_outage() {
+async fn a_busy_lock_is_not_reported_as_an_outage() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(&servers).await;
     let lock = red_lock(&clients, "x");
     let guard = lock.lock().await.unwrap();
-    eventually("all servers granted it", async || {
+    eventually("all servers granted the lock", async || {
         guard.hold_ids().len() == 3
     })
     .await;
@@ -203,15 +213,15 @@ async fn two_clients_of_one_server_are_refused() {
     clients.push(Client::connect(&servers[0].url()).await.unwrap());
     let refused = RedLock::new(&clients, "x").lock().await.unwrap_err();
     assert!(matches!(refused, Error::Config(_)), "{refused}");
-    let none = async || having(&servers, "x").await == 0;
-    eventually("nothing is left", none).await;
+    let none = async || count_with_key(&servers, "x").await == 0;
+    eventually("no server has the lock", none).await;
 }
 
 #[tokio::test]
-async fn tokens_rise_although_other_servers_are_the_most_each_time() {
+async fn tokens_increase_across_different_majorities() {
     for wire in [Wire::Redisson, Wire::Plain] {
         let servers = servers(3, &DURABLE).await;
-        // One is far ahead of the others, as after many locks that only it took part in.
+        // One counter is far ahead, as after many acquisitions that only its server granted.
         let ahead = "8000000000000000";
         let key = "redisson_lock_token:{x}";
         servers[0].query::<String>(&["SET", key, ahead]).await;
@@ -234,7 +244,7 @@ async fn tokens_rise_although_other_servers_are_the_most_each_time() {
 }
 
 #[tokio::test]
-async fn one_at_a_time_has_it_and_everybody_gets_on() {
+async fn contenders_exclude_each_other_and_all_make_progress() {
     let servers = servers(5, &DURABLE).await;
     let mut tasks = JoinSet::new();
     let inside = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
@@ -253,13 +263,13 @@ async fn one_at_a_time_has_it_and_everybody_gets_on() {
             });
         }
     }
-    within("everybody has had it", tasks.join_all()).await;
-    let none = async || having(&servers, "x").await == 0;
-    eventually("nothing is left", none).await;
+    within("all contenders", tasks.join_all()).await;
+    let none = async || count_with_key(&servers, "x").await == 0;
+    eventually("no server has the lock", none).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_is_woken_by_the_release() {
+async fn a_release_wakes_the_waiter() {
     let memories = [(); 3].map(|()| leasehold::Memory::new());
     let connect = || {
         memories
@@ -288,12 +298,12 @@ async fn who_waits_is_woken_by_the_release() {
 }
 
 #[tokio::test]
-async fn a_fixed_lease_ends_unless_it_is_extended() {
+async fn a_fixed_lease_expires_unless_it_is_extended() {
     let mut servers = servers(5, &DURABLE).await;
     let clients = clients(&servers).await;
     let lock = RedLock::new(&clients, "x").fixed_lease(SECOND * 3);
     let guard = lock.lock().await.unwrap();
-    eventually("all servers granted it", async || {
+    eventually("all servers granted the lock", async || {
         guard.hold_ids().len() == 5
     })
     .await;
@@ -311,12 +321,12 @@ async fn a_fixed_lease_ends_unless_it_is_extended() {
     assert!(matches!(longer, Err(Error::Config(_))), "{longer:?}");
     servers[2].kill();
     assert!(guard.extend(SECOND * 9).await.is_err());
-    within("the lease ends", guard.lost()).await;
+    within("the expiry", guard.lost()).await;
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 }
 
 #[tokio::test]
-async fn what_is_dropped_on_the_way_leaves_nothing() {
+async fn a_cancelled_acquire_leaks_no_lock() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(&servers).await;
     let lock = RedLock::new(&clients, "x");
@@ -330,20 +340,20 @@ async fn what_is_dropped_on_the_way_leaves_nothing() {
             .all(|client| testing::stats(client).owed == 0)
     };
     eventually("no release is pending", settled).await;
-    let none = async || having(&servers, "x").await == 0;
-    eventually("nothing is left", none).await;
+    let none = async || count_with_key(&servers, "x").await == 0;
+    eventually("no server has the lock", none).await;
     assert!(!lock.is_locked().await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]
-async fn settings_that_cannot_work_are_refused_before_anything_is_sent() {
+async fn invalid_settings_are_rejected_before_any_request() {
     let none = RedLock::new(<[Client; 0]>::default(), "x");
     let three = [Client::memory(), Client::memory(), Client::memory()];
     let lock = RedLock::new(&three, "x");
     let long = lock.clone().fixed_lease(SECOND * 60);
     let ten = RedLock::new((0..10).map(|_| Client::memory()), "x");
-    let no_time = lock.clone().answer_timeout(Duration::ZERO);
-    for bad in [none, long, ten, no_time, RedLock::new(&three, "")] {
+    let zero_timeout = lock.clone().answer_timeout(Duration::ZERO);
+    for bad in [none, long, ten, zero_timeout, RedLock::new(&three, "")] {
         let refused = bad.try_lock().await.unwrap_err();
         assert!(matches!(refused, Error::Config(_)), "{refused}");
     }

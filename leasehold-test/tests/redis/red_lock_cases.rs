@@ -1,4 +1,4 @@
-//! What users of other libraries reported of locks over several servers, told anew.
+//! Regression tests for defects reported against other RedLock implementations.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ async fn clients(urls: impl IntoIterator<Item = String>) -> Vec<Client> {
     clients
 }
 
-async fn left(servers: &[Server]) -> usize {
+async fn count_with_lock(servers: &[Server]) -> usize {
     let mut count = 0;
     for server in servers {
         count += server.query::<usize>(&["EXISTS", "x"]).await;
@@ -40,7 +40,7 @@ async fn left(servers: &[Server]) -> usize {
 }
 
 #[tokio::test]
-async fn mr_08_a_lease_counts_from_before_the_first_question() {
+async fn mr_08_a_lease_starts_before_the_first_request() {
     let servers = servers(3, &DURABLE).await;
     let mut proxies = vec![];
     for server in &servers {
@@ -53,7 +53,7 @@ async fn mr_08_a_lease_counts_from_before_the_first_question() {
         proxy.pace(Lane::Replies, Pace::Delayed(400 * MILLI));
     }
     let guard = lock.clone().fixed_lease(SECOND * 10).lock().await.unwrap();
-    eventually("all servers granted it", async || {
+    eventually("all servers granted the lock", async || {
         guard.hold_ids().len() == 3
     })
     .await;
@@ -64,15 +64,18 @@ async fn mr_08_a_lease_counts_from_before_the_first_question() {
     let least = Duration::from_millis(ends.into_iter().min().unwrap());
     assert!(guard.lease().remaining() < least, "{guard:?}, {least:?}");
     guard.release().await.unwrap();
-    // No answer comes before the lease is over.
+    // The lease expires before any reply arrives.
     let short = lock.fixed_lease(300 * MILLI);
     let refused = short.try_lock_for(SECOND).await;
     assert!(refused.is_err(), "{refused:?}");
-    eventually("nothing is left", async || left(&servers).await == 0).await;
+    eventually("no server has the lock", async || {
+        count_with_lock(&servers).await == 0
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn mr_10_servers_that_forget_one_by_one_end_in_a_loss_that_is_told() {
+async fn mr_10_rolling_restarts_with_data_loss_are_reported_as_a_loss() {
     let mut servers = servers(5, &[]).await;
     let urls = || servers.iter().map(Server::url);
     let (one, two) = (clients(urls()).await, clients(urls()).await);
@@ -84,8 +87,11 @@ async fn mr_10_servers_that_forget_one_by_one_end_in_a_loss_that_is_told() {
         guard.release().await.unwrap();
     }
     let fixed = lock(&one).fixed_lease(SECOND * 4);
-    let guard = within("they count", fixed.lock()).await.unwrap();
-    eventually("all have it", async || guard.hold_ids().len() == 5).await;
+    let guard = within("the servers to count", fixed.lock()).await.unwrap();
+    eventually("all servers granted the lock", async || {
+        guard.hold_ids().len() == 5
+    })
+    .await;
     for server in &mut servers[..2] {
         server.restart().await;
         guard.extend(SECOND * 4).await.unwrap();
@@ -100,11 +106,11 @@ async fn mr_10_servers_that_forget_one_by_one_end_in_a_loss_that_is_told() {
 }
 
 #[tokio::test]
-async fn mr_11_no_renewal_comes_after_a_release() {
+async fn mr_11_no_renewal_follows_a_release() {
     let servers = servers(3, &DURABLE).await;
     let urls = || servers.iter().map(Server::url);
     let (one, two) = (clients(urls()).await, clients(urls()).await);
-    let mut random = Random::seeded("mr_11_no_renewal_comes_after_a_release");
+    let mut random = Random::seeded("mr_11");
     // Each lock is released at about the time of its first renewal.
     let holds = (0..40).map(|number| (number, TTL / 3 - 10 * MILLI + random.up_to(20 * MILLI)));
     let rounds = holds.map(async |(number, hold)| {
@@ -114,19 +120,22 @@ async fn mr_11_no_renewal_comes_after_a_release() {
         sleep(hold).await;
         guard.release().await.unwrap();
         let next = red_lock(&two, &name).try_lock().await.unwrap();
-        next.expect("most servers are free")
+        next.expect("a majority of the servers is free")
             .release()
             .await
             .unwrap();
     });
     within("the rounds", join_all(rounds)).await;
     for server in &servers {
-        eventually("nothing is left", async || server.keys().await.is_empty()).await;
+        eventually("no server has the lock", async || {
+            server.keys().await.is_empty()
+        })
+        .await;
     }
 }
 
 #[tokio::test]
-async fn mr_14_a_server_that_fails_is_outvoted_and_two_are_named() {
+async fn mr_14_one_failing_server_is_outvoted_and_two_are_reported() {
     let servers = servers(3, &DURABLE).await;
     let clients = clients(servers.iter().map(Server::url)).await;
     let lock = red_lock(&clients, "x");
@@ -143,12 +152,12 @@ async fn mr_14_a_server_that_fails_is_outvoted_and_two_are_named() {
     let wrong = |answer: &&Answer| matches!(answer, Answer::Failed(Error::Protocol(_)));
     assert_eq!(answers.iter().filter(wrong).count(), 2, "{refused}");
     assert!(!refused.is_retryable());
-    let gone = async || left(&servers[..1]).await == 0;
-    eventually("what the first gave is given back", gone).await;
+    let gone = async || count_with_lock(&servers[..1]).await == 0;
+    eventually("the first server's grant is released", gone).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn mr_15_no_time_is_too_short_or_too_long_to_count_with() {
+async fn mr_15_extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
     let memories = [(); 3].map(|()| leasehold::Memory::new());
     let clients = || {
         memories
@@ -166,13 +175,13 @@ async fn mr_15_no_time_is_too_short_or_too_long_to_count_with() {
         Duration::MAX,
     ];
     for lease in times {
-        for answer in times {
+        for timeout in times {
             let lock = RedLock::new(&waiter, "x").longest_lease(Duration::MAX);
-            let lock = lock.fixed_lease(lease).answer_timeout(answer);
+            let lock = lock.fixed_lease(lease).answer_timeout(timeout);
             for wait in [Duration::ZERO, MILLI, 100 * MILLI, 40 * SECOND] {
                 let begun = Instant::now();
-                let answer = lock.try_lock_for(wait).await;
-                assert!(!matches!(answer, Ok(Some(_))), "{lease:?} {answer:?}");
+                let result = lock.try_lock_for(wait).await;
+                assert!(!matches!(result, Ok(Some(_))), "{lease:?} {result:?}");
                 assert!(begun.elapsed() <= wait + MILLI, "{:?}", begun.elapsed());
             }
         }
@@ -180,7 +189,7 @@ async fn mr_15_no_time_is_too_short_or_too_long_to_count_with() {
 }
 
 #[tokio::test]
-async fn mr_17_a_release_after_the_end_comes_to_an_end() {
+async fn mr_17_a_release_after_expiry_terminates() {
     let mut servers = servers(3, &DURABLE).await;
     let clients = clients(servers.iter().map(Server::url)).await;
     let lock = RedLock::new(&clients, "x").fixed_lease(200 * MILLI);

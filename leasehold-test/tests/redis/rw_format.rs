@@ -1,16 +1,16 @@
-//! Key states of the read-write lock on a real server, and Redisson's clients beside ours.
+//! Key states of the read-write lock on a real server, shared with simulated Redisson clients.
 //!
-//! C is a client id, A = `C:1`, B = `C:2`. Where we deviate, and on purpose, beyond what
-//! `golden.rs` says of the mutex:
+//! C is a client ID, A = `C:1`, B = `C:2`. Deliberate differences from Redisson, in addition to
+//! those that `golden/mod.rs` lists for the mutex:
 //!
-//! | Redisson | we | why |
+//! | Redisson | Leasehold | Reason |
 //! |---|---|---|
-//! | who writes may read if it is the same thread | who shows the write hold | every hold has an id of its own |
-//! | a nested write adds its lease to the TTL | the longer one stays | a dead writer bars others for its TTL |
-//! | a write hold that ends above readers tells nobody | it announces `1` | other readers may come |
-//! | and leaves the TTL | the longest reader's lease counts | a dead reader bars writers for its TTL |
-//! | a reader that goes cuts the TTL of its own write hold | it does not | the write hold is still there |
-//! | force-unlock breaks one side | it breaks both | who breaks a lock wants it free |
+//! | a writer may read from the same thread | a reader presents the write hold | every hold has its own ID |
+//! | a nested write adds its lease to the TTL | the longer one is kept | a dead writer blocks others for its TTL |
+//! | a write release that leaves readers publishes nothing | it publishes `1` | other readers can acquire |
+//! | that release keeps the TTL | the longest read lease applies | a dead reader blocks writers for its TTL |
+//! | a read release shortens the TTL of its own write hold | it does not | the write hold still exists |
+//! | force-unlock clears one mode | it clears both | the caller wants the lock free |
 
 use std::time::Duration;
 
@@ -25,10 +25,10 @@ const B: &str = "71b96ce8-2746-4f0c-9d6e-0d0000000000:2";
 /// Unlike [`A`] and [`B`], this id is not one of Leasehold's.
 const JAVA: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:1";
 const CHANNEL: &str = "redisson_rwlock:{rw}";
-const STEM: &str = "{rw}:";
+const LEASE_KEY_PREFIX: &str = "{rw}:";
 const FREED: &str = "Freed { announced: true }";
 
-/// What a Java thread does to read: its field, a key for each count, the longer TTL.
+/// Redisson's read acquire: increments the field, sets a lease key per count and extends the TTL.
 const JAVA_READ: &str = "
 local mode = redis.call('hget', KEYS[1], 'mode')
 if mode == 'write' and redis.call('hexists', KEYS[1], ARGV[1] .. ':write') == 0 then
@@ -40,7 +40,7 @@ redis.call('set', ARGV[2] .. ARGV[1] .. ':rwlock_timeout:' .. count, '1', 'px', 
 redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[3])))
 return false";
 
-/// And to stop reading: whoever has no key left is dead to it.
+/// Redisson's read release, which treats a reader without a lease key as dead.
 const JAVA_READ_UNLOCK: &str = "
 local mode = redis.call('hget', KEYS[1], 'mode')
 if not mode or redis.call('hexists', KEYS[1], ARGV[1]) == 0 then return false end
@@ -66,15 +66,15 @@ redis.call('del', KEYS[1])
 redis.call('publish', ARGV[3], '0')
 return 1";
 
-/// The end of the write hold is answered when the lease of the read hold is over.
+/// The reply to the write release arrives after the read lease has expired.
 #[tokio::test]
-async fn a_downgrade_that_is_answered_after_its_lease_is_a_loss() {
+async fn a_downgrade_reply_after_lease_expiry_reports_a_loss() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let patient = Client::builder()
+    let builder = Client::builder()
         .call_timeout(HANG)
         .response_timeout(TTL + TTL / 10);
-    let client = patient.connect(&proxy.url()).await.unwrap();
+    let client = builder.connect(&proxy.url()).await.unwrap();
     let lock = client.rw_lock("rw").fixed_lease(TTL);
     let writer = lock.write().await.unwrap();
     let release = Aim::script("rw_release");
@@ -83,13 +83,13 @@ async fn a_downgrade_that_is_answered_after_its_lease_is_a_loss() {
     assert!(matches!(reader, Err(Error::Lost(_))), "{reader:?}");
 }
 
-struct Bench {
+struct Fixture {
     server: Server,
     client: Client,
     started: Instant,
 }
 
-impl Bench {
+impl Fixture {
     async fn new() -> Self {
         let server = Server::start().await;
         let client = Client::connect(&server.url()).await.unwrap();
@@ -122,7 +122,7 @@ impl Bench {
         .await
     }
 
-    /// Enters the read side a second time.
+    /// Re-enters the read lock.
     async fn read_again(&self, hold: &str, ttl: u64) {
         let (hold, ttl) = (hold.parse().unwrap(), Duration::from_millis(ttl));
         let again = RwCall::Read {
@@ -158,18 +158,18 @@ impl Bench {
         self.call(call).await.0
     }
 
-    /// What the lock has, and about how long it lasts.
-    async fn has(&self, fields: &[(&str, &str)], ttl: i64) {
+    /// Asserts the fields and the approximate TTL of the lock.
+    async fn assert_lock(&self, fields: &[(&str, &str)], ttl: i64) {
         let mut hash: Vec<(String, String)> = self.server.query(&["HGETALL", "rw"]).await;
         hash.sort();
         let mut fields = fields.to_vec();
         fields.sort_unstable();
         let hash: Vec<_> = hash.iter().map(|(f, v)| (f.as_str(), v.as_str())).collect();
         assert_eq!(hash, fields);
-        self.lasts("rw", ttl).await;
+        self.assert_ttl("rw", ttl).await;
     }
 
-    async fn lasts(&self, key: &str, ttl: i64) {
+    async fn assert_ttl(&self, key: &str, ttl: i64) {
         let left: i64 = self.server.query(&["PTTL", key]).await;
         let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap();
         assert!(
@@ -180,131 +180,141 @@ impl Bench {
 
     async fn java(&self, script: &str, thread: &str, lease: &str) -> Option<i64> {
         let last = if script == JAVA_READ { lease } else { CHANNEL };
-        let eval = ["EVAL", script, "1", "rw", thread, STEM, last];
+        let eval = ["EVAL", script, "1", "rw", thread, LEASE_KEY_PREFIX, last];
         self.server.query(&eval).await
     }
 }
 
 fn key(hold: &str, count: u64) -> String {
-    format!("{STEM}{hold}:rwlock_timeout:{count}")
+    format!("{LEASE_KEY_PREFIX}{hold}:rwlock_timeout:{count}")
 }
 
 #[tokio::test]
-async fn a_writer_that_reads_and_goes_leaves_a_reader() {
-    let bench = Bench::new().await;
-    let mut heard = bench.server.listen(CHANNEL).await;
+async fn releasing_a_write_hold_keeps_its_nested_read_hold() {
+    let fixture = Fixture::new().await;
+    let mut messages = fixture.server.listen(CHANNEL).await;
     let writes = format!("{A}:write");
     for count in [1, 2] {
-        assert_eq!(bench.write(A, count, 30_000).await.0, "Held");
+        assert_eq!(fixture.write(A, count, 30_000).await.0, "Held");
     }
-    bench
-        .has(&[("mode", "write"), (&writes, "2")], 30_000)
+    fixture
+        .assert_lock(&[("mode", "write"), (&writes, "2")], 30_000)
         .await;
-    let (busy, left) = bench.read(B, 10_000, None).await;
+    let (busy, left) = fixture.read(B, 10_000, None).await;
     assert_eq!((busy.as_str(), left > 10_000), ("Busy", true));
-    assert_eq!(bench.read(A, 10_000, Some(A)).await.0, "Held");
+    assert_eq!(fixture.read(A, 10_000, Some(A)).await.0, "Held");
     let both = [("mode", "write"), (&writes, "2"), (A, "1")];
-    bench.has(&both, 30_000).await;
-    assert_eq!(bench.server.query::<u64>(&["GET", &key(A, 1)]).await, 1);
-    bench.lasts(&key(A, 1), 10_000).await;
-    assert_eq!(bench.release(A, 1, true).await, "StillHeld");
-    assert_eq!(bench.release(A, 0, true).await, FREED);
-    bench.has(&[("mode", "read"), (A, "1")], 10_000).await;
-    assert_eq!(heard.next().await, "1");
-    assert_eq!(bench.write(A, 1, 30_000).await.0, "Busy");
-    assert_eq!(bench.release(A, 0, false).await, FREED);
-    assert_eq!(heard.next().await, "0");
-    assert_eq!(bench.server.keys().await, Vec::<String>::new());
-    // Nobody is told of what was not there.
-    assert_eq!(bench.release(A, 0, false).await, "Gone");
-    assert_eq!(bench.release(A, 0, true).await, "Gone");
-    bench.write(A, 1, 30_000).await;
-    bench.release(A, 0, true).await;
-    assert_eq!(heard.next().await, "1");
+    fixture.assert_lock(&both, 30_000).await;
+    assert_eq!(fixture.server.query::<u64>(&["GET", &key(A, 1)]).await, 1);
+    fixture.assert_ttl(&key(A, 1), 10_000).await;
+    assert_eq!(fixture.release(A, 1, true).await, "StillHeld");
+    assert_eq!(fixture.release(A, 0, true).await, FREED);
+    fixture
+        .assert_lock(&[("mode", "read"), (A, "1")], 10_000)
+        .await;
+    assert_eq!(messages.next().await, "1");
+    assert_eq!(fixture.write(A, 1, 30_000).await.0, "Busy");
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    assert_eq!(messages.next().await, "0");
+    assert_eq!(fixture.server.keys().await, Vec::<String>::new());
+    // Releasing a hold that does not exist publishes nothing.
+    assert_eq!(fixture.release(A, 0, false).await, "Gone");
+    assert_eq!(fixture.release(A, 0, true).await, "Gone");
+    fixture.write(A, 1, 30_000).await;
+    fixture.release(A, 0, true).await;
+    assert_eq!(messages.next().await, "1");
 }
 
 #[tokio::test]
-async fn every_step_may_be_sent_twice() {
-    let bench = Bench::new().await;
-    bench.read(B, 30_000, None).await;
+async fn every_request_is_idempotent() {
+    let fixture = Fixture::new().await;
+    fixture.read(B, 30_000, None).await;
     for _ in 0..2 {
-        assert_eq!(bench.read(A, 9_000, None).await.0, "Held");
-        bench
-            .has(&[("mode", "read"), (A, "1"), (B, "1")], 30_000)
+        assert_eq!(fixture.read(A, 9_000, None).await.0, "Held");
+        fixture
+            .assert_lock(&[("mode", "read"), (A, "1"), (B, "1")], 30_000)
             .await;
     }
-    assert_eq!(bench.release(A, 0, false).await, FREED);
-    assert_eq!(bench.release(A, 0, false).await, "Gone");
-    bench.has(&[("mode", "read"), (B, "1")], 30_000).await;
-    bench.release(B, 0, false).await;
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    assert_eq!(fixture.release(A, 0, false).await, "Gone");
+    fixture
+        .assert_lock(&[("mode", "read"), (B, "1")], 30_000)
+        .await;
+    fixture.release(B, 0, false).await;
     let writes = format!("{A}:write");
     for _ in 0..2 {
-        assert_eq!(bench.write(A, 1, 30_000).await.0, "Held");
-        bench
-            .has(&[("mode", "write"), (&writes, "1")], 30_000)
+        assert_eq!(fixture.write(A, 1, 30_000).await.0, "Held");
+        fixture
+            .assert_lock(&[("mode", "write"), (&writes, "1")], 30_000)
             .await;
     }
-    assert_eq!(bench.read(B, 30_000, Some(A)).await.0, "Held");
-    assert_eq!(bench.release(A, 0, true).await, FREED);
-    assert_eq!(bench.release(A, 0, true).await, "Gone");
-    bench.has(&[("mode", "read"), (B, "1")], 30_000).await;
-}
-
-#[tokio::test]
-async fn the_lock_lasts_as_long_as_who_stays() {
-    let bench = Bench::new().await;
-    bench.read(A, 10_000, None).await;
-    bench.read(B, 30_000, None).await;
-    bench
-        .has(&[("mode", "read"), (A, "1"), (B, "1")], 30_000)
+    assert_eq!(fixture.read(B, 30_000, Some(A)).await.0, "Held");
+    assert_eq!(fixture.release(A, 0, true).await, FREED);
+    assert_eq!(fixture.release(A, 0, true).await, "Gone");
+    fixture
+        .assert_lock(&[("mode", "read"), (B, "1")], 30_000)
         .await;
-    assert_eq!(bench.release(B, 0, false).await, FREED);
-    bench.has(&[("mode", "read"), (A, "1")], 10_000).await;
-    // Whoever has no key is dead, and the last one alive takes the lock along.
-    bench.read(B, 30_000, None).await;
-    bench.server.query::<u64>(&["DEL", &key(A, 1)]).await;
-    assert_eq!(bench.release(B, 0, false).await, FREED);
-    assert_eq!(bench.server.keys().await, Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_java_reader_that_goes_spares_our_readers() {
-    let bench = Bench::new().await;
-    let owner = bench.client.owner();
+async fn the_lock_ttl_follows_the_remaining_readers() {
+    let fixture = Fixture::new().await;
+    fixture.read(A, 10_000, None).await;
+    fixture.read(B, 30_000, None).await;
+    fixture
+        .assert_lock(&[("mode", "read"), (A, "1"), (B, "1")], 30_000)
+        .await;
+    assert_eq!(fixture.release(B, 0, false).await, FREED);
+    fixture
+        .assert_lock(&[("mode", "read"), (A, "1")], 10_000)
+        .await;
+    // A reader without a lease key is dead, so the last live reader deletes the lock.
+    fixture.read(B, 30_000, None).await;
+    fixture.server.query::<u64>(&["DEL", &key(A, 1)]).await;
+    assert_eq!(fixture.release(B, 0, false).await, FREED);
+    assert_eq!(fixture.server.keys().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_java_read_release_preserves_leasehold_readers() {
+    let fixture = Fixture::new().await;
+    let owner = fixture.client.owner();
     let ttl = Duration::from_secs(3);
-    let lock = bench.client.rw_lock("rw").owner(&owner).ttl(ttl);
+    let lock = fixture.client.rw_lock("rw").owner(&owner).ttl(ttl);
     let guards = [lock.read().await.unwrap(), lock.read().await.unwrap()];
     for _ in 0..3 {
-        assert_eq!(bench.java(JAVA_READ, JAVA, "9000").await, None);
-        bench.lasts("rw", 9_000).await;
+        assert_eq!(fixture.java(JAVA_READ, JAVA, "9000").await, None);
+        fixture.assert_ttl("rw", 9_000).await;
         sleep(ttl / 3).await;
-        assert_eq!(bench.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(0));
-        bench.lasts("rw", 3_000).await;
+        assert_eq!(fixture.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(0));
+        fixture.assert_ttl("rw", 3_000).await;
         let hold = guards[0].hold_id().as_str();
-        bench.lasts(&key(hold, 1), 3_000).await;
-        bench.lasts(&key(hold, 2), 3_000).await;
+        fixture.assert_ttl(&key(hold, 1), 3_000).await;
+        fixture.assert_ttl(&key(hold, 2), 3_000).await;
     }
     for guard in guards {
         assert!(guard.is_held());
         guard.release().await.unwrap();
     }
-    assert_eq!(bench.server.keys().await, Vec::<String>::new());
+    assert_eq!(fixture.server.keys().await, Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn our_reader_that_goes_spares_a_java_reader() {
-    let bench = Bench::new().await;
-    // Its first lease is over, its second is not.
+async fn a_leasehold_read_release_preserves_a_java_reader() {
+    let fixture = Fixture::new().await;
+    // The Java reader's first lease has expired, but not its second.
     let begun = Instant::now();
     for _ in 0..2 {
-        bench.java(JAVA_READ, JAVA, "2000").await;
+        fixture.java(JAVA_READ, JAVA, "2000").await;
     }
-    assert!(bench.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
-    let lock = bench.client.rw_lock("rw");
+    assert!(fixture.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
+    let lock = fixture.client.rw_lock("rw");
     lock.read().await.unwrap().release().await.unwrap();
-    bench.has(&[("mode", "read"), (JAVA, "2")], 2_000).await;
-    // A writer hears of a Java thread that goes, and gets in at the end of one that does not.
-    let (writer, waiting) = (bench.other().await, bench.other().await);
+    fixture
+        .assert_lock(&[("mode", "read"), (JAVA, "2")], 2_000)
+        .await;
+    // A writer acquires when a Java reader's lease expires, and is notified when one releases.
+    let (writer, waiting) = (fixture.other().await, fixture.other().await);
     writer
         .rw_lock("rw")
         .write()
@@ -314,24 +324,24 @@ async fn our_reader_that_goes_spares_a_java_reader() {
         .await
         .unwrap();
     assert!(begun.elapsed() >= Duration::from_secs(2));
-    bench.java(JAVA_READ, JAVA, "30000").await;
+    fixture.java(JAVA_READ, JAVA, "30000").await;
     let lock = waiting.rw_lock("rw");
     let next = tokio::spawn(async move { lock.write().await.unwrap() });
     waiters_parked(&waiting).await;
-    assert_eq!(bench.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(1));
+    assert_eq!(fixture.java(JAVA_READ_UNLOCK, JAVA, "").await, Some(1));
     next.await.unwrap().release().await.unwrap();
     assert_eq!(testing::stats(&waiting).woken_by_timer, 0);
 }
 
 #[tokio::test]
-async fn a_reader_whose_keys_are_gone_is_lost() {
-    let bench = Bench::new().await;
-    let lock = bench.client.rw_lock("rw").ttl(Duration::from_secs(3));
+async fn a_reader_whose_lease_key_is_deleted_is_lost() {
+    let fixture = Fixture::new().await;
+    let lock = fixture.client.rw_lock("rw").ttl(Duration::from_secs(3));
     let guard = lock.read().await.unwrap();
-    let other = bench.other().await;
+    let other = fixture.other().await;
     let stays = other.rw_lock("rw").read().await.unwrap();
     let hold = guard.hold_id().as_str();
-    bench.server.query::<u64>(&["DEL", &key(hold, 1)]).await;
+    fixture.server.query::<u64>(&["DEL", &key(hold, 1)]).await;
     guard.lost().await;
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     assert!(stays.is_held());
@@ -339,23 +349,23 @@ async fn a_reader_whose_keys_are_gone_is_lost() {
 }
 
 #[tokio::test]
-async fn a_reader_that_may_have_been_the_longest_looks_at_the_others_and_no_other_does() {
-    let bench = Bench::new().await;
-    bench.read(A, 90_000, None).await;
-    let looks = async || bench.server.calls("hgetall").await;
-    let short = bench.client.rw_lock("rw").read().await.unwrap();
-    bench.read(B, 60_000, None).await;
-    let before = looks().await;
+async fn only_a_possibly_longest_reader_scans_the_others_on_release() {
+    let fixture = Fixture::new().await;
+    fixture.read(A, 90_000, None).await;
+    let scans = async || fixture.server.calls("hgetall").await;
+    let short = fixture.client.rw_lock("rw").read().await.unwrap();
+    fixture.read(B, 60_000, None).await;
+    let before = scans().await;
     short.release().await.unwrap();
-    assert_eq!(looks().await, before);
-    bench.release(A, 0, false).await;
-    assert!(looks().await > before);
+    assert_eq!(scans().await, before);
+    fixture.release(A, 0, false).await;
+    assert!(scans().await > before);
 }
 
 #[tokio::test]
-async fn breaking_refuses_what_is_no_read_write_lock() {
-    let bench = Bench::new().await;
-    let server = &bench.server;
+async fn force_unlock_rejects_a_key_that_is_not_a_read_write_lock() {
+    let fixture = Fixture::new().await;
+    let server = &fixture.server;
     for put in [
         &["SET", "rw", "text"][..],
         &["HSET", "rw", "field", "1"],
@@ -366,60 +376,60 @@ async fn breaking_refuses_what_is_no_read_write_lock() {
         &["RPUSH", "rw", A],
     ] {
         server.query::<redis::Value>(put).await;
-        let broken = bench.client.rw_lock("rw").force_unlock().await;
-        assert!(matches!(broken, Err(Error::Protocol(_))), "{put:?}");
+        let unlocked = fixture.client.rw_lock("rw").force_unlock().await;
+        assert!(matches!(unlocked, Err(Error::Protocol(_))), "{put:?}");
         assert_eq!(server.query::<u64>(&["DEL", "rw"]).await, 1, "{put:?}");
     }
-    // All that a lock has goes with it.
-    bench.write(A, 1, 30_000).await;
-    bench.read(B, 30_000, Some(A)).await;
-    assert!(bench.client.rw_lock("rw").force_unlock().await.unwrap());
+    // Force-unlock also deletes the lease keys.
+    fixture.write(A, 1, 30_000).await;
+    fixture.read(B, 30_000, Some(A)).await;
+    assert!(fixture.client.rw_lock("rw").force_unlock().await.unwrap());
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn after_a_server_forgot_both_sides_are_lost_and_work_again() {
-    let bench = Bench::new().await;
-    let lock = bench.client.rw_lock("rw").ttl(TTL);
+async fn read_and_write_holds_are_lost_after_flushall_and_can_be_reacquired() {
+    let fixture = Fixture::new().await;
+    let lock = fixture.client.rw_lock("rw").ttl(TTL);
     for _ in 0..2 {
         let reader = lock.read().await.unwrap();
-        bench.server.query::<()>(&["FLUSHALL"]).await;
+        fixture.server.query::<()>(&["FLUSHALL"]).await;
         assert!(matches!(reader.release().await, Err(Error::Lost(_))));
         let writer = lock.write().await.unwrap();
-        bench.server.query::<()>(&["FLUSHALL"]).await;
+        fixture.server.query::<()>(&["FLUSHALL"]).await;
         assert!(matches!(writer.release().await, Err(Error::Lost(_))));
     }
-    // The next ones are renewed as the first ever.
+    // Renewal still works for a later hold.
     let reader = lock.read().await.unwrap();
     sleep(PAST_TTL).await;
     assert!(reader.is_held());
     reader.release().await.unwrap();
-    assert_eq!(bench.server.keys().await, Vec::<String>::new());
+    assert_eq!(fixture.server.keys().await, Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_look_raises_a_ttl_that_others_cut_and_leaves_a_lock_without_one() {
-    let bench = Bench::new().await;
+async fn a_check_restores_a_shortened_ttl_but_never_adds_one() {
+    let fixture = Fixture::new().await;
     let renew = async |ttl| {
         let hold = (String::from("rw"), A.parse().unwrap(), ttl);
-        assert_eq!(bench.call(RwCall::Renew(vec![hold])).await.0, "[true]");
+        assert_eq!(fixture.call(RwCall::Renew(vec![hold])).await.0, "[true]");
     };
-    let look = || renew(None);
-    bench.read(A, 90_000, None).await;
+    let check = || renew(None);
+    fixture.read(A, 90_000, None).await;
     renew(Some(Duration::from_secs(30))).await;
-    bench.lasts(&key(A, 1), 90_000).await;
+    fixture.assert_ttl(&key(A, 1), 90_000).await;
     let cut = ["PEXPIRE", "rw", "30000"];
-    assert_eq!(bench.server.query::<u64>(&cut).await, 1);
-    look().await;
-    bench.lasts("rw", 90_000).await;
-    assert_eq!(bench.server.query::<u64>(&["PERSIST", "rw"]).await, 1);
-    look().await;
-    assert_eq!(bench.server.query::<i64>(&["PTTL", "rw"]).await, -1);
+    assert_eq!(fixture.server.query::<u64>(&cut).await, 1);
+    check().await;
+    fixture.assert_ttl("rw", 90_000).await;
+    assert_eq!(fixture.server.query::<u64>(&["PERSIST", "rw"]).await, 1);
+    check().await;
+    assert_eq!(fixture.server.query::<i64>(&["PTTL", "rw"]).await, -1);
 }
 
-/// It renewed its own read hold as if nobody else read, and then died.
+/// The Java reader set the lock's TTL to its own shorter lease before it crashed.
 #[tokio::test(start_paused = true)]
-async fn a_java_reader_that_dies_takes_no_longer_lease_along() {
+async fn a_crashed_java_reader_does_not_shorten_a_longer_lease() {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     let (one, two, long) = (client(), client(), Duration::from_secs(600));
@@ -434,61 +444,74 @@ async fn a_java_reader_that_dies_takes_no_longer_lease_along() {
 }
 
 #[tokio::test]
-async fn who_shows_a_write_hold_that_is_not_there_is_kept_out() {
-    let bench = Bench::new().await;
-    bench.write(A, 1, 30_000).await;
-    assert_eq!(bench.read(B, 30_000, Some(B)).await.0, "Busy");
-    bench
-        .has(&[("mode", "write"), (&format!("{A}:write"), "1")], 30_000)
+async fn a_read_under_a_nonexistent_write_hold_is_busy() {
+    let fixture = Fixture::new().await;
+    fixture.write(A, 1, 30_000).await;
+    assert_eq!(fixture.read(B, 30_000, Some(B)).await.0, "Busy");
+    fixture
+        .assert_lock(&[("mode", "write"), (&format!("{A}:write"), "1")], 30_000)
         .await;
 }
 
 #[tokio::test]
-async fn a_reader_that_is_over_is_told_so_and_leaves_nothing() {
-    let bench = Bench::new().await;
+async fn releasing_an_expired_reader_reports_gone_and_cleans_up() {
+    let fixture = Fixture::new().await;
     let third = "71b96ce8-2746-4f0c-9d6e-0d0000000000:3";
-    bench.read(B, 30_000, None).await;
-    bench.read(A, 60_000, None).await;
-    bench.read_again(A, 60_000).await;
+    fixture.read(B, 30_000, None).await;
+    fixture.read(A, 60_000, None).await;
+    fixture.read_again(A, 60_000).await;
     for count in [1, 2] {
-        bench.server.query::<u64>(&["DEL", &key(A, count)]).await;
+        fixture.server.query::<u64>(&["DEL", &key(A, count)]).await;
     }
-    assert_eq!(bench.release(A, 1, false).await, "Gone");
-    assert_eq!(bench.release(A, 0, false).await, "Gone");
-    bench.has(&[("mode", "read"), (B, "1")], 60_000).await;
-    // The next one that goes strikes off who did not say a word.
-    bench.read(third, 10_000, None).await;
-    bench.server.query::<u64>(&["DEL", &key(third, 1)]).await;
-    bench.read(A, 90_000, None).await;
-    bench.read_again(A, 90_000).await;
-    assert_eq!(bench.release(A, 0, false).await, FREED);
-    bench.has(&[("mode", "read"), (B, "1")], 30_000).await;
-    assert_eq!(bench.server.keys().await, ["rw", &key(B, 1)]);
+    assert_eq!(fixture.release(A, 1, false).await, "Gone");
+    assert_eq!(fixture.release(A, 0, false).await, "Gone");
+    fixture
+        .assert_lock(&[("mode", "read"), (B, "1")], 60_000)
+        .await;
+    // The next release prunes a reader that expired without releasing.
+    fixture.read(third, 10_000, None).await;
+    fixture.server.query::<u64>(&["DEL", &key(third, 1)]).await;
+    fixture.read(A, 90_000, None).await;
+    fixture.read_again(A, 90_000).await;
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    fixture
+        .assert_lock(&[("mode", "read"), (B, "1")], 30_000)
+        .await;
+    assert_eq!(fixture.server.keys().await, ["rw", &key(B, 1)]);
 }
 
 #[tokio::test]
-async fn a_reader_that_is_refused_half_way_leaves_no_key() {
-    let bench = Bench::new().await;
-    for right in ["hset", "pexpire"] {
-        let without = ["ACL", "SETUSER", "default", &format!("-{right}")];
-        bench.server.query::<()>(&without).await;
-        let refused = bench.client.rw_lock("rw").try_read().await;
+async fn a_read_acquire_rejected_mid_script_leaves_no_key() {
+    let fixture = Fixture::new().await;
+    for command in ["hset", "pexpire"] {
+        let without = ["ACL", "SETUSER", "default", &format!("-{command}")];
+        fixture.server.query::<()>(&without).await;
+        let refused = fixture.client.rw_lock("rw").try_read().await;
         assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
-        assert_eq!(bench.server.keys().await, Vec::<String>::new(), "{right}");
+        assert_eq!(
+            fixture.server.keys().await,
+            Vec::<String>::new(),
+            "{command}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_reader_that_never_had_a_lease_key_is_not_removed() {
-    let bench = Bench::new().await;
-    bench.read(A, 90_000, None).await;
-    bench.server.query::<u64>(&["HSET", "rw", JAVA, "1"]).await;
-    bench.read(B, 10_000, None).await;
+    let fixture = Fixture::new().await;
+    fixture.read(A, 90_000, None).await;
+    fixture
+        .server
+        .query::<u64>(&["HSET", "rw", JAVA, "1"])
+        .await;
+    fixture.read(B, 10_000, None).await;
     for reader in [A, B] {
-        assert_eq!(bench.release(reader, 0, false).await, FREED);
+        assert_eq!(fixture.release(reader, 0, false).await, FREED);
     }
-    bench.has(&[("mode", "read"), (JAVA, "1")], 90_000).await;
-    let lock = bench.client.rw_lock("rw").fixed_lease(TTL);
+    fixture
+        .assert_lock(&[("mode", "read"), (JAVA, "1")], 90_000)
+        .await;
+    let lock = fixture.client.rw_lock("rw").fixed_lease(TTL);
     assert!(lock.is_read_locked().await.unwrap());
     let adopted = lock.adopt_read(JAVA.parse().unwrap()).await;
     assert!(matches!(adopted, Err(Error::Lost(_))), "{adopted:?}");
@@ -497,44 +520,49 @@ async fn a_reader_that_never_had_a_lease_key_is_not_removed() {
 /// Otherwise each new reader would extend the lock, and no writer would ever acquire it.
 #[tokio::test]
 async fn a_crashed_java_reader_is_removed_once_its_lease_key_has_expired() {
-    let bench = Bench::new().await;
+    let fixture = Fixture::new().await;
     for java_is_first in [true, false] {
         if !java_is_first {
-            bench.read(A, 90_000, None).await;
+            fixture.read(A, 90_000, None).await;
         }
-        bench.java(JAVA_READ, JAVA, "30000").await;
+        fixture.java(JAVA_READ, JAVA, "30000").await;
         if java_is_first {
-            bench.read(A, 90_000, None).await;
+            fixture.read(A, 90_000, None).await;
         } else {
             let check = (String::from("rw"), A.parse().unwrap(), None);
-            bench.call(RwCall::Renew(vec![check])).await;
+            fixture.call(RwCall::Renew(vec![check])).await;
         }
-        assert!(bench.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
-        assert_eq!(bench.release(A, 0, false).await, FREED);
-        assert_eq!(bench.server.keys().await, Vec::<String>::new());
+        assert!(fixture.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
+        assert_eq!(fixture.release(A, 0, false).await, FREED);
+        assert_eq!(fixture.server.keys().await, Vec::<String>::new());
     }
 }
 
 #[tokio::test]
 async fn one_release_removes_several_pages_of_crashed_readers() {
-    let bench = Bench::new().await;
-    bench.read(A, 90_000, None).await;
+    let fixture = Fixture::new().await;
+    fixture.read(A, 90_000, None).await;
     let crash = "for i = 1, 600 do redis.call('hset', KEYS[1], ARGV[1] .. i, 1) end";
-    bench
+    fixture
         .server
         .query::<()>(&["EVAL", crash, "1", "rw", B])
         .await;
-    assert_eq!(bench.release(A, 0, false).await, FREED);
-    assert_eq!(bench.server.keys().await, Vec::<String>::new());
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    assert_eq!(fixture.server.keys().await, Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn a_reader_that_renews_only_the_lock_is_not_removed() {
-    let bench = Bench::new().await;
-    bench.java(JAVA_READ, JAVA, "30000").await;
-    bench.server.query::<u64>(&["PEXPIRE", "rw", "60000"]).await;
-    bench.read(A, 90_000, None).await;
-    assert!(bench.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
-    assert_eq!(bench.release(A, 0, false).await, FREED);
-    bench.has(&[("mode", "read"), (JAVA, "1")], 90_000).await;
+    let fixture = Fixture::new().await;
+    fixture.java(JAVA_READ, JAVA, "30000").await;
+    fixture
+        .server
+        .query::<u64>(&["PEXPIRE", "rw", "60000"])
+        .await;
+    fixture.read(A, 90_000, None).await;
+    assert!(fixture.server.query::<bool>(&["DEL", &key(JAVA, 1)]).await);
+    assert_eq!(fixture.release(A, 0, false).await, FREED);
+    fixture
+        .assert_lock(&[("mode", "read"), (JAVA, "1")], 90_000)
+        .await;
 }

@@ -1,4 +1,4 @@
-//! The scripts, as text and on a real server.
+//! Checks of the Lua scripts, both as source text and on a real server.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,14 +8,14 @@ use leasehold_test::{Backend, Kind, NO_SYNC_DELAY, Server};
 
 use crate::support::raw_connection;
 
-/// The leading comment, and what follows it.
+/// Splits a script into its top-level comments and its code.
 fn parts(text: &str) -> (String, String) {
     let (head, body): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with("--"));
     (head.join("\n"), body.join("\n"))
 }
 
-/// The text without strings and comments.
-fn bare(body: &str) -> String {
+/// Removes string literals and comments.
+fn strip_literals(body: &str) -> String {
     let mut out = String::new();
     for line in body.lines() {
         let mut quote = None;
@@ -34,7 +34,8 @@ fn bare(body: &str) -> String {
     out
 }
 
-/// `KEYS[1]`, `ARGV[2]`, or the bare `KEYS`, `ARGV` for an index that is computed.
+/// Returns the parameters that `text` mentions: `KEYS[1]`, `ARGV[2]`, or a bare `KEYS` or `ARGV`
+/// for a computed index.
 fn parameters(text: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for table in ["KEYS", "ARGV"] {
@@ -56,15 +57,15 @@ fn parameters(text: &str) -> BTreeSet<String> {
     found
 }
 
-fn word(c: char) -> bool {
+fn is_identifier_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// Every name that is assigned without having been declared as local.
+/// Returns every name that is assigned without a `local` declaration.
 fn globals(body: &str) -> Vec<String> {
     let mut locals = BTreeSet::new();
     let mut globals = vec![];
-    for line in bare(body).lines().map(str::trim) {
+    for line in strip_literals(body).lines().map(str::trim) {
         let declared = line
             .strip_prefix("local ")
             .or_else(|| line.strip_prefix("for "));
@@ -83,7 +84,11 @@ fn globals(body: &str) -> Vec<String> {
             let (before, after) = (&line[..at], &line[at + 1..]);
             let compared = before.ends_with(['=', '~', '<', '>']) || after.starts_with('=');
             let target = before.trim_end();
-            let name: String = target.chars().rev().take_while(|&c| word(c)).collect();
+            let name: String = target
+                .chars()
+                .rev()
+                .take_while(|&c| is_identifier_char(c))
+                .collect();
             let name: String = name.chars().rev().collect();
             let member = target[..target.len() - name.len()].ends_with('.');
             if !compared && !name.is_empty() && !member && !locals.contains(&name) {
@@ -95,7 +100,7 @@ fn globals(body: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_check_for_globals_finds_them() {
+fn the_globals_check_detects_global_assignments() {
     assert_eq!(globals("x = 1"), ["x"]);
     assert_eq!(
         globals("local y = 1\ny = 2\nif y == 3 then\n z = 'a = 1'"),
@@ -107,7 +112,7 @@ fn the_check_for_globals_finds_them() {
 }
 
 #[test]
-fn every_script_file_is_a_script_of_the_library() {
+fn script_files_match_the_scripts_of_the_library() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../leasehold/src/op/lua");
     let mut on_disk = BTreeSet::new();
     for entry in std::fs::read_dir(dir).unwrap() {
@@ -117,7 +122,7 @@ fn every_script_file_is_a_script_of_the_library() {
     }
     let mut loaded = BTreeSet::new();
     for (name, text) in testing::scripts() {
-        // A script may begin with others; what is its own comes last.
+        // A script may start with shared preludes. Its own file comes last.
         let own = on_disk.iter().find(|(file, _)| file == name);
         assert!(own.is_some_and(|(_, own)| text.ends_with(own)), "{name}");
         let parts = on_disk.iter().filter(|(_, part)| text.contains(part));
@@ -130,22 +135,26 @@ fn every_script_file_is_a_script_of_the_library() {
 fn every_header_names_the_parameters_and_the_reply() {
     for (name, text) in testing::scripts() {
         let (head, body) = parts(text);
-        assert!(text.starts_with("-- "), "{name} begins with what it does");
-        assert!(head.contains("-- reply "), "{name} says what it replies");
-        assert_eq!(parameters(&head), parameters(&bare(&body)), "{name}");
+        assert!(text.starts_with("-- "), "{name} starts with a description");
+        assert!(head.contains("-- reply "), "{name} documents its reply");
+        assert_eq!(
+            parameters(&head),
+            parameters(&strip_literals(&body)),
+            "{name}"
+        );
     }
 }
 
 #[test]
-fn scripts_have_no_globals_and_join_no_texts() {
+fn scripts_use_no_globals_and_no_string_concatenation() {
     for (name, text) in testing::scripts() {
         let (_, body) = parts(text);
         assert_eq!(globals(&body), Vec::<String>::new(), "{name}");
         assert!(
-            !bare(&body).contains(".."),
+            !strip_literals(&body).contains(".."),
             "{name}: a number could lose digits"
         );
-        assert!(!bare(&body).contains("tostring"), "{name}");
+        assert!(!strip_literals(&body).contains("tostring"), "{name}");
     }
 }
 
@@ -160,7 +169,7 @@ fn the_first_call_of_every_script_is_guarded() {
 }
 
 #[tokio::test]
-async fn a_replica_answers_no_script_whatever_is_under_the_key() {
+async fn a_replica_rejects_every_script_in_every_state() {
     const MINE: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
     const OTHER: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
     let (master, replica) = (
@@ -181,23 +190,23 @@ async fn a_replica_answers_no_script_whatever_is_under_the_key() {
     replica
         .query::<()>(&["REPLICAOF", "127.0.0.1", &port])
         .await;
-    leasehold_test::eventually("the replica has it all", async || {
+    leasehold_test::eventually("the replica is in sync", async || {
         replica.keys().await == ["busy", "mine", "plain", "read", "text", "token", "write"]
     })
     .await;
     let mut connection = replica.connection().await;
-    // Those of semaphores take other arguments: `permits.rs` has the same of them.
+    // Permit scripts take other arguments, so `permits.rs` covers them.
     let locks = testing::scripts().filter(|(name, _)| !name.starts_with("permit_"));
     for (name, text) in locks {
-        // Where requests are remembered, that takes the second key, and no hold comes first.
-        let remembers = text.contains("what came of");
+        // A deduplicated script takes the idempotency key as its second key, and no hold ID.
+        let deduplicates = text.contains("what came of");
         for (key, count) in [("free", "1"), ("free", "0"), ("mine", "1"), ("mine", "0")]
             .into_iter()
             .chain([("busy", "1"), ("busy", "2"), ("busy", "0")])
             .chain([("text", "1"), ("plain", "1")])
             .chain([("read", "1"), ("read", "0"), ("write", "1"), ("write", "0")])
         {
-            // A second key is where tokens are counted; one of them holds none.
+            // The optional last key is the token counter: absent, missing, valid or invalid.
             let queue = ["queue", "scores", "signs"];
             for last in [&[][..], &["fresh"], &["token"], &["text"]] {
                 let queue = if name.starts_with("fair") {
@@ -205,23 +214,23 @@ async fn a_replica_answers_no_script_whatever_is_under_the_key() {
                 } else {
                     &[]
                 };
-                // And for readers there are keys of their holds.
+                // A read acquire also takes its lease keys.
                 let more = if name == "rw_read" { 2 - last.len() } else { 0 };
                 let keys = [&[key], queue, last, &["fresh"; 2][..more]].concat();
-                if remembers && keys.len() < 2 {
+                if deduplicates && keys.len() < 2 {
                     continue;
                 }
                 let mut eval = redis::cmd("EVAL");
                 eval.arg(text).arg(keys.len()).arg(&keys);
-                let first = if remembers { count } else { MINE };
+                let first = if deduplicates { count } else { MINE };
                 eval.arg(first).arg(count).arg("1000").arg("1000");
                 let reply: redis::RedisResult<redis::Value> = eval
                     .arg("channel")
                     .arg("PUBLISH")
                     .query_async(&mut connection)
                     .await;
-                let error = reply.expect_err("a replica must not answer for its master");
-                // Redis 6 puts the place in the script before the code: look for the words.
+                let error = reply.expect_err("a replica must reject the script");
+                // Redis 6 puts the script position before the error code, so match the message.
                 let refused = error.to_string().contains("against a read only replica");
                 assert!(refused, "{name} {keys:?} {count}: {error}");
             }
@@ -229,9 +238,9 @@ async fn a_replica_answers_no_script_whatever_is_under_the_key() {
     }
 }
 
-/// Rights are looked at call by call, so that a script may fail in the midst of its work.
+/// Redis checks ACLs per command, so a script can fail partway through.
 #[tokio::test]
-async fn a_missing_right_is_no_busy_lock_and_leaves_no_lock_behind() {
+async fn a_missing_permission_is_not_busy_and_leaves_no_lock() {
     const HOLD: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
     let server = Server::start().await;
     let plain = &["get", "set", "incr", "time"][..];
@@ -239,8 +248,8 @@ async fn a_missing_right_is_no_busy_lock_and_leaves_no_lock_behind() {
         "hget", "exists", "hset", "pttl", "pexpire", "incr", "time", "set", "get",
     ][..];
     let read = &["hget", "pttl", "set", "pexpire", "hset"][..];
-    let several = &["hdel", "hget", "exists", "hset", "pttl", "pexpire"][..];
-    for (script, rights, args) in [
+    let multi = &["hdel", "hget", "exists", "hset", "pttl", "pexpire"][..];
+    for (script, commands, args) in [
         (
             "mutex_acquire",
             hash,
@@ -255,30 +264,30 @@ async fn a_missing_right_is_no_busy_lock_and_leaves_no_lock_behind() {
         ("rw_read", read, &["free", "1", "1", HOLD, "1", "30000", ""]),
         (
             "multi_acquire",
-            several,
+            multi,
             &["free", "token", HOLD, "1", "30000"],
         ),
     ] {
         let (_, acquire) = testing::scripts()
             .find(|(name, _)| *name == script)
             .unwrap();
-        for right in rights {
-            let but = format!("-{right}");
+        for command in commands {
+            let deny = format!("-{command}");
             let user = [
-                "ACL", "SETUSER", right, "reset", "on", "nopass", "~*", "+@all", &but,
+                "ACL", "SETUSER", command, "reset", "on", "nopass", "~*", "+@all", &deny,
             ];
             server.query::<()>(&user).await;
-            let url = format!("redis://{right}:any@127.0.0.1:{}/", server.port());
+            let url = format!("redis://{command}:any@127.0.0.1:{}/", server.port());
             let mut connection = raw_connection(&url).await;
             let mut eval = redis::cmd("EVAL");
             let keys = args.iter().position(|arg| *arg == HOLD).unwrap();
             eval.arg(acquire).arg(keys).arg(args);
             let reply: redis::RedisResult<redis::Value> = eval.query_async(&mut connection).await;
-            let error = reply.expect_err(right).to_string();
-            let case = format!("{script} without {right}: {error}");
+            let error = reply.expect_err(command).to_string();
+            let case = format!("{script} without {command}: {error}");
             let words = ["can't run this command", "has no permissions"];
             assert!(words.iter().any(|words| error.contains(words)), "{case}");
-            // A number may be lost. Nothing is held.
+            // The script may have consumed a token, but must leave no hold.
             server.query::<u64>(&["DEL", "token"]).await;
             assert_eq!(server.keys().await, Vec::<String>::new(), "{case}");
         }
@@ -286,27 +295,27 @@ async fn a_missing_right_is_no_busy_lock_and_leaves_no_lock_behind() {
 }
 
 #[test]
-fn nothing_is_changed_after_it_was_announced() {
-    let mut announcing = 0;
+fn no_script_writes_after_publishing() {
+    let mut publishing = 0;
     for (name, text) in testing::scripts() {
-        // The script of a mutex, with which those of a fair lock begin, is looked at by itself.
+        // Fair lock scripts start with the mutex script, which is checked separately.
         let own = text.split_once("-- The queue of a fair lock");
         let (_, body) = parts(own.map_or(text, |(_, own)| own));
         let Some((before, after)) = body.split_once("redis.pcall(ARGV[") else {
             continue;
         };
         assert!(before.contains("KEYS[1]"), "{name}");
-        let looks = [
+        let reads = [
             "get'",
             "zrangebyscore'",
             "zrem', KEYS[2], 'leasehold:probe'",
         ];
         for call in after.split("call('").skip(1) {
-            assert!(looks.iter().any(|look| call.starts_with(look)), "{name}");
+            assert!(reads.iter().any(|read| call.starts_with(read)), "{name}");
         }
-        announcing += 1;
+        publishing += 1;
     }
-    assert_eq!(announcing, 15);
+    assert_eq!(publishing, 15);
 }
 
 #[tokio::test]
@@ -325,7 +334,7 @@ async fn a_client_loads_every_script_when_it_connects() {
     let store = Backend::start(Kind::Redis).await;
     let _client = store.client().await;
     let Backend::Redis(server) = &store else {
-        unreachable!("it was asked for");
+        unreachable!("the backend is Redis");
     };
     for (name, text) in testing::scripts() {
         let sum = ["EVAL", "return redis.sha1hex(ARGV[1])", "0", text];
@@ -335,9 +344,9 @@ async fn a_client_loads_every_script_when_it_connects() {
     }
 }
 
-/// Whatever a script has done of a change when a right turns out to be missing is undone.
+/// A script rolls back its partial changes when a command is denied.
 #[tokio::test]
-async fn a_missing_right_changes_no_count() {
+async fn a_missing_permission_changes_no_count() {
     let server = Server::start().await;
     let channel = &["channel", "PUBLISH"][..];
     let steps: [(&str, &[&str], &str); 7] = [
@@ -353,15 +362,15 @@ async fn a_missing_right_changes_no_count() {
         ("latch_count_down", &["60000"], "getex get set incrby"),
         ("counter_add", &["2"], "getex incrby"),
     ];
-    for (script, args, rights) in steps {
+    for (script, args, commands) in steps {
         let (_, text) = testing::scripts()
             .find(|(name, _)| *name == script)
             .unwrap();
-        for right in rights.split(' ') {
+        for command in commands.split(' ') {
             server.query::<()>(&["SET", "count", "5"]).await;
-            let but = format!("-{right}");
+            let deny = format!("-{command}");
             let user = [
-                "ACL", "SETUSER", "few", "reset", "on", "nopass", "~*", "+@all", &but,
+                "ACL", "SETUSER", "few", "reset", "on", "nopass", "~*", "+@all", &deny,
             ];
             server.query::<()>(&user).await;
             let url = format!("redis://few:any@127.0.0.1:{}/", server.port());
@@ -370,8 +379,8 @@ async fn a_missing_right_changes_no_count() {
             eval.arg(text).arg(2).arg("count").arg("once").arg(args);
             let reply: redis::RedisResult<redis::Value> =
                 eval.arg(channel).query_async(&mut connection).await;
-            let error = reply.expect_err(right).to_string();
-            let case = format!("{script} without {right}: {error}");
+            let error = reply.expect_err(command).to_string();
+            let case = format!("{script} without {command}: {error}");
             let words = ["can't run this command", "has no permissions"];
             assert!(words.iter().any(|words| error.contains(words)), "{case}");
             assert_eq!(

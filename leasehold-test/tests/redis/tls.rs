@@ -1,9 +1,9 @@
-//! Servers under TLS, with certificates of the test's own. Needs a server that was built with TLS.
+//! TLS with certificates that the tests generate. Requires a server built with TLS support.
 
 #![expect(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "the helpers of these tests are tests, too"
+    reason = "test helpers fail by panicking"
 )]
 
 use std::path::Path;
@@ -15,7 +15,7 @@ use leasehold_test::{Cluster, Group, HANG, Port, Server, WAIT, eventually, long_
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
-/// A server that speaks TLS on a port of its own.
+/// A server with a separate TLS port.
 struct Tls {
     server: Server,
     port: u16,
@@ -23,7 +23,7 @@ struct Tls {
 }
 
 impl Tls {
-    /// `clients`: whose certificate a client has to show, if any.
+    /// Starts a server that requires a client certificate from the CA `clients`, if given.
     async fn start(pair: &Pair, clients: Option<&Authority>, more: &[&str]) -> Self {
         let files = tempfile::tempdir().unwrap();
         let (certificate, key) = pair.write(files.path(), "server");
@@ -53,7 +53,7 @@ fn trusting(authority: &Authority) -> ClientBuilder {
     Client::builder().ca_certificate(authority.pem.as_str())
 }
 
-/// What was said about TLS, in an error that repeating does not help.
+/// Asserts that `result` is a non-retryable TLS error, and returns its message.
 fn refused(result: leasehold::Result<Client>) -> String {
     match result {
         Err(error @ Error::Refused(Refusal::Tls(_))) => {
@@ -65,7 +65,7 @@ fn refused(result: leasehold::Result<Client>) -> String {
 }
 
 #[tokio::test]
-async fn under_tls_a_lock_is_taken_waited_for_and_handed_on() {
+async fn acquire_wait_and_handover_work_over_tls() {
     let authority = Authority::new();
     let pair = authority.sign(&["localhost", "127.0.0.1"]);
     let tls = Tls::start(&pair, None, &[]).await;
@@ -75,7 +75,7 @@ async fn under_tls_a_lock_is_taken_waited_for_and_handed_on() {
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("the waiter listens", async || {
+    eventually("the waiter is subscribed", async || {
         let channels: Vec<String> = tls.server.query(&["PUBSUB", "CHANNELS"]).await;
         channels == ["redisson_lock__channel:{m}"]
     })
@@ -83,11 +83,11 @@ async fn under_tls_a_lock_is_taken_waited_for_and_handed_on() {
     guard.release().await.unwrap();
     let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     assert_eq!(leasehold::testing::stats(&two).woken_by_timer, 0);
-    // The connection that follows a lost one is under TLS as well.
+    // A reconnect also uses TLS.
     tls.server
         .query::<u64>(&["CLIENT", "KILL", "TYPE", "normal"])
         .await;
-    eventually("the hold is certain", async || {
+    eventually("the lease state is `Held`", async || {
         guard.lease().state() == LeaseState::Held
     })
     .await;
@@ -96,7 +96,7 @@ async fn under_tls_a_lock_is_taken_waited_for_and_handed_on() {
 }
 
 #[tokio::test]
-async fn user_password_and_database_number_are_used_under_tls() {
+async fn user_password_and_database_number_are_used_over_tls() {
     let authority = Authority::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let user = [
@@ -127,13 +127,13 @@ async fn user_password_and_database_number_are_used_under_tls() {
 }
 
 #[tokio::test]
-async fn each_thing_that_is_wrong_with_a_server_has_its_words() {
+async fn each_server_certificate_problem_has_a_specific_message() {
     let (authority, other) = (Authority::new(), Authority::new());
     let good = authority.sign(&["127.0.0.1"]);
     let tls = Tls::start(&good, None, &[]).await;
     let unknown = refused(trusting(&other).connect(&tls.url("127.0.0.1")).await);
     assert!(unknown.contains("not signed by a trusted CA"), "{unknown}");
-    // The system's own authorities do not know it either.
+    // The system's trust store does not contain the CA either.
     let unknown = refused(Client::connect(&tls.url("127.0.0.1")).await);
     assert!(unknown.contains("not signed by a trusted CA"), "{unknown}");
     let name = refused(trusting(&authority).connect(&tls.url("localhost")).await);
@@ -149,16 +149,19 @@ async fn each_thing_that_is_wrong_with_a_server_has_its_words() {
 }
 
 #[tokio::test]
-async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_told_apart() {
+async fn a_required_client_certificate_is_sent_or_reported_as_invalid() {
     let (authority, clients) = (Authority::new(), Authority::new());
     for version in ["TLSv1.2", "TLSv1.3"] {
         let pair = authority.sign(&["127.0.0.1"]);
         let tls = Tls::start(&pair, Some(&clients), &["--tls-protocols", version]).await;
         let url = tls.url("127.0.0.1");
-        let shows = |pair: &Pair| {
+        let with_certificate = |pair: &Pair| {
             trusting(&authority).client_certificate(pair.certificate.as_str(), pair.key.as_str())
         };
-        let client = shows(&clients.sign(&["me"])).connect(&url).await.unwrap();
+        let client = with_certificate(&clients.sign(&["me"]))
+            .connect(&url)
+            .await
+            .unwrap();
         client
             .mutex("m")
             .lock()
@@ -173,12 +176,20 @@ async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_told_apart() 
             none.contains("requires a client certificate"),
             "{version}: {none}"
         );
-        let foreign = refused(shows(&authority.sign(&["me"])).connect(&url).await);
+        let foreign = refused(
+            with_certificate(&authority.sign(&["me"]))
+                .connect(&url)
+                .await,
+        );
         assert!(
             foreign.contains("the client certificate"),
             "{version}: {foreign}"
         );
-        let expired = refused(shows(&clients.sign_expired(&["me"])).connect(&url).await);
+        let expired = refused(
+            with_certificate(&clients.sign_expired(&["me"]))
+                .connect(&url)
+                .await,
+        );
         assert!(
             expired.contains("client certificate has expired"),
             "{version}: {expired}"
@@ -187,7 +198,7 @@ async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_told_apart() 
 }
 
 #[tokio::test]
-async fn a_certificate_that_goes_bad_fails_calls_at_once_until_it_is_good_again() {
+async fn an_expired_certificate_fails_calls_immediately_until_it_is_replaced() {
     let authority = Authority::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let client = trusting(&authority).connect(&tls.url("127.0.0.1")).await;
@@ -225,7 +236,7 @@ async fn a_certificate_that_goes_bad_fails_calls_at_once_until_it_is_good_again(
 }
 
 #[tokio::test]
-async fn a_server_without_tls_is_told_in_time() {
+async fn connecting_to_a_server_without_tls_fails_within_the_timeout() {
     let server = Server::start().await;
     let quick = || {
         let authority = Authority::new();
@@ -234,18 +245,18 @@ async fn a_server_without_tls_is_told_in_time() {
             .connect_timeout(WAIT)
     };
     let url = format!("rediss://127.0.0.1:{}/", server.port());
-    // It takes the first bytes of TLS for a line of its own, and answers only if that has an end.
+    // The server parses the handshake as an inline command, and replies only if it has a newline.
     let attempts = (0..8).map(|_| step("the timeout", quick().connect(&url)));
     for result in join_all(attempts).await {
         let error = result.unwrap_err();
-        let words = error.to_string();
-        let told = words.contains("did not reply with TLS")
-            || words.contains("TLS handshake did not complete");
-        assert!(told, "{error:?}");
+        let message = error.to_string();
+        let reported = message.contains("did not reply with TLS")
+            || message.contains("TLS handshake did not complete");
+        assert!(reported, "{error:?}");
     }
-    // Somebody who never says a word.
-    let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("rediss://{}/", mute.local_addr().unwrap());
+    // This listener never replies.
+    let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("rediss://{}/", unresponsive.local_addr().unwrap());
     let error = quick().connect(&url).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(
@@ -255,7 +266,7 @@ async fn a_server_without_tls_is_told_in_time() {
 }
 
 #[tokio::test]
-async fn a_server_that_answers_in_plain_text_does_not_speak_tls() {
+async fn a_plaintext_reply_is_reported_as_missing_tls() {
     use tokio::io::AsyncWriteExt;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("rediss://{}/", listener.local_addr().unwrap());
@@ -264,13 +275,13 @@ async fn a_server_that_answers_in_plain_text_does_not_speak_tls() {
         stream.write_all(b"-ERR unknown command\r\n").await.unwrap();
         stream
     });
-    let words = refused(trusting(&Authority::new()).connect(&url).await);
-    assert!(words.contains("did not reply with TLS"), "{words}");
+    let message = refused(trusting(&Authority::new()).connect(&url).await);
+    assert!(message.contains("did not reply with TLS"), "{message}");
     drop(plain.await.unwrap());
 }
 
 #[tokio::test]
-async fn without_tls_a_server_with_tls_is_unavailable_at_once() {
+async fn a_plaintext_connection_to_a_tls_server_fails_immediately() {
     let authority = Authority::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let url = format!("redis://127.0.0.1:{}/", tls.port);
@@ -284,12 +295,12 @@ async fn without_tls_a_server_with_tls_is_unavailable_at_once() {
 }
 
 #[tokio::test]
-async fn certificates_that_cannot_be_read_or_used_are_bad_settings() {
+async fn unusable_certificates_are_configuration_errors() {
     let authority = Authority::new();
     let pair = authority.sign(&["me"]);
     let other = authority.sign(&["me"]);
     let bad = async |builder: ClientBuilder, url: &str| match builder.connect(url).await {
-        Err(Error::Config(words)) => words,
+        Err(Error::Config(message)) => message,
         other => panic!("{other:?}"),
     };
     let closed = Port::reserve();
@@ -307,17 +318,17 @@ async fn certificates_that_cannot_be_read_or_used_are_bad_settings() {
     let unix = format!("unix://{}", dir.path().join("missing").display());
     let local = format!("local:{}", dir.path().join("locks").display());
     for url in &[url.replace("rediss:", "redis:"), unix, local] {
-        // Who sets certificates must not get a connection without TLS.
-        let words = bad(trusting(&authority), url).await;
+        // A client with certificates must never connect without TLS.
+        let message = bad(trusting(&authority), url).await;
         assert!(
-            words.contains("certificate is configured"),
-            "{url}: {words}"
+            message.contains("certificate is configured"),
+            "{url}: {message}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_private_key_is_never_shown() {
+async fn debug_output_omits_the_private_key() {
     let authority = Authority::new();
     let pair = authority.sign(&["127.0.0.1"]);
     let secret: Vec<_> = pair.key.lines().skip(1).take(1).collect();
@@ -331,14 +342,14 @@ async fn a_private_key_is_never_shown() {
     assert!(!shown.contains(secret[0]) && !shown.contains(&bytes[1..bytes.len() - 1]));
 }
 
-/// Takes a lock, and has another client wait for it and get it.
-async fn hands_on(builder: impl Fn() -> ClientBuilder, url: &str) {
+/// Acquires a lock and hands it over to a waiter of another client.
+async fn check_handover(builder: impl Fn() -> ClientBuilder, url: &str) {
     let client = async || builder().connect(url).await.unwrap();
     let (one, two) = (client().await, client().await);
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || {
+    eventually("the waiter is subscribed", async || {
         leasehold::testing::stats(&two).listening == 1
     })
     .await;
@@ -348,8 +359,8 @@ async fn hands_on(builder: impl Fn() -> ClientBuilder, url: &str) {
     guard.release().await.unwrap();
 }
 
-/// Whoever does not fit is refused, also by servers that the URL does not name.
-async fn each_must_fit(authority: &Authority, url: &str) {
+/// Asserts that an untrusted CA, a wrong host name and a plaintext URL are each refused.
+async fn assert_verified(authority: &Authority, url: &str) {
     let unknown = refused(trusting(&Authority::new()).connect(url).await);
     assert!(
         unknown.contains("not signed by a trusted CA"),
@@ -363,8 +374,8 @@ async fn each_must_fit(authority: &Authority, url: &str) {
     assert!(matches!(error, Error::Config(_)), "{url}: {error:?}");
 }
 
-/// From now on clients have to show a certificate.
-async fn ask_clients(servers: &[Server]) {
+/// Makes the servers require a client certificate.
+async fn require_client_certificates(servers: &[Server]) {
     for server in servers {
         let set = ["CONFIG", "SET", "tls-auth-clients", "yes"];
         server.query::<()>(&set).await;
@@ -372,38 +383,38 @@ async fn ask_clients(servers: &[Server]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_and_sentinels_speak_tls() {
+async fn replicas_and_sentinels_work_over_tls() {
     let (authority, files) = (Authority::new(), tempfile::tempdir().unwrap());
     let args = authority.serves(files.path());
     let args: Vec<_> = args.iter().map(String::as_str).collect();
     let group = Group::start_with(&args, &[]).await;
     let urls = [group.url_of_servers(), group.url()];
     for url in &urls {
-        hands_on(|| trusting(&authority), url).await;
-        each_must_fit(&authority, url).await;
+        check_handover(|| trusting(&authority), url).await;
+        assert_verified(&authority, url).await;
     }
-    // Where the sentinels send clients, the name counts as well.
-    let elsewhere = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);
-    let name = refused(elsewhere.connect(&group.url()).await);
+    // The client also verifies the host name of the master that the sentinels report.
+    let remapped = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);
+    let name = refused(remapped.connect(&group.url()).await);
     assert!(name.contains("not valid for this host"), "{name}");
 
-    ask_clients(&group.servers).await;
+    require_client_certificates(&group.servers).await;
     let pair = authority.sign(&["me"]);
-    let shows =
+    let with_certificate =
         || trusting(&authority).client_certificate(pair.certificate.as_str(), pair.key.as_str());
     for url in &urls {
-        hands_on(shows, url).await;
+        check_handover(with_certificate, url).await;
         let none = refused(trusting(&authority).connect(url).await);
         assert!(none.contains("requires a client certificate"), "{none}");
     }
 
-    // Last, since for ten seconds the old master says that it still is one.
-    let client = shows().connect(&group.url()).await.unwrap();
+    // Fail over last, because the old master still reports its role as master for ten seconds.
+    let client = with_certificate().connect(&group.url()).await.unwrap();
     let guard = client.mutex("kept").lock().await.unwrap();
     let before = group.master().await;
     group.servers[before].is_replicated_to(2).await;
     group.fail_over().await;
-    eventually("the hold is certain at the next master", async || {
+    eventually("the hold is revalidated on the new master", async || {
         guard.lease().state() == LeaseState::Held && client.mutex("m").is_locked().await.is_ok()
     })
     .await;
@@ -411,34 +422,34 @@ async fn replicas_and_sentinels_speak_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_speaks_tls_with_clients_and_within() {
+async fn a_cluster_works_over_tls() {
     let (authority, files) = (Authority::new(), tempfile::tempdir().unwrap());
     let args = authority.serves(files.path());
     let args: Vec<_> = args.iter().map(String::as_str).collect();
     let cluster = Cluster::start_with(3, &args).await;
     let url = cluster.url();
-    hands_on(|| trusting(&authority), &url).await;
-    each_must_fit(&authority, &url).await;
+    check_handover(|| trusting(&authority), &url).await;
+    assert_verified(&authority, &url).await;
     let client = trusting(&authority).connect(&url).await.unwrap();
     let guard = client.mutex("m").lock().await.unwrap();
     let from = cluster.master_of("m", None).await;
     cluster.move_slot("m", (from + 1) % 3).await;
     assert!(client.mutex("m").try_lock().await.unwrap().is_none());
     guard.release().await.unwrap();
-    // The name of every server counts, not only of those in the URL.
-    let elsewhere = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);
-    let error = elsewhere.connect(&url).await.unwrap();
+    // The client verifies the host name of every node, not only of those in the URL.
+    let remapped = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);
+    let error = remapped.connect(&url).await.unwrap();
     let error = error.mutex("m").lock().await.unwrap_err();
     assert!(
         error.to_string().contains("not valid for this host"),
         "{error}"
     );
 
-    ask_clients(&cluster.servers).await;
+    require_client_certificates(&cluster.servers).await;
     let pair = authority.sign(&["me"]);
-    let shows =
+    let with_certificate =
         || trusting(&authority).client_certificate(pair.certificate.as_str(), pair.key.as_str());
-    hands_on(shows, &url).await;
+    check_handover(with_certificate, &url).await;
     let none = refused(trusting(&authority).connect(&url).await);
     assert!(none.contains("requires a client certificate"), "{none}");
 }

@@ -1,4 +1,4 @@
-//! AU: users whose rights cover a lock, but not all that belongs to it.
+//! AU: ACL users with access to a lock's key but not to its channel or helper keys.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use leasehold::{Client, Error, Refusal, testing};
 use leasehold_test::{HANG, Server, TTL, eventually};
 use tokio::time::{Instant, timeout};
 
-use crate::bug_cases::keys::nothing_left;
+use crate::bug_cases::keys::assert_idle;
 use crate::bug_cases::{on_server, waiter};
 
 on_server! {
-    au_01_a_release_that_may_not_be_announced_is_a_release: current_thread,
-    au_02_a_lock_needs_no_key_but_its_own_to_be_released: current_thread,
+    au_01_a_release_succeeds_without_permission_to_publish: current_thread,
+    au_02_a_release_needs_access_only_to_the_lock_key: current_thread,
 }
 
-/// A client of a user with these keys and channels, and one that may do everything.
-async fn limited(server: &Server, rights: &[&str]) -> (Client, Client) {
+/// Returns a client restricted by these ACL rules, and an unrestricted one.
+async fn restricted_clients(server: &Server, rules: &[&str]) -> (Client, Client) {
     let user = [
         "ACL",
         "SETUSER",
@@ -25,15 +25,15 @@ async fn limited(server: &Server, rights: &[&str]) -> (Client, Client) {
         "resetchannels",
         "+@all",
     ];
-    server.query::<()>(&[&user, rights].concat()).await;
+    server.query::<()>(&[&user, rules].concat()).await;
     let url = format!("redis://few@127.0.0.1:{}", server.port());
-    let few = Client::connect(&url).await.unwrap();
-    let all = Client::connect(&server.url()).await.unwrap();
-    (few, all)
+    let restricted = Client::connect(&url).await.unwrap();
+    let unrestricted = Client::connect(&server.url()).await.unwrap();
+    (restricted, unrestricted)
 }
 
-async fn au_01_a_release_that_may_not_be_announced_is_a_release(server: Server) {
-    let (a, b) = limited(&server, &["~*"]).await;
+async fn au_01_a_release_succeeds_without_permission_to_publish(server: Server) {
+    let (a, b) = restricted_clients(&server, &["~*"]).await;
     let lease = Duration::from_secs(2);
     let mutex = a.mutex("x").ttl(lease);
     let guard = mutex.lock().await.unwrap();
@@ -45,11 +45,11 @@ async fn au_01_a_release_that_may_not_be_announced_is_a_release(server: Server) 
     let begun = Instant::now();
     guard.release().await.unwrap();
     assert_eq!(server.keys().await, Vec::<String>::new());
-    nothing_left(&a, "the release");
+    assert_idle(&a, "the release");
     let again = mutex.adopt(hold).await.map(drop);
     assert!(matches!(again, Err(Error::Lost(_))), "{again:?}");
-    // B was told that the lock is held so long.
-    let next = timeout(HANG, waiting).await.expect("B looks");
+    // B retries when the TTL from its last reply elapses.
+    let next = timeout(HANG, waiting).await.expect("B retries");
     next.unwrap().release().await.unwrap();
     assert_eq!(
         testing::stats(&b).woken_by_message,
@@ -59,20 +59,20 @@ async fn au_01_a_release_that_may_not_be_announced_is_a_release(server: Server) 
     );
 }
 
-async fn au_02_a_lock_needs_no_key_but_its_own_to_be_released(server: Server) {
-    let (a, b) = limited(&server, &["~app:*"]).await;
+async fn au_02_a_release_needs_access_only_to_the_lock_key(server: Server) {
+    let (a, b) = restricted_clients(&server, &["~app:*"]).await;
     let guard = a.mutex("app:x").ttl(TTL).lock().await.unwrap();
     let waiting = waiter(&b, &b.mutex("app:x")).await;
     guard.release().await.unwrap();
-    let next = timeout(HANG, waiting).await.expect("B gets in");
+    let next = timeout(HANG, waiting).await.expect("B acquires the lock");
     next.unwrap().release().await.unwrap();
 
-    // A kind that does need another key says so when it is taken.
+    // A lock that needs an inaccessible key fails at acquisition.
     for mutex in [a.mutex("app:x").fenced(), a.mutex("y")] {
         let refused = mutex.lock().await;
         let denied = matches!(refused, Err(Error::Refused(Refusal::Permission(_))));
         assert!(denied, "{refused:?}");
     }
     assert_eq!(server.keys().await, Vec::<String>::new());
-    nothing_left(&a, "a refusal");
+    assert_idle(&a, "a refusal");
 }

@@ -1,4 +1,4 @@
-//! AC: futures that are dropped, releases that fail, stores that do not answer.
+//! AC: dropped futures, failed releases and unresponsive stores.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,43 +12,54 @@ use tokio::time::timeout;
 use crate::bug_cases::on_stores;
 
 on_stores! {
-    memory: Memory [ac_04_tasks_are_no_owners, ac_08_a_cancelled_scope_still_releases]
-    local: Local [ac_04_tasks_are_no_owners, ac_08_a_cancelled_scope_still_releases]
+    memory: Memory [
+        ac_04_futures_in_one_task_do_not_share_ownership,
+        ac_08_a_cancelled_task_still_releases_its_lock,
+    ]
+    local: Local [
+        ac_04_futures_in_one_task_do_not_share_ownership,
+        ac_08_a_cancelled_task_still_releases_its_lock,
+    ]
     redis: Redis [
-        ac_02_a_dropped_acquire_is_undone, ac_03_a_dropped_release_is_finished,
-        ac_04_tasks_are_no_owners, ac_08_a_cancelled_scope_still_releases,
-        ac_11_a_wait_limit_holds_when_the_server_hangs,
-        ac_11_a_wait_limit_holds_when_the_server_is_dead,
+        ac_02_a_dropped_acquire_is_rolled_back,
+        ac_03_a_dropped_release_completes_in_the_background,
+        ac_04_futures_in_one_task_do_not_share_ownership,
+        ac_08_a_cancelled_task_still_releases_its_lock,
+        ac_11_the_wait_timeout_applies_when_the_server_hangs,
+        ac_11_the_wait_timeout_applies_when_the_server_is_down,
     ]
 }
 
-const LIMIT: Duration = Duration::from_millis(300);
+const WAIT_TIMEOUT: Duration = Duration::from_millis(300);
 
 fn server(backend: &mut Backend) -> &mut Server {
     match backend {
         Backend::Redis(server) => server,
-        Backend::Memory(_) | Backend::Local(_) => panic!("this fact needs a server"),
+        Backend::Memory(_) | Backend::Local(_) => panic!("this test needs a server"),
     }
 }
 
-async fn ac_02_a_dropped_acquire_is_undone(mut backend: Backend) {
+async fn ac_02_a_dropped_acquire_is_rolled_back(mut backend: Backend) {
     let (a, b) = backend.clients().await;
-    // The connections' scripts are loaded before the server stops.
+    // Load the scripts before pausing the server.
     a.mutex("x").lock().await.unwrap().release().await.unwrap();
     server(&mut backend).pause();
     let dropped = timeout(Duration::from_millis(200), a.mutex("x").lock()).await;
-    assert!(dropped.is_err(), "a stopped server cannot answer");
+    assert!(dropped.is_err(), "a paused server cannot reply");
     server(&mut backend).resume();
     let guard = timeout(HANG, b.mutex("x").lock())
         .await
-        .expect("the acquire was undone")
+        .expect("the acquire was rolled back")
         .unwrap();
     guard.release().await.unwrap();
-    eventually("nothing is owed", async || testing::stats(&a).owed == 0).await;
+    eventually("no release is pending", async || {
+        testing::stats(&a).owed == 0
+    })
+    .await;
     assert!(server(&mut backend).keys().await.is_empty());
 }
 
-async fn ac_03_a_dropped_release_is_finished(mut backend: Backend) {
+async fn ac_03_a_dropped_release_completes_in_the_background(mut backend: Backend) {
     let (a, b) = backend.clients().await;
     let guard = a
         .mutex("x")
@@ -70,11 +81,11 @@ async fn ac_03_a_dropped_release_is_finished(mut backend: Backend) {
     server(&mut backend).resume();
     let next = timeout(HANG, b.mutex("x").lock())
         .await
-        .expect("the release was finished");
+        .expect("the release completed");
     next.unwrap().release().await.unwrap();
 }
 
-async fn ac_04_tasks_are_no_owners(backend: Backend) {
+async fn ac_04_futures_in_one_task_do_not_share_ownership(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x");
     let inside = AtomicU32::new(0);
@@ -89,7 +100,7 @@ async fn ac_04_tasks_are_no_owners(backend: Backend) {
         inside.fetch_sub(1, Ordering::SeqCst);
         assert!(
             mutex.try_lock().await.unwrap().is_none(),
-            "the task's id let it in"
+            "a second acquire in the same task succeeded"
         );
         guard.release().await.unwrap();
     };
@@ -106,7 +117,7 @@ async fn ac_04_tasks_are_no_owners(backend: Backend) {
     .unwrap();
 }
 
-async fn ac_08_a_cancelled_scope_still_releases(backend: Backend) {
+async fn ac_08_a_cancelled_task_still_releases_its_lock(backend: Backend) {
     let (a, c) = backend.clients().await;
     let (held, wait) = tokio::sync::oneshot::channel();
     let mutex = a.mutex("x").fixed_lease(Duration::from_secs(60));
@@ -125,8 +136,8 @@ async fn ac_08_a_cancelled_scope_still_releases(backend: Backend) {
                 .try_lock_for(HANG)
                 .await
                 .unwrap()
-                .expect("it was freed");
-            assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two at a time");
+                .expect("the lock was released");
+            assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders");
             tokio::task::yield_now().await;
             inside.fetch_sub(1, Ordering::SeqCst);
             guard.release().await.unwrap();
@@ -138,7 +149,7 @@ async fn ac_08_a_cancelled_scope_still_releases(backend: Backend) {
     }
 }
 
-async fn ac_11_a_wait_limit_holds_when_the_server_hangs(mut backend: Backend) {
+async fn ac_11_the_wait_timeout_applies_when_the_server_hangs(mut backend: Backend) {
     let client = backend.build(long_timeouts()).await;
     client
         .mutex("x")
@@ -149,31 +160,31 @@ async fn ac_11_a_wait_limit_holds_when_the_server_hangs(mut backend: Backend) {
         .await
         .unwrap();
     server(&mut backend).pause();
-    let result = step("the timeout", client.mutex("x").try_lock_for(LIMIT)).await;
-    let error = result.expect_err("a server that does not answer is not busy");
+    let result = step("the timeout", client.mutex("x").try_lock_for(WAIT_TIMEOUT)).await;
+    let error = result.expect_err("an unresponsive server is an error, not busy");
     assert!(
         matches!(error, Error::Timeout(_) | Error::Unavailable { .. }),
         "{error:?}"
     );
     server(&mut backend).resume();
-    eventually("nothing is owed", async || {
+    eventually("no release is pending", async || {
         testing::stats(&client).owed == 0
     })
     .await;
     assert!(
         server(&mut backend).keys().await.is_empty(),
-        "a late success was not undone"
+        "a late grant was not rolled back"
     );
 }
 
-async fn ac_11_a_wait_limit_holds_when_the_server_is_dead(mut backend: Backend) {
+async fn ac_11_the_wait_timeout_applies_when_the_server_is_down(mut backend: Backend) {
     let client = backend.build(long_timeouts()).await;
     server(&mut backend).kill();
     let mutex = client.mutex("x");
-    let attempt = || step("the timeout", mutex.try_lock_for(LIMIT));
+    let attempt = || step("the timeout", mutex.try_lock_for(WAIT_TIMEOUT));
     let both = tokio::join!(attempt(), attempt());
     for error in [both.0, both.1] {
-        let error = error.expect_err("neither the first nor the one behind it is told busy");
+        let error = error.expect_err("neither waiter gets a busy result");
         assert!(
             matches!(error, Error::Timeout(_) | Error::Unavailable { .. }),
             "{error:?}"
@@ -182,13 +193,13 @@ async fn ac_11_a_wait_limit_holds_when_the_server_is_dead(mut backend: Backend) 
 }
 
 #[tokio::test]
-async fn ac_11_a_server_that_accepts_and_says_nothing_is_unavailable() {
-    let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("redis://{}/", mute.local_addr().unwrap());
+async fn ac_11_connecting_to_an_unresponsive_server_times_out() {
+    let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("redis://{}/", unresponsive.local_addr().unwrap());
     let builder = long_timeouts().connect_timeout(Duration::from_millis(300));
     let error = step("the timeout", builder.connect(&url))
         .await
-        .expect_err("nobody answers");
+        .expect_err("the server never replies");
     assert!(
         matches!(error, Error::Unavailable { .. } | Error::Timeout(_)),
         "{error:?}"
@@ -196,11 +207,11 @@ async fn ac_11_a_server_that_accepts_and_says_nothing_is_unavailable() {
 }
 
 #[tokio::test]
-async fn ac_11_a_port_that_refuses_is_unavailable_at_once() {
+async fn ac_11_a_refused_connection_fails_immediately() {
     let closed = Port::reserve();
     let url = format!("redis://127.0.0.1:{}/", closed.number());
     let error = step("the error", long_timeouts().connect(&url))
         .await
-        .expect_err("nobody listens");
+        .expect_err("the port is closed");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }

@@ -1,4 +1,4 @@
-//! WD, RE, AC: requests and replies that are lost on the way.
+//! WD, RE, AC: requests and replies that are lost in transit.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 const LEASE: Duration = Duration::from_secs(60);
 
-/// `a` is behind the proxy, `b` is not.
+/// Two clients of one server. `a` connects through the proxy, `b` directly.
 struct Pair {
     server: Server,
     proxy: Proxy,
@@ -35,22 +35,22 @@ impl Pair {
         self.a.mutex("x").fixed_lease(LEASE).lock().await.unwrap()
     }
 
-    /// The other one gets the lock, long before a lease would end.
-    async fn b_gets_it(&self) -> MutexGuard {
+    /// Acquires the lock as `b`, with a timeout far shorter than the lease.
+    async fn acquire_as_b(&self) -> MutexGuard {
         let lock = timeout(HANG, self.b.mutex("x").lock()).await;
         lock.expect("the lock is free").unwrap()
     }
 }
 
 #[tokio::test]
-async fn wd_01_a_release_without_an_answer_ends_the_renewal() {
+async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
     for point in [Point::BeforeExecution, Point::AfterExecution] {
         let builder = Client::builder().call_timeout(WAIT);
         let pair = Pair::start(builder).await;
         let guard = pair.a.mutex("x").ttl(TTL).lock().await.unwrap();
         pair.proxy
             .plan(Aim::script("mutex_release"), point, Then::Cut);
-        // So that nothing else can free the lock either.
+        // Block reconnects, so that no retry can release the lock.
         pair.proxy.point_at(0);
         let renewal = pair
             .proxy
@@ -60,9 +60,9 @@ async fn wd_01_a_release_without_an_answer_ends_the_renewal() {
         // The release publishes if it was executed. Otherwise the lease has to expire.
         let executed = matches!(point, Point::AfterExecution);
         assert_eq!(pair.server.calls("publish").await, u64::from(executed));
-        pair.b_gets_it().await.release().await.unwrap();
+        pair.acquire_as_b().await.release().await.unwrap();
         pair.proxy.point_at(pair.server.port());
-        eventually("nothing is owed", async || {
+        eventually("no release is pending", async || {
             testing::stats(&pair.a).owed == 0
         })
         .await;
@@ -71,7 +71,7 @@ async fn wd_01_a_release_without_an_answer_ends_the_renewal() {
 }
 
 #[tokio::test]
-async fn re_03_a_release_repeated_after_a_lost_reply_is_no_loss() {
+async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
     for pause in [Duration::ZERO, Duration::from_secs(2)] {
         let pair = Pair::start(Client::builder().call_timeout(HANG)).await;
         let guard = pair.hold().await;
@@ -80,12 +80,12 @@ async fn re_03_a_release_repeated_after_a_lost_reply_is_no_loss() {
         pair.proxy.point_at(0);
         let releasing = tokio::spawn(guard.release());
         fault.fired().await;
-        // The next one has it when the release is repeated.
-        let next = pair.b_gets_it().await;
+        // Another client holds the lock when the release is retried.
+        let next = pair.acquire_as_b().await;
         sleep(pause).await;
         pair.proxy.point_at(pair.server.port());
         within("the release", releasing).await.unwrap().unwrap();
-        eventually("nothing is owed", async || {
+        eventually("no release is pending", async || {
             testing::stats(&pair.a).owed == 0
         })
         .await;
@@ -96,7 +96,7 @@ async fn re_03_a_release_repeated_after_a_lost_reply_is_no_loss() {
 }
 
 #[tokio::test]
-async fn ac_02_an_acquire_whose_reply_is_held_back_is_undone() {
+async fn ac_02_a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
     let pair = Pair::start(Client::builder()).await;
     let acquire = Aim::script("mutex_acquire");
     let fault = pair.proxy.plan(acquire, Point::AfterExecution, Then::Mute);
@@ -105,10 +105,10 @@ async fn ac_02_an_acquire_whose_reply_is_held_back_is_undone() {
     fault.fired().await;
     acquiring.abort();
     assert!(acquiring.await.unwrap_err().is_cancelled());
-    // Even before the reply goes on.
-    pair.b_gets_it().await.release().await.unwrap();
+    // The rollback does not wait for the delayed reply.
+    pair.acquire_as_b().await.release().await.unwrap();
     fault.resume();
-    eventually("nothing is owed", async || {
+    eventually("no release is pending", async || {
         testing::stats(&pair.a).owed == 0
     })
     .await;
@@ -116,7 +116,7 @@ async fn ac_02_an_acquire_whose_reply_is_held_back_is_undone() {
 }
 
 #[tokio::test]
-async fn ac_03_a_release_that_fails_on_the_way_is_repeated() {
+async fn ac_03_a_release_is_retried_after_a_disconnect() {
     for point in [
         Point::BeforeExecution,
         Point::HalfSent,
@@ -138,13 +138,13 @@ async fn ac_03_a_release_that_fails_on_the_way_is_repeated() {
                 let released = within("the release", releasing).await.unwrap();
                 released.unwrap_or_else(|error| panic!("{point:?}: {error}"));
             }
-            pair.b_gets_it().await.release().await.unwrap();
+            pair.acquire_as_b().await.release().await.unwrap();
         }
     }
 }
 
 #[tokio::test]
-async fn ac_11_a_wait_limit_holds_when_every_packet_vanishes() {
+async fn ac_11_the_wait_timeout_applies_when_all_packets_are_dropped() {
     let pair = Pair::start(long_timeouts()).await;
     let lanes = [Lane::Requests, Lane::Replies];
     for lane in lanes {
@@ -157,20 +157,20 @@ async fn ac_11_a_wait_limit_holds_when_every_packet_vanishes() {
         let tried = step("the timeout", mutex.try_lock_for(limit)).await;
         let waited = begun.elapsed();
         assert!(waited >= limit / 2, "{waited:?}");
-        let error = tried.expect_err("silence is not busy");
+        let error = tried.expect_err("a missing reply is an error, not busy");
         assert!(error.outcome_is_unknown(), "{error:?}");
     }
     let url = pair.proxy.url();
     let late = Client::builder().connect_timeout(limit).connect(&url).await;
     assert!(matches!(late, Err(Error::Unavailable { .. })), "{late:?}");
-    // What was on its way arrives after all, and is undone.
+    // The delayed requests now reach the server and are rolled back.
     for lane in lanes {
         pair.proxy.pace(lane, Pace::Free);
     }
-    eventually("nothing is owed", async || {
+    eventually("no release is pending", async || {
         testing::stats(&pair.a).owed == 0
     })
     .await;
     assert!(pair.server.keys().await.is_empty());
-    pair.b_gets_it().await.release().await.unwrap();
+    pair.acquire_as_b().await.release().await.unwrap();
 }

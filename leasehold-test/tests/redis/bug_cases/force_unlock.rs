@@ -1,4 +1,4 @@
-//! FU: breaking a lock whose holder is alive.
+//! FU: force-unlocking a lock whose holder is alive.
 
 use std::time::Duration;
 
@@ -11,12 +11,18 @@ use crate::bug_cases::{kind_of, on_stores, waiter};
 const TTL: Duration = Duration::from_secs(3);
 
 on_stores! {
-    memory: Memory [fu_03_a_broken_lock_stays_with_its_next_holder: current_thread]
-    local: Local [fu_03_a_broken_lock_stays_with_its_next_holder: current_thread]
-    redis: Redis [fu_03_a_broken_lock_stays_with_its_next_holder: current_thread]
+    memory: Memory [
+        fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
+    ]
+    local: Local [
+        fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
+    ]
+    redis: Redis [
+        fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock: current_thread,
+    ]
 }
 
-async fn fu_03_a_broken_lock_stays_with_its_next_holder(backend: Backend) {
+async fn fu_03_the_old_holder_cannot_affect_the_next_after_force_unlock(backend: Backend) {
     let (a, b) = backend.clients().await;
     let operator = backend.client().await;
     let owner = a.owner();
@@ -31,21 +37,24 @@ async fn fu_03_a_broken_lock_stays_with_its_next_holder(backend: Backend) {
     let begun = Instant::now();
     assert!(operator.mutex("x").force_unlock().await.unwrap());
     let held = timeout(limit(kind_of(&backend), Duration::ZERO), waiting).await;
-    let held = held.expect("B is woken at once").unwrap();
+    let held = held.expect("B is woken immediately").unwrap();
     assert_eq!(testing::stats(&b).woken_by_timer, 0);
-    let told = limit(kind_of(&backend), TTL / 3);
-    timeout(told.saturating_sub(begun.elapsed()), guards[0].lost())
-        .await
-        .expect("A is told within a third of the TTL");
+    let detection_timeout = limit(kind_of(&backend), TTL / 3);
+    timeout(
+        detection_timeout.saturating_sub(begun.elapsed()),
+        guards[0].lost(),
+    )
+    .await
+    .expect("A detects the loss within a third of the TTL");
     for guard in guards {
         assert_lost_at_renewal(guard.release().await);
-        eventually("nothing of it is left", async || {
+        eventually("A has no renewal or pending release", async || {
             let left = testing::stats(&a);
             (left.watched, left.owed) == (0, 0)
         })
         .await;
     }
-    // Long enough for a renewal of A's, had it any.
+    // Long enough for A to renew, if it still did.
     tokio::time::sleep(TTL / 2).await;
     assert_eq!(next.hold_count(held.hold_id()).await.unwrap(), 1);
     held.release().await.unwrap();

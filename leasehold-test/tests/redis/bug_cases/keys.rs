@@ -1,4 +1,4 @@
-//! KN: names whose keys hold something else. On a server, where other programs write.
+//! KN: lock names whose keys hold other data.
 
 use leasehold::{Client, Error, HoldId, Mutex, Wire, testing};
 use leasehold_test::server::ask;
@@ -8,12 +8,12 @@ use redis::aio::MultiplexedConnection;
 use crate::bug_cases::on_server;
 
 on_server! {
-    kn_01_a_key_of_another_type_is_refused_by_every_call_of_every_kind,
-    kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken,
-    kn_04_a_lock_of_another_kind_is_never_taken_nor_broken,
+    kn_01_every_mutex_operation_rejects_a_key_of_another_type,
+    kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved,
+    kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked,
 }
 
-/// Every kind of mutex that a client makes under one name.
+/// Returns every kind of mutex for `name`.
 pub(crate) fn kinds(client: &Client, name: &str) -> Vec<(&'static str, Mutex)> {
     let mutex = || client.mutex(name);
     vec![
@@ -25,9 +25,9 @@ pub(crate) fn kinds(client: &Client, name: &str) -> Vec<(&'static str, Mutex)> {
     ]
 }
 
-/// What every call of a mutex says of a key that is none of its locks.
-async fn answers(mutex: &Mutex) -> Vec<(&'static str, Option<Error>)> {
-    let stranger: HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap();
+/// Calls every operation of the mutex and returns the errors.
+async fn call_all(mutex: &Mutex) -> Vec<(&'static str, Option<Error>)> {
+    let foreign_hold: HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap();
     vec![
         ("lock", mutex.lock().await.err()),
         ("try_lock", mutex.try_lock().await.err()),
@@ -37,14 +37,14 @@ async fn answers(mutex: &Mutex) -> Vec<(&'static str, Option<Error>)> {
         ("is_locked", mutex.is_locked().await.err()),
         ("remaining", mutex.remaining().await.err()),
         ("holders", mutex.holders().await.err()),
-        ("hold_count", mutex.hold_count(&stranger).await.err()),
-        ("is_held_by", mutex.is_held_by(&stranger).await.err()),
+        ("hold_count", mutex.hold_count(&foreign_hold).await.err()),
+        ("is_held_by", mutex.is_held_by(&foreign_hold).await.err()),
     ]
 }
 
-pub(crate) fn nothing_left(client: &Client, what: &str) {
+pub(crate) fn assert_idle(client: &Client, what: &str) {
     let seen = testing::stats(client);
-    assert_eq!(seen.left(), 0, "{what} left something behind: {seen:?}");
+    assert_eq!(seen.left(), 0, "{what} leaked client state: {seen:?}");
 }
 
 async fn dump(server: &mut MultiplexedConnection, key: &str) -> (Vec<u8>, i64) {
@@ -54,11 +54,11 @@ async fn dump(server: &mut MultiplexedConnection, key: &str) -> (Vec<u8>, i64) {
     )
 }
 
-async fn kn_01_a_key_of_another_type_is_refused_by_every_call_of_every_kind(server: Server) {
+async fn kn_01_every_mutex_operation_rejects_a_key_of_another_type(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
     let foreign: [(&str, &[&str]); 5] = [
-        ("text", &["SET", "text", "somebody's text"]),
+        ("text", &["SET", "text", "application data"]),
         ("list", &["RPUSH", "list", "a", "b"]),
         ("zset", &["ZADD", "zset", "1", "a"]),
         ("set", &["SADD", "set", "a"]),
@@ -69,26 +69,30 @@ async fn kn_01_a_key_of_another_type_is_refused_by_every_call_of_every_kind(serv
         let before = dump(&mut raw, name).await;
         for (kind, mutex) in kinds(&client, name) {
             if name == "text" && kind.starts_with("plain") {
-                // Any text is somebody's lock there.
+                // In the plain format, any string is a held lock.
                 assert!(mutex.try_lock().await.unwrap().is_none());
                 continue;
             }
             let calls = server.calls("evalsha").await;
-            let answers = within(name, answers(&mutex)).await;
-            let took = server.calls("evalsha").await - calls;
-            for (call, answer) in &answers {
-                let refused = matches!(answer, Some(Error::Protocol(_)));
-                assert!(refused, "{kind} on a {name}: {call} said {answer:?}");
+            let errors = within(name, call_all(&mutex)).await;
+            let sent = server.calls("evalsha").await - calls;
+            for (call, error) in &errors {
+                let refused = matches!(error, Some(Error::Protocol(_)));
+                assert!(refused, "{kind} on a {name}: {call} returned {error:?}");
             }
-            // One try each.
-            assert_eq!(took, answers.len() as u64, "{kind} on a {name}");
-            nothing_left(&client, kind);
+            // No call is retried.
+            assert_eq!(sent, errors.len() as u64, "{kind} on a {name}");
+            assert_idle(&client, kind);
         }
-        assert_eq!(dump(&mut raw, name).await, before, "the {name} was touched");
+        assert_eq!(
+            dump(&mut raw, name).await,
+            before,
+            "the {name} was modified"
+        );
     }
 }
 
-async fn kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken(server: Server) {
+async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
     let field = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
@@ -102,7 +106,7 @@ async fn kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken(server: Server
         let _: u64 = ask(&mut raw, write).await;
         let before = dump(&mut raw, name).await;
         let mutex = client.mutex(name);
-        for answer in [
+        for error in [
             within(name, mutex.lock()).await.err(),
             mutex.try_lock().await.err(),
             mutex.try_lock_for(HANG).await.err(),
@@ -110,16 +114,16 @@ async fn kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken(server: Server
             mutex.status().await.err(),
             mutex.is_locked().await.err(),
         ] {
-            let refused = matches!(answer, Some(Error::Protocol(_)));
-            assert!(refused, "{name}: {answer:?}");
+            let refused = matches!(error, Some(Error::Protocol(_)));
+            assert!(refused, "{name}: {error:?}");
         }
-        // What was refused may still be cleared away in the background.
-        let paid = async || testing::stats(&client).owed == 0;
-        leasehold_test::eventually("nothing is owed", paid).await;
-        nothing_left(&client, name);
-        assert_eq!(dump(&mut raw, name).await, before, "{name} was touched");
+        // The client may still be rolling back a rejected acquire.
+        let drained = async || testing::stats(&client).owed == 0;
+        leasehold_test::eventually("no release is pending", drained).await;
+        assert_idle(&client, name);
+        assert_eq!(dump(&mut raw, name).await, before, "{name} was modified");
     }
-    // Whose own field holds no number.
+    // Adopt a hold whose count is not an integer.
     let adopted = client.mutex("odd").adopt(field.parse().unwrap()).await;
     assert!(
         matches!(adopted, Err(Error::Lost(_) | Error::Protocol(_))),
@@ -128,8 +132,8 @@ async fn kn_03_a_hash_that_is_no_lock_is_refused_and_never_broken(server: Server
     assert_eq!(ask::<i64>(&mut raw, &["PTTL", "odd"]).await, -1);
 }
 
-/// The read-write lock of Java peers, in either mode, and our own two formats.
-async fn kn_04_a_lock_of_another_kind_is_never_taken_nor_broken(server: Server) {
+/// Covers Redisson's read-write lock in both modes, and the two mutex formats against each other.
+async fn kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let mut raw = server.connection().await;
     let owner = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
@@ -141,15 +145,15 @@ async fn kn_04_a_lock_of_another_kind_is_never_taken_nor_broken(server: Server) 
         for (kind, mutex) in kinds(&client, name) {
             match mutex.try_lock().await {
                 Ok(None) | Err(Error::Protocol(_)) => {}
-                other => panic!("a {kind} mutex beside a {mode} lock: {other:?}"),
+                other => panic!("a {kind} mutex on a {mode} lock: {other:?}"),
             }
-            for answer in [
+            for error in [
                 mutex.force_unlock().await.err(),
                 mutex.status().await.err(),
                 mutex.is_locked().await.err(),
             ] {
-                let refused = matches!(answer, Some(Error::Protocol(_)));
-                assert!(refused, "{kind} beside a {mode} lock: {answer:?}");
+                let refused = matches!(error, Some(Error::Protocol(_)));
+                assert!(refused, "{kind} on a {mode} lock: {error:?}");
             }
         }
         let fields: Vec<String> = ask(&mut raw, &["HKEYS", name]).await;
@@ -166,5 +170,5 @@ async fn kn_04_a_lock_of_another_kind_is_never_taken_nor_broken(server: Server) 
         }
         guard.release().await.unwrap();
     }
-    nothing_left(&client, "two formats");
+    assert_idle(&client, "two formats");
 }

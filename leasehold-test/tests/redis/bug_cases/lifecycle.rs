@@ -1,4 +1,4 @@
-//! LC: a client that is closed says nothing more, and leaves what it says that it leaves.
+//! LC: a closed client sends no more requests and reports its remaining holds accurately.
 
 use leasehold::{Error, testing};
 use leasehold_test::{Backend, TTL, flush_retries, limit};
@@ -8,12 +8,21 @@ use tokio::time::{Instant, sleep};
 use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
-    memory: Memory [lc_01_nothing_happens_after_close, lc_04_close_gives_back_what_it_holds]
-    local: Local [lc_01_nothing_happens_after_close, lc_04_close_gives_back_what_it_holds]
-    redis: Redis [lc_01_nothing_happens_after_close, lc_04_close_gives_back_what_it_holds]
+    memory: Memory [
+        lc_01_close_stops_renewals_and_waiters,
+        lc_04_close_and_release_releases_every_hold,
+    ]
+    local: Local [
+        lc_01_close_stops_renewals_and_waiters,
+        lc_04_close_and_release_releases_every_hold,
+    ]
+    redis: Redis [
+        lc_01_close_stops_renewals_and_waiters,
+        lc_04_close_and_release_releases_every_hold,
+    ]
 }
 
-async fn lc_01_nothing_happens_after_close(backend: Backend) {
+async fn lc_01_close_stops_renewals_and_waiters(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mut guards = Vec::new();
     for number in 0..30 {
@@ -30,7 +39,10 @@ async fn lc_01_nothing_happens_after_close(backend: Backend) {
         let mutex = a.mutex(&format!("l{number}"));
         waiters.spawn(async move { mutex.lock().await.map(drop) });
     }
-    leasehold_test::eventually("all wait", async || testing::stats(&a).lines == 20).await;
+    leasehold_test::eventually("all waiters are queued", async || {
+        testing::stats(&a).lines == 20
+    })
+    .await;
     let report = a.clone().close().await;
     let closed = Instant::now();
     assert_eq!(report.outstanding, 30);
@@ -69,7 +81,7 @@ async fn lc_01_nothing_happens_after_close(backend: Backend) {
     }
 }
 
-async fn lc_04_close_gives_back_what_it_holds(backend: Backend) {
+async fn lc_04_close_and_release_releases_every_hold(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mut guards = Vec::new();
     for number in 0..10 {
@@ -88,12 +100,15 @@ async fn lc_04_close_gives_back_what_it_holds(backend: Backend) {
         assert_eq!(
             guard.lease().state(),
             leasehold::LeaseState::Lost,
-            "the holder was not told"
+            "the guard does not report the loss"
         );
     }
     for number in 0..10 {
         let free = b.mutex(&format!("l{number}")).try_lock().await.unwrap();
-        free.expect("it is free at once").release().await.unwrap();
+        free.expect("the lock is free immediately")
+            .release()
+            .await
+            .unwrap();
     }
     for guard in guards {
         assert!(!matches!(guard.release().await, Err(Error::Timeout(_))));

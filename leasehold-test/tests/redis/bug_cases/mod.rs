@@ -1,30 +1,30 @@
-//! Defects of other lock libraries, restated as tests of ours. The ids are those of the table in
-//! the kit's README; each name tells what holds here.
+//! Regression tests for defects reported against other lock libraries. Each name starts with the ID
+//! of its case in `docs/bug-cases.md`.
 
 use leasehold::{Client, Mutex, MutexGuard, testing};
 use leasehold_test::{Backend, Kind, eventually, waiters_parked};
 use tokio::task::JoinHandle;
 
-mod cancelling;
+mod acl;
+mod cancellation;
 mod connections;
-mod counts;
 mod fair;
 mod force_unlock;
 mod keys;
-mod life_cycle;
+mod lifecycle;
+mod multi_lock;
 mod names;
 mod permits;
 mod read_write;
 mod reentrancy;
+mod semaphore_latch;
 mod servers;
-mod several;
 mod subscriptions;
-mod times;
-mod users;
-mod wake_ups;
+mod ttl;
+mod wakeups;
 mod watchdog;
 
-/// A waiter of this client, once it listens, so that the next release must wake it.
+/// Spawns a waiter and returns once it is subscribed, so that the next release must wake it.
 async fn waiter(client: &Client, mutex: &Mutex) -> JoinHandle<MutexGuard> {
     let (before, mutex) = (testing::stats(client).live, mutex.clone());
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
@@ -42,56 +42,55 @@ fn kind_of(backend: &Backend) -> Kind {
     }
 }
 
-/// Makes a test of each fact for each store named, in a module of the store's name.
-/// Tests on the memory store run on a paused clock. The others run on two worker threads, unless
-/// they are marked `: current_thread`, which [`waiter`] and [`waiters_parked`] require.
+/// Generates a test for each listed case and store, in a module named after the store. Tests on the
+/// memory store run on a paused clock. The others run on two worker threads, unless they are marked
+/// `: current_thread`, which [`waiter`] and [`waiters_parked`] require.
 macro_rules! on_stores {
-    ($($store:ident: $kind:ident [$($fact:ident $(: $flavor:ident)?),* $(,)?])*) => {$(
+    ($($store:ident: $kind:ident [$($case:ident $(: $flavor:ident)?),* $(,)?])*) => {$(
         mod $store {
-            $(super::on_stores!(@test $kind $fact $($flavor)?);)*
+            $(super::on_stores!(@test $kind $case $($flavor)?);)*
         }
     )*};
-    (@test Memory $fact:ident $(current_thread)?) => {
-        super::on_stores!(@with Memory $fact start_paused = true);
+    (@test Memory $case:ident $(current_thread)?) => {
+        super::on_stores!(@with Memory $case start_paused = true);
     };
-    (@test $kind:ident $fact:ident current_thread) => {
-        super::on_stores!(@with $kind $fact flavor = "current_thread");
+    (@test $kind:ident $case:ident current_thread) => {
+        super::on_stores!(@with $kind $case flavor = "current_thread");
     };
-    (@test $kind:ident $fact:ident) => {
-        super::on_stores!(@with $kind $fact flavor = "multi_thread", worker_threads = 2);
+    (@test $kind:ident $case:ident) => {
+        super::on_stores!(@with $kind $case flavor = "multi_thread", worker_threads = 2);
     };
-    (@with $kind:ident $fact:ident $($runtime:tt)*) => {
+    (@with $kind:ident $case:ident $($runtime:tt)*) => {
         #[tokio::test($($runtime)*)]
-        async fn $fact() {
+        async fn $case() {
             let backend = leasehold_test::Backend::start(leasehold_test::Kind::$kind).await;
-            leasehold_test::within(stringify!($fact), super::$fact(backend)).await;
+            leasehold_test::within(stringify!($case), super::$case(backend)).await;
         }
     };
 }
 use on_stores;
 
-/// Makes a test of each fact on a server of its own, started with these arguments. The module's
-/// name lets them be found among those of the stores.
-/// The `: current_thread` marker works as in `on_stores!`.
+/// Generates a test for each case in the module `redis_server`. Each test starts its own server,
+/// with the arguments that follow `with`. The `: current_thread` marker works as in `on_stores!`.
 macro_rules! on_server {
-    ($($fact:ident $(: $flavor:ident)? $(with $args:ident)?),* $(,)?) => {
+    ($($case:ident $(: $flavor:ident)? $(with $args:ident)?),* $(,)?) => {
         mod redis_server {
-            $(super::on_server!(@test $fact [$($args)?] $($flavor)?);)*
+            $(super::on_server!(@test $case [$($args)?] $($flavor)?);)*
         }
     };
-    (@test $fact:ident $args:tt current_thread) => {
-        super::on_server!(@with $fact $args flavor = "current_thread");
+    (@test $case:ident $args:tt current_thread) => {
+        super::on_server!(@with $case $args flavor = "current_thread");
     };
-    (@test $fact:ident $args:tt) => {
-        super::on_server!(@with $fact $args flavor = "multi_thread", worker_threads = 2);
+    (@test $case:ident $args:tt) => {
+        super::on_server!(@with $case $args flavor = "multi_thread", worker_threads = 2);
     };
-    (@with $fact:ident [$($args:ident)?] $($runtime:tt)*) => {
+    (@with $case:ident [$($args:ident)?] $($runtime:tt)*) => {
         #[tokio::test($($runtime)*)]
-        async fn $fact() {
+        async fn $case() {
             let args: &[&str] = &[];
             $(let args = [args, &super::$args].concat();)?
             let server = leasehold_test::Server::start_with(&args).await;
-            leasehold_test::within(stringify!($fact), super::$fact(server)).await;
+            leasehold_test::within(stringify!($case), super::$case(server)).await;
         }
     };
 }

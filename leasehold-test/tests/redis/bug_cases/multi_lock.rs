@@ -1,4 +1,4 @@
-//! MR, AC: several locks that are taken together.
+//! MR, AC: multi-locks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,62 +13,73 @@ use crate::bug_cases::{kind_of, on_stores};
 
 on_stores! {
     memory: Memory [
-        ac_07_a_cancelled_wait_keeps_no_member, mr_01_opposite_orders_are_no_deadlock,
-        mr_02_contenders_let_each_other_through, mr_05_a_lease_without_a_limit_is_exclusive,
-        mr_09_all_are_held_when_it_returns,
+        ac_07_a_cancelled_multi_lock_acquire_holds_no_member,
+        mr_01_opposite_lock_orders_do_not_deadlock,
+        mr_02_contending_multi_locks_make_progress,
+        mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive,
+        mr_09_all_members_are_held_when_the_acquire_returns,
     ]
     local: Local [
-        ac_07_a_cancelled_wait_keeps_no_member, mr_01_opposite_orders_are_no_deadlock,
-        mr_02_contenders_let_each_other_through, mr_05_a_lease_without_a_limit_is_exclusive,
-        mr_09_all_are_held_when_it_returns,
+        ac_07_a_cancelled_multi_lock_acquire_holds_no_member,
+        mr_01_opposite_lock_orders_do_not_deadlock,
+        mr_02_contending_multi_locks_make_progress,
+        mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive,
+        mr_09_all_members_are_held_when_the_acquire_returns,
     ]
     redis: Redis [
-        ac_07_a_cancelled_wait_keeps_no_member, mr_01_opposite_orders_are_no_deadlock,
-        mr_02_contenders_let_each_other_through, mr_05_a_lease_without_a_limit_is_exclusive,
-        mr_09_all_are_held_when_it_returns,
+        ac_07_a_cancelled_multi_lock_acquire_holds_no_member,
+        mr_01_opposite_lock_orders_do_not_deadlock,
+        mr_02_contending_multi_locks_make_progress,
+        mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive,
+        mr_09_all_members_are_held_when_the_acquire_returns,
     ]
 }
 
 const NAMES: [&str; 3] = ["{t}:1", "{t}:2", "{t}:3"];
 
-/// In one step, or, when they are fenced, one by one.
-fn ways(client: &Client, names: [&str; 3]) -> [MultiLock; 2] {
+/// Returns a multi-lock that is acquired atomically, and a fenced one that is acquired lock by
+/// lock.
+fn variants(client: &Client, names: [&str; 3]) -> [MultiLock; 2] {
     let single = names.map(|name| client.mutex(name).fenced());
     [client.multi_lock(names), MultiLock::of(single)]
 }
 
-async fn all(mut tasks: JoinSet<()>) {
+async fn join_tasks(mut tasks: JoinSet<()>) {
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
 }
 
-async fn ac_07_a_cancelled_wait_keeps_no_member(backend: Backend) {
+async fn ac_07_a_cancelled_multi_lock_acquire_holds_no_member(backend: Backend) {
     let (a, b) = backend.clients().await;
     let c = backend.client().await;
     let _busy = a.mutex(NAMES[2]).lock().await.unwrap();
     let mut random = Random::seeded("ac_07");
-    for locks in ways(&b, NAMES) {
+    for locks in variants(&b, NAMES) {
         for round in 0..25 {
             let cancel = random.up_to(Duration::from_millis(10));
             assert!(timeout(cancel, locks.lock()).await.is_err());
             for name in &NAMES[..2] {
                 let guard = c.mutex(name).try_lock_for(HANG).await.unwrap();
-                guard.expect("nobody has it").release().await.unwrap();
+                guard.expect("the member is free").release().await.unwrap();
             }
-            assert_eq!(testing::stats(&b).watched, 0, "{round}: it is renewed");
+            assert_eq!(
+                testing::stats(&b).watched,
+                0,
+                "{round}: a member is still renewed"
+            );
         }
     }
 }
 
-async fn mr_01_opposite_orders_are_no_deadlock(backend: Backend) {
+async fn mr_01_opposite_lock_orders_do_not_deadlock(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let mut tasks = JoinSet::new();
     let [one, two, three] = NAMES;
     for names in [NAMES, [three, two, one]] {
         let client = backend.client().await;
         for number in 0..10 {
-            let locks = ways(&client, names)[number % 2].clone();
+            let locks = variants(&client, names)[number % 2].clone();
             let inside = Arc::clone(&inside);
             tasks.spawn(async move {
                 for _ in 0..4 {
@@ -81,12 +92,12 @@ async fn mr_01_opposite_orders_are_no_deadlock(backend: Backend) {
             });
         }
     }
-    all(tasks).await;
+    join_tasks(tasks).await;
     let left = backend.client().await.list("{t}:*").await;
     assert_eq!(left.unwrap(), []);
 }
 
-async fn mr_02_contenders_let_each_other_through(backend: Backend) {
+async fn mr_02_contending_multi_locks_make_progress(backend: Backend) {
     const HOLD: Duration = Duration::from_millis(20);
     let mut random = Random::seeded("mr_02");
     let begun = Instant::now();
@@ -95,7 +106,7 @@ async fn mr_02_contenders_let_each_other_through(backend: Backend) {
         let client = backend.client().await;
         let mut names = NAMES;
         names.rotate_left(usize::try_from(random.between(0, 3)).unwrap());
-        let locks = ways(&client, names)[number % 2].clone();
+        let locks = variants(&client, names)[number % 2].clone();
         tasks.spawn(async move {
             for _ in 0..8 {
                 let guard = locks.lock().await.unwrap();
@@ -104,17 +115,17 @@ async fn mr_02_contenders_let_each_other_through(backend: Backend) {
             }
         });
     }
-    all(tasks).await;
+    join_tasks(tasks).await;
     let took = begun.elapsed();
     assert!(took < limit(kind_of(&backend), 2 * 48 * HOLD), "{took:?}");
 }
 
-async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {
+async fn mr_05_a_fixed_lease_without_a_wait_timeout_is_exclusive(backend: Backend) {
     let inside = Arc::new(AtomicU32::new(0));
     let (one, two) = backend.clients().await;
     let mut tasks = JoinSet::new();
     for (number, client) in [&one, &two].into_iter().cycle().take(8).enumerate() {
-        let locks = ways(client, NAMES)[number / 2 % 2].clone();
+        let locks = variants(client, NAMES)[number / 2 % 2].clone();
         let locks = locks.fixed_lease(LONG);
         let inside = Arc::clone(&inside);
         tasks.spawn(async move {
@@ -127,14 +138,14 @@ async fn mr_05_a_lease_without_a_limit_is_exclusive(backend: Backend) {
             }
         });
     }
-    all(tasks).await;
+    join_tasks(tasks).await;
 }
 
-async fn mr_09_all_are_held_when_it_returns(backend: Backend) {
+async fn mr_09_all_members_are_held_when_the_acquire_returns(backend: Backend) {
     let (a, b) = backend.clients().await;
-    let check = async |way: usize, names: [&str; 3]| {
+    let check = async |variant: usize, names: [&str; 3]| {
         let busy = b.mutex(names[2]).lock().await.unwrap();
-        let locks = ways(&a, names)[way].clone().fixed_lease(TTL);
+        let locks = variants(&a, names)[variant].clone().fixed_lease(TTL);
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
         sleep(TTL * 9 / 8).await;
         let released = Instant::now();
@@ -145,7 +156,7 @@ async fn mr_09_all_are_held_when_it_returns(backend: Backend) {
             assert!(b.mutex(&hold.name).is_held_by(&hold.hold).await.unwrap());
             assert!(left + released.elapsed() > TTL / 2, "{left:?}");
         }
-        eventually("they end", async || !guard.is_held()).await;
+        eventually("the leases expire", async || !guard.is_held()).await;
     };
     tokio::join!(check(0, NAMES), check(1, ["{u}:1", "{u}:2", "{u}:3"]));
 }

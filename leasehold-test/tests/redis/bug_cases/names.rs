@@ -1,4 +1,4 @@
-//! KN: names that look like the parts of other names.
+//! KN: names that resemble other names or their derived keys.
 
 use leasehold::testing;
 use leasehold_test::{Backend, HANG, eventually};
@@ -8,20 +8,20 @@ use crate::bug_cases::{on_stores, waiter};
 
 on_stores! {
     memory: Memory [
-        kn_08_separators_in_names_mean_nothing,
-        kn_09_every_byte_of_a_name_counts: current_thread,
+        kn_08_separators_in_names_have_no_special_meaning,
+        kn_09_names_are_compared_byte_for_byte: current_thread,
     ]
     local: Local [
-        kn_08_separators_in_names_mean_nothing,
-        kn_09_every_byte_of_a_name_counts: current_thread,
+        kn_08_separators_in_names_have_no_special_meaning,
+        kn_09_names_are_compared_byte_for_byte: current_thread,
     ]
     redis: Redis [
-        kn_08_separators_in_names_mean_nothing,
-        kn_09_every_byte_of_a_name_counts: current_thread,
+        kn_08_separators_in_names_have_no_special_meaning,
+        kn_09_names_are_compared_byte_for_byte: current_thread,
     ]
 }
 
-async fn kn_08_separators_in_names_mean_nothing(backend: Backend) {
+async fn kn_08_separators_in_names_have_no_special_meaning(backend: Backend) {
     let (a, b) = backend.clients().await;
     let names = [
         "a",
@@ -33,12 +33,12 @@ async fn kn_08_separators_in_names_mean_nothing(backend: Backend) {
         "redisson_lock_queue:{a:b}",
         "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1",
     ];
-    // One owner for all of them: a hold belongs to owner and name.
+    // Use one owner for all locks: a hold is identified by owner and name.
     let owner = a.owner();
     let mut guards = Vec::new();
     for (number, name) in names.into_iter().enumerate() {
         let free = b.mutex(name).try_lock().await.unwrap();
-        free.expect("no other name holds it")
+        free.expect("locking another name does not affect this one")
             .release()
             .await
             .unwrap();
@@ -54,7 +54,7 @@ async fn kn_08_separators_in_names_mean_nothing(backend: Backend) {
             guard.release().await.unwrap();
         }
         let free = b.mutex(name).try_lock().await.unwrap();
-        free.expect("nothing of it is left")
+        free.expect("the lock is fully released")
             .release()
             .await
             .unwrap();
@@ -62,16 +62,16 @@ async fn kn_08_separators_in_names_mean_nothing(backend: Backend) {
     assert_eq!(b.list("*").await.unwrap(), []);
 }
 
-/// Names are text, so what is no text cannot be one.
-async fn kn_09_every_byte_of_a_name_counts(backend: Backend) {
+/// Names are `str`, so invalid UTF-8 needs no test.
+async fn kn_09_names_are_compared_byte_for_byte(backend: Backend) {
     let (a, b) = backend.clients().await;
     let long = "n".repeat(64 << 10);
     let twins = [
-        // What a lossy conversion makes of bytes that are no text, and its neighbour.
+        // The result of a lossy UTF-8 conversion, and a string that differs in one code point.
         ("\u{fffd}\u{fffd}".to_owned(), "\u{fffd}\u{fffe}".to_owned()),
         ("nul\0a".to_owned(), "nul\0b".to_owned()),
         ("line\r\na".to_owned(), "line\r\nb".to_owned()),
-        // One letter, or a letter and its accent.
+        // The composed and decomposed forms of one letter.
         ("\u{e9}".to_owned(), "e\u{301}".to_owned()),
         (format!("{long}a"), format!("{long}b")),
     ];
@@ -79,14 +79,14 @@ async fn kn_09_every_byte_of_a_name_counts(backend: Backend) {
         let shown: String = one.escape_debug().take(20).collect();
         let guard = a.mutex(one).lock().await.unwrap();
         let other = b.mutex(two).try_lock().await.unwrap();
-        let other = other.unwrap_or_else(|| panic!("{shown}: two names are one lock"));
+        let other = other.unwrap_or_else(|| panic!("{shown}: two names map to one lock"));
         for (name, held) in [(one, guard), (two, other)] {
             let waiting = waiter(&b, &b.mutex(name)).await;
             held.release().await.unwrap();
             let next = timeout(HANG, waiting).await;
-            let next = next.unwrap_or_else(|_| panic!("{shown}: nobody was woken"));
+            let next = next.unwrap_or_else(|_| panic!("{shown}: the waiter was not woken"));
             next.unwrap().release().await.unwrap();
-            eventually("it is deaf again", async || {
+            eventually("the waiter has unsubscribed", async || {
                 testing::stats(&b).listening == 0
             })
             .await;

@@ -1,4 +1,4 @@
-//! SM, and what other groups have on semaphores whose permits have leases.
+//! SM and related cases for semaphores with leased permits.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use crate::bug_cases::{on_server, on_stores};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// A server that remembers every command.
-const ALL_IS_LOGGED: [&str; 4] = [
+/// Server arguments that record every command in the slow log.
+const LOG_ALL_COMMANDS: [&str; 4] = [
     "--slowlog-log-slower-than",
     "0",
     "--slowlog-max-len",
@@ -18,18 +18,27 @@ const ALL_IS_LOGGED: [&str; 4] = [
 ];
 
 on_stores! {
-    memory: Memory [sm_04_of_many_who_set_the_number_one_does, sm_07_numbers_beyond_32_bits_count]
-    local: Local [sm_04_of_many_who_set_the_number_one_does, sm_07_numbers_beyond_32_bits_count]
-    redis: Redis [sm_04_of_many_who_set_the_number_one_does, sm_07_numbers_beyond_32_bits_count]
+    memory: Memory [
+        sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
+        sm_07_leased_permit_counts_can_exceed_32_bits,
+    ]
+    local: Local [
+        sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
+        sm_07_leased_permit_counts_can_exceed_32_bits,
+    ]
+    redis: Redis [
+        sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore,
+        sm_07_leased_permit_counts_can_exceed_32_bits,
+    ]
 }
 
 on_server! {
-    tt_01_a_permit_has_a_lease_of_sane_length_or_none,
-    ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look: current_thread,
-    ck_02_no_client_tells_the_time_of_day with ALL_IS_LOGGED,
+    tt_01_an_out_of_range_permit_lease_is_rejected,
+    ps_17_an_unexpected_message_causes_at_most_one_permit_attempt: current_thread,
+    ck_02_permit_requests_contain_no_client_timestamp with LOG_ALL_COMMANDS,
 }
 
-async fn sm_04_of_many_who_set_the_number_one_does(backend: Backend) {
+async fn sm_04_one_concurrent_try_set_permits_succeeds_on_a_permit_semaphore(backend: Backend) {
     let mut racers = tokio::task::JoinSet::new();
     for _ in 0..10 {
         let client = backend.client().await;
@@ -42,7 +51,7 @@ async fn sm_04_of_many_who_set_the_number_one_does(backend: Backend) {
     assert_eq!(set, 1);
 }
 
-async fn sm_07_numbers_beyond_32_bits_count(backend: Backend) {
+async fn sm_07_leased_permit_counts_can_exceed_32_bits(backend: Backend) {
     const MANY: u64 = 5_000_000_000;
     let (a, b) = backend.clients().await;
     let (a, b) = (a.permit_semaphore("x"), b.permit_semaphore("x"));
@@ -63,7 +72,7 @@ async fn sm_07_numbers_beyond_32_bits_count(backend: Backend) {
     held.release().await.unwrap();
 }
 
-async fn tt_01_a_permit_has_a_lease_of_sane_length_or_none(server: Server) {
+async fn tt_01_an_out_of_range_permit_lease_is_rejected(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
     semaphore.set_permits(1).await.unwrap();
@@ -80,7 +89,7 @@ async fn tt_01_a_permit_has_a_lease_of_sane_length_or_none(server: Server) {
     assert_eq!(semaphore.available_permits().await.unwrap(), 1);
 }
 
-async fn ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look(server: Server) {
+async fn ps_17_an_unexpected_message_causes_at_most_one_permit_attempt(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x");
     semaphore.set_permits(1).await.unwrap();
@@ -95,17 +104,17 @@ async fn ps_17_odd_announcements_wake_who_waits_for_a_permit_for_a_look(server: 
         assert_eq!(server.query::<u64>(&publish).await, 1);
     }
     sleep(SECOND / 2).await;
-    let looks = server.calls("evalsha").await - before;
+    let attempts = server.calls("evalsha").await - before;
     // The retry after subscribing may be among them.
-    assert!(looks <= odd.len() as u64 + 1, "{looks} looks");
+    assert!(attempts <= odd.len() as u64 + 1, "{attempts} attempts");
     assert!(!waiter.is_finished());
     held.release().await.unwrap();
     drop(step("the waiter", waiter).await.unwrap().unwrap());
     assert_eq!(testing::stats(&client).woken_by_timer, 0);
 }
 
-/// A clock that nobody is told of cannot be wrong: the ends of leases go by the server's.
-async fn ck_02_no_client_tells_the_time_of_day(server: Server) {
+/// Permit deadlines use the server's clock, so client clock skew cannot affect them.
+async fn ck_02_permit_requests_contain_no_client_timestamp(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let semaphore = client.permit_semaphore("x").ttl(TTL);
     semaphore.set_permits(2).await.unwrap();
@@ -116,7 +125,7 @@ async fn ck_02_no_client_tells_the_time_of_day(server: Server) {
     eventually("the renewal is sent", sent).await;
     drop((renewed, fixed));
     let back = async || semaphore.available_permits().await.unwrap() == 2;
-    eventually("the permits are back", back).await;
+    eventually("the permits are released", back).await;
     type Entry = (u64, u64, u64, Vec<Vec<u8>>, String, String);
     let log: Vec<Entry> = server.query(&["SLOWLOG", "GET", "-1"]).await;
     let calls = log.iter().map(|entry| &entry.3);

@@ -1,4 +1,4 @@
-//! RW, and what else concerns read-write locks. Most of the group is in the conformance suite.
+//! RW and related cases for read-write locks. The conformance suite covers most of this group.
 
 use std::time::Duration;
 
@@ -6,34 +6,34 @@ use leasehold::{Client, Error, HoldId, Refusal, testing};
 use leasehold_test::{Backend, HANG, PAST_TTL, Server, TTL, eventually};
 use tokio::time::sleep;
 
-use crate::bug_cases::keys::nothing_left;
+use crate::bug_cases::keys::assert_idle;
 use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        rw_07_nested_writes_last_as_long_as_the_longest,
-        rw_13_nothing_is_renewed_after_the_last_of_nested_reads,
+        rw_07_nested_write_holds_keep_the_longest_lease,
+        rw_13_renewal_stops_after_the_last_nested_read_release,
     ]
     local: Local [
-        rw_07_nested_writes_last_as_long_as_the_longest,
-        rw_13_nothing_is_renewed_after_the_last_of_nested_reads,
+        rw_07_nested_write_holds_keep_the_longest_lease,
+        rw_13_renewal_stops_after_the_last_nested_read_release,
     ]
     redis: Redis [
-        rw_07_nested_writes_last_as_long_as_the_longest,
-        rw_13_nothing_is_renewed_after_the_last_of_nested_reads,
+        rw_07_nested_write_holds_keep_the_longest_lease,
+        rw_13_renewal_stops_after_the_last_nested_read_release,
     ]
 }
 
 on_server! {
-    kn_01_readers_and_writers_refuse_a_key_of_another_type,
-    kn_07_every_key_of_a_reader_has_the_prefix_once,
-    kn_08_separators_in_names_mean_nothing_to_readers,
-    om_01_a_full_server_renews_and_releases_both_sides,
+    kn_01_a_read_write_lock_rejects_a_key_of_another_type,
+    kn_07_every_read_lock_key_is_prefixed_once,
+    kn_08_separators_in_read_write_lock_names_have_no_special_meaning,
+    om_01_read_and_write_holds_renew_and_release_when_out_of_memory,
 }
 
 const SECOND: Duration = Duration::from_secs(1);
 
-async fn rw_07_nested_writes_last_as_long_as_the_longest(backend: Backend) {
+async fn rw_07_nested_write_holds_keep_the_longest_lease(backend: Backend) {
     let client = backend.client().await;
     let lock = client.rw_lock("m").owner(&client.owner());
     let lease = |seconds| lock.clone().fixed_lease(SECOND * seconds);
@@ -48,36 +48,36 @@ async fn rw_07_nested_writes_last_as_long_as_the_longest(backend: Backend) {
     }
 }
 
-async fn rw_13_nothing_is_renewed_after_the_last_of_nested_reads(backend: Backend) {
+async fn rw_13_renewal_stops_after_the_last_nested_read_release(backend: Backend) {
     let client = backend.client().await;
     let lock = client.rw_lock("m").owner(&client.owner()).ttl(TTL);
     let mut guards = vec![];
     for _ in 0..3 {
         guards.push(lock.read().await.unwrap());
     }
-    eventually("it is renewed", async || {
+    eventually("the lease is renewed", async || {
         testing::stats(&client).renewal_batches > 0
     })
     .await;
     for guard in guards {
         guard.release().await.unwrap();
     }
-    nothing_left(&client, "the last release");
+    assert_idle(&client, "the last release");
     let before = testing::stats(&client).renewal_batches;
     sleep(TTL / 2).await;
     assert_eq!(testing::stats(&client).renewal_batches, before);
 }
 
-/// Who holds is named by the client alone, and no name of a hold is one of the lock's own fields.
+/// Only the client generates hold IDs, and no reserved hash field parses as one.
 #[test]
-fn rw_17_nobody_chooses_a_field_of_the_lock() {
+fn rw_17_a_hold_id_cannot_be_a_reserved_field() {
     let writes = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
     for reserved in ["mode", "read", "write", writes] {
         assert!(reserved.parse::<HoldId>().is_err(), "{reserved}");
     }
 }
 
-async fn kn_01_readers_and_writers_refuse_a_key_of_another_type(server: Server) {
+async fn kn_01_a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = client.rw_lock("m");
     for put in [
@@ -88,7 +88,7 @@ async fn kn_01_readers_and_writers_refuse_a_key_of_another_type(server: Server) 
     ] {
         server.query::<::redis::Value>(put).await;
         let before: Vec<u8> = server.query(&["DUMP", "m"]).await;
-        let said = [
+        let errors = [
             lock.read().await.err(),
             lock.write().await.err(),
             lock.try_read_for(HANG).await.err(),
@@ -96,23 +96,23 @@ async fn kn_01_readers_and_writers_refuse_a_key_of_another_type(server: Server) 
             lock.force_unlock().await.err(),
             lock.status().await.err(),
         ];
-        for (call, error) in said.into_iter().enumerate() {
+        for (call, error) in errors.into_iter().enumerate() {
             let refused = matches!(error, Some(Error::Protocol(_)));
             assert!(refused, "{put:?} {call}: {error:?}");
         }
         assert_eq!(server.query::<Vec<u8>>(&["DUMP", "m"]).await, before);
         server.query::<u64>(&["DEL", "m"]).await;
-        nothing_left(&client, "a refusal");
+        assert_idle(&client, "a refusal");
     }
 }
 
-async fn kn_07_every_key_of_a_reader_has_the_prefix_once(server: Server) {
+async fn kn_07_every_read_lock_key_is_prefixed_once(server: Server) {
     let builder = Client::builder().prefix("p:");
     let client = builder.connect(&server.url()).await.unwrap();
     let (lock, plain) = (client.rw_lock("m"), Client::connect(&server.url()).await);
     let reader = lock.read().await.unwrap();
     let next = tokio::spawn(async move { lock.write().await.unwrap() });
-    eventually("it listens", async || {
+    eventually("the waiter is subscribed", async || {
         let channels: Vec<String> = server.query(&["PUBSUB", "CHANNELS"]).await;
         channels == ["redisson_rwlock:{p:m}"]
     })
@@ -131,7 +131,7 @@ async fn kn_07_every_key_of_a_reader_has_the_prefix_once(server: Server) {
     next.await.unwrap().release().await.unwrap();
 }
 
-async fn kn_08_separators_in_names_mean_nothing_to_readers(server: Server) {
+async fn kn_08_separators_in_read_write_lock_names_have_no_special_meaning(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let other = Client::connect(&server.url()).await.unwrap();
     let owner = client.owner();
@@ -149,7 +149,7 @@ async fn kn_08_separators_in_names_mean_nothing_to_readers(server: Server) {
     let mut guards = vec![];
     for name in names {
         let free = other.rw_lock(name).try_write().await.unwrap();
-        free.expect("no other name holds it")
+        free.expect("locking another name does not affect this one")
             .release()
             .await
             .unwrap();
@@ -164,7 +164,7 @@ async fn kn_08_separators_in_names_mean_nothing_to_readers(server: Server) {
             guard.release().await.unwrap();
         }
         let free = other.rw_lock(name).try_write().await.unwrap();
-        free.expect("nothing of it is left")
+        free.expect("A has no renewal or pending release")
             .release()
             .await
             .unwrap();
@@ -172,7 +172,7 @@ async fn kn_08_separators_in_names_mean_nothing_to_readers(server: Server) {
     assert_eq!(server.keys().await, Vec::<String>::new());
 }
 
-async fn om_01_a_full_server_renews_and_releases_both_sides(server: Server) {
+async fn om_01_read_and_write_holds_renew_and_release_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let lock = |name| client.rw_lock(name).ttl(TTL).owner(&client.owner());
     let (both, shared) = (lock("both"), lock("shared"));
@@ -199,5 +199,5 @@ async fn om_01_a_full_server_renews_and_releases_both_sides(server: Server) {
         guard.release().await.unwrap();
     }
     assert_eq!(server.keys().await, Vec::<String>::new());
-    nothing_left(&client, "a release");
+    assert_idle(&client, "a release");
 }

@@ -1,4 +1,4 @@
-//! RE: counts, late releases, and names that have nothing to do with each other.
+//! RE: hold counts, late releases and independence of names.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,18 +12,24 @@ use crate::bug_cases::on_stores;
 
 on_stores! {
     memory: Memory [
-        re_03_a_second_release_finds_nothing, re_04_leases_that_end_all_the_time_never_overlap,
-        re_05_a_late_release_hurts_no_successor, re_06_depth_counts_exactly,
+        re_03_a_second_release_finds_no_hold,
+        re_04_constantly_expiring_leases_never_overlap,
+        re_05_a_late_release_does_not_affect_the_next_holder,
+        re_06_the_hold_count_is_exact_under_deep_nesting,
         re_07_names_do_not_block_each_other,
     ]
     local: Local [
-        re_03_a_second_release_finds_nothing, re_04_leases_that_end_all_the_time_never_overlap,
-        re_05_a_late_release_hurts_no_successor, re_06_depth_counts_exactly,
+        re_03_a_second_release_finds_no_hold,
+        re_04_constantly_expiring_leases_never_overlap,
+        re_05_a_late_release_does_not_affect_the_next_holder,
+        re_06_the_hold_count_is_exact_under_deep_nesting,
         re_07_names_do_not_block_each_other,
     ]
     redis: Redis [
-        re_03_a_second_release_finds_nothing, re_04_leases_that_end_all_the_time_never_overlap,
-        re_05_a_late_release_hurts_no_successor, re_06_depth_counts_exactly,
+        re_03_a_second_release_finds_no_hold,
+        re_04_constantly_expiring_leases_never_overlap,
+        re_05_a_late_release_does_not_affect_the_next_holder,
+        re_06_the_hold_count_is_exact_under_deep_nesting,
         re_07_names_do_not_block_each_other,
     ]
 }
@@ -52,7 +58,7 @@ fn release(leave: u64) -> Call {
     }
 }
 
-async fn re_03_a_second_release_finds_nothing(backend: Backend) {
+async fn re_03_a_second_release_finds_no_hold(backend: Backend) {
     let client = backend.client().await;
     assert_eq!(call(&client, &acquire(1)).await.unwrap().text, "Held");
     assert_eq!(
@@ -63,7 +69,7 @@ async fn re_03_a_second_release_finds_nothing(backend: Backend) {
     assert!(!client.mutex("x").is_locked().await.unwrap());
 }
 
-async fn re_04_leases_that_end_all_the_time_never_overlap(backend: Backend) {
+async fn re_04_constantly_expiring_leases_never_overlap(backend: Backend) {
     type Claims = Arc<Mutex<Vec<(Instant, Instant)>>>;
     let (claims, mut random) = (Claims::default(), Random::seeded("re_04"));
     let mut tasks = Vec::new();
@@ -77,7 +83,7 @@ async fn re_04_leases_that_end_all_the_time_never_overlap(backend: Backend) {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                     continue;
                 };
-                // The clock is read first, so that the claim is never made too long.
+                // Read the clock first, so that the recorded interval never exceeds the lease.
                 let begun = Instant::now();
                 let until = begun + guard.lease().remaining();
                 let inner = guard.reenter();
@@ -109,7 +115,7 @@ async fn re_04_leases_that_end_all_the_time_never_overlap(backend: Backend) {
     }
 }
 
-async fn re_05_a_late_release_hurts_no_successor(backend: Backend) {
+async fn re_05_a_late_release_does_not_affect_the_next_holder(backend: Backend) {
     let (a, b) = backend.clients().await;
     let late = a
         .mutex("x")
@@ -125,7 +131,7 @@ async fn re_05_a_late_release_hurts_no_successor(backend: Backend) {
         .unwrap();
     let published = published(&backend).await;
     assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    leasehold_test::eventually("nothing is owed", async || stats(&a).owed == 0).await;
+    leasehold_test::eventually("no release is pending", async || stats(&a).owed == 0).await;
     assert_eq!(self::published(&backend).await, published);
     let left = b.mutex("x").remaining().await.unwrap().unwrap();
     assert!(left > Duration::from_secs(40), "{left:?}");
@@ -134,14 +140,14 @@ async fn re_05_a_late_release_hurts_no_successor(backend: Backend) {
         1
     );
     successor.release().await.unwrap();
-    let nobody = a
+    let expired = a
         .mutex("x")
         .fixed_lease(Duration::from_millis(50))
         .lock()
         .await
         .unwrap();
-    nobody.lost().await;
-    assert!(matches!(nobody.release().await, Err(Error::Lost(_))));
+    expired.lost().await;
+    assert!(matches!(expired.release().await, Err(Error::Lost(_))));
 }
 
 async fn published(backend: &Backend) -> u64 {
@@ -151,7 +157,7 @@ async fn published(backend: &Backend) -> u64 {
     }
 }
 
-async fn re_06_depth_counts_exactly(backend: Backend) {
+async fn re_06_the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
     let (a, b) = backend.clients().await;
     let outer = a.mutex("y").lock().await.unwrap();
     let mut inner: Vec<_> = (1..1000).map(|_| outer.reenter()).collect();
@@ -178,8 +184,13 @@ async fn re_06_depth_counts_exactly(backend: Backend) {
     }
     assert!(b.mutex("x").try_lock().await.unwrap().is_none());
     entries.pop().unwrap().release().await.unwrap();
-    let next = b.mutex("x").try_lock().await.unwrap().expect("it is free");
-    // A guard is given back once. What its field would still do is nothing.
+    let next = b
+        .mutex("x")
+        .try_lock()
+        .await
+        .unwrap()
+        .expect("the lock is free");
+    // A guard cannot be released twice, so send the duplicate release directly.
     let more = Call::Release {
         name: "x".into(),
         hold,

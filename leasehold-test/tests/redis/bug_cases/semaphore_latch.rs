@@ -14,33 +14,33 @@ use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        sm_04_of_ten_who_set_one_does,
-        sm_17_a_semaphore_may_go_under_its_users: current_thread,
-        lt_04_a_latch_that_many_count_down_is_gone,
-        lt_06_no_round_is_missed_for_long: current_thread,
+        sm_04_one_concurrent_try_set_permits_succeeds,
+        sm_17_a_semaphore_can_be_deleted_while_in_use: current_thread,
+        lt_04_concurrent_countdowns_delete_the_latch_at_zero,
+        lt_06_reusing_a_latch_strands_no_waiter: current_thread,
     ]
     local: Local [
-        sm_04_of_ten_who_set_one_does,
-        sm_17_a_semaphore_may_go_under_its_users: current_thread,
-        lt_04_a_latch_that_many_count_down_is_gone,
-        lt_06_no_round_is_missed_for_long: current_thread,
+        sm_04_one_concurrent_try_set_permits_succeeds,
+        sm_17_a_semaphore_can_be_deleted_while_in_use: current_thread,
+        lt_04_concurrent_countdowns_delete_the_latch_at_zero,
+        lt_06_reusing_a_latch_strands_no_waiter: current_thread,
     ]
     redis: Redis [
-        sm_04_of_ten_who_set_one_does,
-        sm_17_a_semaphore_may_go_under_its_users: current_thread,
-        lt_04_a_latch_that_many_count_down_is_gone,
-        lt_06_no_round_is_missed_for_long: current_thread,
+        sm_04_one_concurrent_try_set_permits_succeeds,
+        sm_17_a_semaphore_can_be_deleted_while_in_use: current_thread,
+        lt_04_concurrent_countdowns_delete_the_latch_at_zero,
+        lt_06_reusing_a_latch_strands_no_waiter: current_thread,
     ]
 }
 
 on_server! {
-    sm_07_more_permits_than_an_int_holds_are_permits,
-    om_01_a_full_server_takes_permits_back,
-    lt_02_who_cannot_subscribe_waits_all_the_same,
-    ps_17_odd_announcements_of_permits_wake_for_a_look_at_most: current_thread,
+    sm_07_permit_counts_can_exceed_32_bits,
+    om_01_semaphore_release_and_countdown_work_when_out_of_memory,
+    lt_02_a_latch_wait_completes_without_a_subscription,
+    ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait: current_thread,
 }
 
-async fn sm_04_of_ten_who_set_one_does(backend: Backend) {
+async fn sm_04_one_concurrent_try_set_permits_succeeds(backend: Backend) {
     let mut racers = JoinSet::new();
     for permits in 1..=10 {
         let semaphore = backend.client().await.semaphore("s");
@@ -58,22 +58,22 @@ async fn sm_04_of_ten_who_set_one_does(backend: Backend) {
     );
 }
 
-async fn sm_07_more_permits_than_an_int_holds_are_permits(server: Server) {
+async fn sm_07_permit_counts_can_exceed_32_bits(server: Server) {
     let [one, two] =
         [server.url(), server.url()].map(|url| async move { Client::connect(&url).await.unwrap() });
     let (one, two) = (one.await, two.await);
     server.query::<()>(&["SET", "s", "5000000000"]).await;
-    let mut takers = JoinSet::new();
+    let mut workers = JoinSet::new();
     for client in [&one, &two] {
         let semaphore = client.semaphore("s");
-        takers.spawn(async move {
+        workers.spawn(async move {
             for _ in 0..50 {
                 semaphore.acquire().await.unwrap();
                 semaphore.release().await.unwrap();
             }
         });
     }
-    takers.join_all().await;
+    workers.join_all().await;
     let semaphore = one.semaphore("s");
     assert_eq!(semaphore.available_permits().await.unwrap(), 5_000_000_000);
     semaphore.add_permits(i32::MAX).await.unwrap();
@@ -82,8 +82,8 @@ async fn sm_07_more_permits_than_an_int_holds_are_permits(server: Server) {
     assert_eq!(testing::stats(&one).left() + testing::stats(&two).left(), 0);
 }
 
-/// A permit given back after that makes a semaphore, as with Redisson, unless one asks first.
-async fn sm_17_a_semaphore_may_go_under_its_users(backend: Backend) {
+/// As in Redisson, `release` would recreate a deleted semaphore. `release_if_exists` does not.
+async fn sm_17_a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
     let (x, b) = backend.clients().await;
     let semaphore = x.semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
@@ -100,7 +100,7 @@ async fn sm_17_a_semaphore_may_go_under_its_users(backend: Backend) {
     assert_eq!(semaphore.available_permits().await.unwrap(), 3);
 }
 
-async fn lt_02_who_cannot_subscribe_waits_all_the_same(server: Server) {
+async fn lt_02_a_latch_wait_completes_without_a_subscription(server: Server) {
     let proxy = Proxy::start(server.port()).await;
     let b = long_timeouts().connect(&proxy.url()).await.unwrap();
     let a = Client::connect(&server.url()).await.unwrap();
@@ -111,20 +111,23 @@ async fn lt_02_who_cannot_subscribe_waits_all_the_same(server: Server) {
         Then::Mute,
     );
     let open = step("the timeout", b.latch("l").try_wait_for(WAIT)).await;
-    assert!(!open.unwrap(), "it is not open");
+    assert!(!open.unwrap(), "the latch is still closed");
     mute.fired().await;
     let latch = b.latch("l");
     let waiting = tokio::spawn(async move { latch.wait().await.unwrap() });
     a.latch("l").count_down().await.unwrap();
-    // It looks without a subscription, or with the next one.
+    // The waiter either polls or subscribes again.
     let done = timeout(HANG, waiting).await;
-    done.expect("B goes on").unwrap();
+    done.expect("B's wait completes").unwrap();
 }
 
-async fn lt_04_a_latch_that_many_count_down_is_gone(backend: Backend) {
+async fn lt_04_concurrent_countdowns_delete_the_latch_at_zero(backend: Backend) {
     let latch = backend.client().await.latch("l");
     latch.count_down().await.unwrap();
-    assert!(latch.try_set(1).await.unwrap(), "nothing made a key");
+    assert!(
+        latch.try_set(1).await.unwrap(),
+        "the countdown created a key"
+    );
     let mut counting = JoinSet::new();
     for _ in 0..10 {
         let latch = backend.client().await.latch("l");
@@ -132,12 +135,12 @@ async fn lt_04_a_latch_that_many_count_down_is_gone(backend: Backend) {
     }
     counting.join_all().await;
     assert_eq!(latch.count().await.unwrap(), 0);
-    assert!(latch.try_set(2).await.unwrap(), "it is gone");
+    assert!(latch.try_set(2).await.unwrap(), "the latch was deleted");
     assert_eq!(latch.count().await.unwrap(), 2);
 }
 
-/// Who is slow to look after one round waits for the next, and no longer.
-async fn lt_06_no_round_is_missed_for_long(backend: Backend) {
+/// A waiter that misses one opening of the latch completes at the next one.
+async fn lt_06_reusing_a_latch_strands_no_waiter(backend: Backend) {
     let (driver, others) = backend.clients().await;
     let latch = driver.latch("l");
     for _ in 0..20 {
@@ -153,12 +156,12 @@ async fn lt_06_no_round_is_missed_for_long(backend: Backend) {
         tokio::task::yield_now().await;
         latch.count_down().await.unwrap();
         let all = waiters.join_all().await;
-        assert!(all.into_iter().all(|open| open), "somebody is left behind");
+        assert!(all.into_iter().all(|open| open), "a waiter timed out");
     }
     assert_eq!(testing::stats(&others).woken_by_timer, 0, "a waiter polled");
 }
 
-async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Server) {
+async fn ps_17_unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     latch.try_set(1).await.unwrap();
@@ -184,7 +187,7 @@ async fn ps_17_odd_announcements_of_permits_wake_for_a_look_at_most(server: Serv
     assert_eq!(testing::stats(&client).woken_by_timer, 0, "a waiter polled");
 }
 
-async fn om_01_a_full_server_takes_permits_back(server: Server) {
+async fn om_01_semaphore_release_and_countdown_work_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
     let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
     semaphore.try_set_permits(2).await.unwrap();

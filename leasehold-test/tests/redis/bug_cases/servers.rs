@@ -1,4 +1,4 @@
-//! SC, OM, KN: servers that forget their scripts, are full, or have many databases.
+//! SC, OM, KN: script flushes, memory exhaustion and multiple databases.
 
 use std::time::Duration;
 
@@ -10,30 +10,30 @@ use leasehold_test::{
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::bug_cases::keys::{kinds, nothing_left};
+use crate::bug_cases::keys::{assert_idle, kinds};
 use crate::bug_cases::{on_server, waiter};
 
 on_server! {
-    sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing,
+    sc_01_operations_succeed_during_repeated_script_flushes,
     sc_01_a_lock_is_released_after_a_restart with DURABLE,
-    om_01_a_full_server_renews_and_releases_every_kind,
-    om_02_every_evicted_lock_is_a_loss_that_is_told,
-    kn_10_a_release_in_another_database_wakes_and_frees_nobody_here: current_thread,
+    om_01_every_mutex_kind_renews_and_releases_when_out_of_memory,
+    om_02_every_evicted_lock_is_reported_as_lost,
+    kn_10_a_release_in_another_database_does_not_grant_the_lock: current_thread,
 }
 
 async fn client(server: &Server) -> Client {
     Client::connect(&server.url()).await.unwrap()
 }
 
-/// A mutex of each kind, each with a name of its own.
+/// Returns one mutex of each kind, each with a different name.
 fn one_of_each(client: &Client) -> Vec<(&'static str, Mutex)> {
     let all = kinds(client, "m").into_iter();
     let own = |(number, _)| kinds(client, &format!("m{number}")).swap_remove(number);
     all.enumerate().map(own).collect()
 }
 
-/// Every call on one lock, with a waiter of another client.
-async fn everything(client: Client, mutex: Mutex, other: Mutex) {
+/// Runs every operation on one lock while another client waits for it.
+async fn run_all_operations(client: Client, mutex: Mutex, other: Mutex) {
     for _ in 0..2 {
         let guard = mutex.lock().await.unwrap();
         let waiting = other.clone();
@@ -56,13 +56,13 @@ async fn everything(client: Client, mutex: Mutex, other: Mutex) {
     }
 }
 
-async fn sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing(server: Server) {
+async fn sc_01_operations_succeed_during_repeated_script_flushes(server: Server) {
     let clients = [client(&server).await, client(&server).await];
     let mut work = JoinSet::new();
     let [one, two] = clients.each_ref().map(one_of_each);
     for ((_, mutex), (_, other)) in one.into_iter().zip(two) {
         let (mutex, other) = (mutex.ttl(TTL), other.ttl(TTL));
-        work.spawn(everything(clients[0].clone(), mutex, other));
+        work.spawn(run_all_operations(clients[0].clone(), mutex, other));
     }
     let mut raw = server.connection().await;
     while !work.is_empty() {
@@ -78,8 +78,11 @@ async fn sc_01_a_server_that_forgets_its_scripts_all_the_time_fails_nothing(serv
         "no flush affected a call: {errors}"
     );
     for client in &clients {
-        eventually("nothing is owed", async || testing::stats(client).owed == 0).await;
-        nothing_left(client, "a flush");
+        eventually("no release is pending", async || {
+            testing::stats(client).owed == 0
+        })
+        .await;
+        assert_idle(client, "a flush");
     }
     let keys = server.keys().await;
     let locks = keys.iter().filter(|key| !key.contains("token"));
@@ -100,7 +103,7 @@ async fn sc_01_a_lock_is_released_after_a_restart(mut server: Server) {
     assert_eq!(client.list("*").await.unwrap(), []);
 }
 
-async fn om_01_a_full_server_renews_and_releases_every_kind(server: Server) {
+async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: Server) {
     let (client, other) = (client(&server).await, client(&server).await);
     let mut raw = server.connection().await;
     let mut held = Vec::new();
@@ -108,7 +111,7 @@ async fn om_01_a_full_server_renews_and_releases_every_kind(server: Server) {
         let mutex = mutex.ttl(TTL);
         held.push((kind, mutex.lock().await.unwrap()));
         if kind == "owned" {
-            held.push(("entered again", mutex.lock().await.unwrap()));
+            held.push(("reentered", mutex.lock().await.unwrap()));
         }
     }
     ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "1"]).await;
@@ -123,7 +126,7 @@ async fn om_01_a_full_server_renews_and_releases_every_kind(server: Server) {
         let released = guard.release().await;
         assert!(released.is_ok(), "{kind}: {released:?}");
     }
-    nothing_left(&client, "a release");
+    assert_idle(&client, "a release");
     assert_eq!(other.list("*").await.unwrap(), []);
     ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
     other
@@ -136,7 +139,7 @@ async fn om_01_a_full_server_renews_and_releases_every_kind(server: Server) {
         .unwrap();
 }
 
-async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
+async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
     let client = client(&server).await;
     let mut raw = server.connection().await;
     ask::<()>(
@@ -182,7 +185,7 @@ async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
             .filter(|(guard, _)| guard.lease().state() == LeaseState::Lost);
         lost.count()
     };
-    eventually("each loss is told", async || lost(&held) == evicted).await;
+    eventually("every loss is reported", async || lost(&held) == evicted).await;
     for (guard, name) in held {
         let there = ask::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
         assert_eq!(guard.is_held(), there, "{name}");
@@ -194,8 +197,8 @@ async fn om_02_every_evicted_lock_is_a_loss_that_is_told(server: Server) {
     assert!(fenced.lock().await.unwrap().token() > token);
 }
 
-/// Announcements know no databases.
-async fn kn_10_a_release_in_another_database_wakes_and_frees_nobody_here(server: Server) {
+/// Pub/sub channels are shared by all databases.
+async fn kn_10_a_release_in_another_database_does_not_grant_the_lock(server: Server) {
     let there = async || {
         Client::connect(&format!("{}1", server.url()))
             .await
@@ -213,13 +216,17 @@ async fn kn_10_a_release_in_another_database_wakes_and_frees_nobody_here(server:
         let next = tokio::spawn(async move { next.lock().await.unwrap() });
         taken.release().await.unwrap();
         taken = timeout(HANG, next).await.unwrap().unwrap();
-        assert!(!waiting.is_finished(), "B was let in by another's release");
+        assert!(
+            !waiting.is_finished(),
+            "B acquired after a release in another database"
+        );
         assert_eq!(testing::stats(&b).listening, 1);
     }
     taken.release().await.unwrap();
     let seen = testing::stats(&b);
     assert!((1..=101).contains(&seen.woken_by_message), "{seen:?}");
-    // A try and a release each time; where a try was too early, two more; and at most one of B's.
+    // Each round costs an acquire and a release, two more attempts if the first was too early, and
+    // at most one attempt by B.
     let calls = server.calls("evalsha").await - calls;
     assert!(calls <= 101 * 5, "{calls}");
 

@@ -1,4 +1,4 @@
-//! PS: subscriptions on a real server that come late, are refused, or end.
+//! PS: delayed, rejected and interrupted subscriptions on a real server.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 const LEASE: Duration = Duration::from_secs(60);
-const MOMENT: Duration = Duration::from_millis(20);
+const SHORT_DELAY: Duration = Duration::from_millis(20);
 
-/// A holder, and one who waits behind a proxy.
+/// A holder that connects directly, and a waiter that connects through a proxy.
 struct Pair {
     server: Server,
     proxy: Proxy,
@@ -47,7 +47,7 @@ impl Pair {
     }
 }
 
-/// How many channels somebody listens to.
+/// Returns the number of channels that have a subscriber.
 async fn channels(server: &Server) -> usize {
     let info: String = server.query(&["INFO", "stats"]).await;
     let mut lines = info.lines();
@@ -56,7 +56,7 @@ async fn channels(server: &Server) -> usize {
 }
 
 #[tokio::test]
-async fn ps_01_a_release_while_the_subscription_is_held_up_is_found() {
+async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
     let pair = Pair::start().await;
     let held = pair.hold("x").await;
     let subscribe = Aim::command("SUBSCRIBE");
@@ -72,7 +72,7 @@ async fn ps_01_a_release_while_the_subscription_is_held_up_is_found() {
 }
 
 #[tokio::test]
-async fn ps_04_one_look_is_answered_where_subscriptions_are_not() {
+async fn ps_04_try_lock_completes_while_subscribe_hangs() {
     let pair = Pair::start().await;
     let _held = pair.hold("x").await;
     let subscribe = Aim::command("SUBSCRIBE");
@@ -83,7 +83,7 @@ async fn ps_04_one_look_is_answered_where_subscriptions_are_not() {
         assert!(pair.waiter.mutex("x").try_lock().await.unwrap().is_none());
         assert!(pair.wait(Duration::ZERO).await.unwrap().is_none());
     }
-    assert!(!fault.has_fired(), "a look subscribed");
+    assert!(!fault.has_fired(), "a single attempt subscribed");
     let (begun, limit) = (Instant::now(), WAIT);
     assert!(pair.wait(limit).await.unwrap().is_none());
     assert_timed_out(Kind::Redis, begun, limit);
@@ -92,7 +92,7 @@ async fn ps_04_one_look_is_answered_where_subscriptions_are_not() {
 }
 
 #[tokio::test]
-async fn ps_07_who_gives_up_while_the_subscription_is_pending_spoils_nothing() {
+async fn ps_07_a_timeout_during_subscribe_does_not_affect_other_waiters() {
     for refused in [false, true] {
         let pair = Pair::start().await;
         let held = pair.hold("x").await;
@@ -110,7 +110,7 @@ async fn ps_07_who_gives_up_while_the_subscription_is_pending_spoils_nothing() {
         assert!(first.await.unwrap().is_none());
         assert_timed_out(Kind::Redis, begun, limit);
         fault.resume();
-        sleep(MOMENT).await;
+        sleep(SHORT_DELAY).await;
         assert!(others.iter().all(|other| !other.is_finished()));
         held.release().await.unwrap();
         for other in others {
@@ -127,7 +127,7 @@ async fn ps_07_who_gives_up_while_the_subscription_is_pending_spoils_nothing() {
 }
 
 #[tokio::test]
-async fn ps_15_without_subscriptions_a_waiter_looks_now_and_then() {
+async fn ps_15_a_waiter_polls_when_pub_sub_is_unavailable() {
     let pair = Pair::start().await;
     for _ in 0..20 {
         pair.proxy
@@ -139,18 +139,18 @@ async fn ps_15_without_subscriptions_a_waiter_looks_now_and_then() {
     let waiter = pair.wait(LEASE);
     let polled = async || testing::stats(&pair.waiter).woken_by_timer >= 2;
     eventually("the waiter has polled twice", polled).await;
-    let looks = pair.server.calls("evalsha").await - before;
+    let attempts = pair.server.calls("evalsha").await - before;
     let seconds = begun.elapsed().as_secs();
     assert!(
-        (2..=3 * seconds).contains(&looks),
-        "{looks} polls in {seconds} s"
+        (2..=3 * seconds).contains(&attempts),
+        "{attempts} polls in {seconds} s"
     );
     held.release().await.unwrap();
     drop(step("the wait", waiter).await.unwrap().unwrap());
 }
 
 #[tokio::test]
-async fn ps_09_waiters_that_gave_up_in_a_pause_leave_no_turn_behind() {
+async fn ps_09_timeouts_during_client_pause_leave_the_wait_queue_consistent() {
     let server = Server::start().await;
     let builder = Client::builder().response_timeout(Duration::from_millis(300));
     let client = builder.connect(&server.url()).await.unwrap();
@@ -162,31 +162,37 @@ async fn ps_09_waiters_that_gave_up_in_a_pause_leave_no_turn_behind() {
             .await;
         for _ in 0..3 {
             let limit = Duration::from_millis(400);
-            // In a pause there may be no answer at all, or an older one.
+            // During the pause, a call gets either no reply or the reply to an earlier attempt.
             let tries = tokio::join!(mutex.try_lock_for(limit), mutex.try_lock_for(limit));
             assert!(!matches!(tries.0, Ok(Some(_))) && !matches!(tries.1, Ok(Some(_))));
         }
     }
-    eventually("nothing is owed", async || {
+    eventually("no release is pending", async || {
         testing::stats(&client).owed == 0
     })
     .await;
     let waiting = mutex.clone();
     let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
-    eventually("it listens", async || channels(&server).await == 1).await;
+    eventually("the waiter is subscribed", async || {
+        channels(&server).await == 1
+    })
+    .await;
     let before = server.calls("evalsha").await;
     sleep(Duration::from_secs(1)).await;
     let calls = server.calls("evalsha").await - before;
-    assert!(calls < 5, "{calls} calls while nothing happens");
+    assert!(calls < 5, "{calls} calls while idle");
     held.release().await.unwrap();
-    let guard = timeout(HANG, waiter).await.expect("it is woken").unwrap();
+    let guard = timeout(HANG, waiter)
+        .await
+        .expect("the waiter is woken")
+        .unwrap();
     assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
     guard.release().await.unwrap();
     assert!(server.keys().await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_12_cuts_that_follow_each_other_lose_no_subscription() {
+async fn ps_12_repeated_disconnects_lose_no_subscription() {
     const NAMES: usize = 300;
     let pair = Pair::start().await;
     let mut held = Vec::new();
@@ -198,7 +204,7 @@ async fn ps_12_cuts_that_follow_each_other_lose_no_subscription() {
         waiters.spawn(async move { drop(mutex.lock().await.unwrap()) });
     }
     let all = async || channels(&pair.server).await == NAMES;
-    eventually("all listen", all).await;
+    eventually("all waiters are subscribed", all).await;
     for _ in 0..5 {
         for pause in [0, 5, 20, 50] {
             sleep(Duration::from_millis(pause)).await;
@@ -206,19 +212,19 @@ async fn ps_12_cuts_that_follow_each_other_lose_no_subscription() {
             pair.server.query::<u64>(&kill).await;
         }
     }
-    eventually("all listen again", all).await;
+    eventually("all waiters have resubscribed", all).await;
     for guard in held {
         guard.release().await.unwrap();
     }
     let woken = async { while waiters.join_next().await.transpose().unwrap().is_some() {} };
-    timeout(HANG, woken).await.expect("all are woken");
+    timeout(HANG, woken).await.expect("all waiters are woken");
     eventually("no channel is left", async || {
         channels(&pair.server).await == 0
     })
     .await;
 }
 
-/// Short waits and short holds, whose listeners come and go at any moment.
+/// Runs short waits and holds, so that the client constantly subscribes and unsubscribes.
 async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
     let short = Duration::from_millis(30);
     for _ in 0..40 {
@@ -227,8 +233,8 @@ async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
         let limit = short + HANG;
         let taken = timeout(limit, wait)
             .await
-            .expect("no wait exceeds its limit");
-        // On a busy machine a limit may pass without any answer.
+            .expect("no wait exceeds its timeout");
+        // On a busy machine, the timeout can elapse before any reply arrives.
         if let Ok(Some(guard)) = taken {
             sleep(random.up_to(short / 4)).await;
             guard.release().await.unwrap();
@@ -237,7 +243,7 @@ async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_03_listeners_that_come_and_go_leave_nobody_deaf() {
+async fn ps_03_subscription_churn_loses_no_wakeup() {
     let pair = Pair::start().await;
     let mut random = Random::seeded("ps_03");
     let mutexes = |client: &Client| {
@@ -265,23 +271,26 @@ async fn ps_03_listeners_that_come_and_go_leave_nobody_deaf() {
         let (guard, ()) = tokio::join!(step("the waiter", ours.lock()), release);
         let guard = guard.unwrap();
         guard.release().await.unwrap();
-        eventually("nobody listens", async || channels(&pair.server).await == 0).await;
+        eventually("no subscription remains", async || {
+            channels(&pair.server).await == 0
+        })
+        .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ps_06_thousands_of_names_are_waited_for_over_one_connection() {
+async fn ps_06_one_connection_serves_waiters_for_thousands_of_locks() {
     const NAMES: usize = 2_000;
     let server = Server::start().await;
-    // Somebody else holds them all, and frees them at once.
+    // Scripts simulate another client that holds all locks and releases them at once.
     let each = |what: &str| format!("for name = 1, {NAMES} do {what} end");
     let hold = "redis.call('hset', name, '00000000-0000-0000-0000-000000000000:1', 1)
                 redis.call('pexpire', name, 3600000)";
     let free = "redis.call('del', name)
                 redis.call('publish', 'redisson_lock__channel:{' .. name .. '}', '0')";
     server.query::<()>(&["EVAL", &each(hold), "0"]).await;
-    let patient = Client::builder().response_timeout(LEASE);
-    let client = patient.connect(&server.url()).await.unwrap();
+    let builder = Client::builder().response_timeout(LEASE);
+    let client = builder.connect(&server.url()).await.unwrap();
     let mut waiters = JoinSet::new();
     for name in 1..=NAMES {
         let mutex = client.mutex(&name.to_string());
@@ -289,20 +298,20 @@ async fn ps_06_thousands_of_names_are_waited_for_over_one_connection() {
     }
     let listening = async |expected| {
         while channels(&server).await != expected {
-            sleep(MOMENT).await;
+            sleep(SHORT_DELAY).await;
         }
     };
     within("the subscriptions", listening(NAMES)).await;
     server.query::<()>(&["EVAL", &each(free), "0"]).await;
     let woken = async { while waiters.join_next().await.transpose().unwrap().is_some() {} };
-    within("the wake-ups", woken).await;
-    within("the ends", listening(0)).await;
+    within("the wakeups", woken).await;
+    within("the unsubscribes", listening(0)).await;
     let left = testing::stats(&client);
     assert_eq!((left.listening, left.lines, left.watched), (0, 0, 0));
 }
 
 #[tokio::test]
-async fn ps_17_odd_announcements_wake_for_a_look_at_most() {
+async fn ps_17_an_unexpected_message_causes_at_most_one_attempt() {
     let pair = Pair::start().await;
     let held = pair.hold("x").await;
     let waiter = pair.wait(LEASE);
@@ -311,14 +320,14 @@ async fn ps_17_odd_announcements_wake_for_a_look_at_most() {
     let before = pair.server.calls("evalsha").await;
     let odd = ["", "text", "\u{0}\u{1}\r\n$", "-4", "99999999999", " 0 "];
     for payload in odd {
-        let heard: u64 = pair.server.query(&["PUBLISH", channel, payload]).await;
-        assert_eq!(heard, 1);
+        let receivers: u64 = pair.server.query(&["PUBLISH", channel, payload]).await;
+        assert_eq!(receivers, 1);
     }
-    sleep(MOMENT * 5).await;
-    let looks = pair.server.calls("evalsha").await - before;
+    sleep(SHORT_DELAY * 5).await;
+    let attempts = pair.server.calls("evalsha").await - before;
     assert!(
-        looks <= odd.len() as u64 && !waiter.is_finished(),
-        "{looks} looks"
+        attempts <= odd.len() as u64 && !waiter.is_finished(),
+        "{attempts} attempts"
     );
     held.release().await.unwrap();
     drop(step("the wait", waiter).await.unwrap().unwrap());

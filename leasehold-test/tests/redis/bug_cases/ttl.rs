@@ -1,4 +1,4 @@
-//! TT: locks without an end, and what is told of the time that is left. CK: clocks that jump.
+//! TT: locks without a TTL, and the reported remaining time. CK: clock jumps.
 
 use std::time::Duration;
 
@@ -14,40 +14,40 @@ const SECOND: Duration = Duration::from_secs(1);
 
 on_stores! {
     memory: Memory [
-        tt_04_a_lock_without_an_end_is_waited_for_and_found_free: current_thread,
-        tt_05_free_and_endless_are_told_apart,
+        tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed: current_thread,
+        tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl,
     ]
     redis: Redis [
-        tt_04_a_lock_without_an_end_is_waited_for_and_found_free: current_thread,
-        tt_05_free_and_endless_are_told_apart,
+        tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed: current_thread,
+        tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl,
     ]
 }
 
 on_server! {
-    tt_03_a_release_writes_no_key_whatever_the_timeouts: current_thread,
-    ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease,
+    tt_03_a_release_writes_no_key_for_any_timeout_settings: current_thread,
+    ck_03_a_server_clock_jump_never_extends_a_lease,
 }
 
-async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backend) {
+async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: Backend) {
     let (a, b) = backend.clients().await;
     let c = backend.client().await;
-    // Its holder lets go of it, or never does and somebody breaks it.
-    for broken in [false, true] {
-        // A renewed lease would get an end again.
+    // The lock is either released by its holder or force-unlocked.
+    for force_unlocked in [false, true] {
+        // Use a fixed lease, because a renewal would restore the TTL.
         let mutex = a.mutex("x").fixed_lease(60 * SECOND);
         let guard = mutex.lock().await.unwrap();
         backend.persist("x").await;
 
-        let (begun, asked) = (Instant::now(), backend.scripts_run().await);
+        let (begun, scripts) = (Instant::now(), backend.scripts_run().await);
         assert!(b.mutex("x").try_lock_for(WAIT).await.unwrap().is_none());
         assert_timed_out(kind_of(&backend), begun, WAIT);
-        if let Some(asked) = asked {
-            let asked = backend.scripts_run().await.unwrap() - asked;
-            assert!(asked <= 3, "{asked} calls");
+        if let Some(scripts) = scripts {
+            let scripts = backend.scripts_run().await.unwrap() - scripts;
+            assert!(scripts <= 3, "{scripts} calls");
         }
 
         let waiting = waiter(&c, &c.mutex("x")).await;
-        if broken {
+        if force_unlocked {
             let _ = guard.forget();
             assert!(b.mutex("x").force_unlock().await.unwrap());
         } else {
@@ -60,7 +60,7 @@ async fn tt_04_a_lock_without_an_end_is_waited_for_and_found_free(backend: Backe
 }
 
 #[tokio::test(start_paused = true)]
-async fn tt_04_a_lock_without_an_end_is_looked_at_now_and_then() {
+async fn tt_04_a_lock_without_a_ttl_is_polled() {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     let (a, b) = (client(), client());
@@ -70,14 +70,14 @@ async fn tt_04_a_lock_without_an_end_is_looked_at_now_and_then() {
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
     tokio::time::sleep(300 * SECOND).await;
     assert!(!waiting.is_finished());
-    // Nobody announces that.
+    // Deleting the key publishes no notification.
     assert!(testing::delete(&a, "x").unwrap());
     let begun = Instant::now();
     waiting.await.unwrap().release().await.unwrap();
     assert!(begun.elapsed() <= 31 * SECOND, "{:?}", begun.elapsed());
 }
 
-async fn tt_05_free_and_endless_are_told_apart(backend: Backend) {
+async fn tt_05_status_distinguishes_a_free_lock_from_one_without_a_ttl(backend: Backend) {
     let client = backend.client().await;
     for wire in [Wire::Redisson, Wire::Plain] {
         let mutex = client.mutex("x").wire(wire);
@@ -92,7 +92,7 @@ async fn tt_05_free_and_endless_are_told_apart(backend: Backend) {
                 assert!(left <= SECOND * 2 / 5, "{left:?}");
                 assert!(left + begun.elapsed() > SECOND / 3, "{left:?}");
             }
-            // It ran out while this machine was busy.
+            // The lease expired because the machine is busy.
             None => assert_eq!(mutex.status().await.unwrap(), None),
         }
         let _ = guard.release().await;
@@ -103,9 +103,9 @@ async fn tt_05_free_and_endless_are_told_apart(backend: Backend) {
         assert!(left > 60 * SECOND && left <= 90 * SECOND, "{left:?}");
 
         backend.persist("x").await;
-        let endless = mutex.status().await.unwrap().expect("it is held");
+        let persistent = mutex.status().await.unwrap().expect("the lock is held");
         assert_eq!(
-            (&endless.holders[0].hold, endless.remaining),
+            (&persistent.holders[0].hold, persistent.remaining),
             (guard.hold_id(), None)
         );
         assert!(mutex.is_locked().await.unwrap());
@@ -113,8 +113,8 @@ async fn tt_05_free_and_endless_are_told_apart(backend: Backend) {
     }
 }
 
-/// Others remember a release in a key of its own, for a time that they compute from settings.
-async fn tt_03_a_release_writes_no_key_whatever_the_timeouts(server: Server) {
+/// Redisson records each release in a separate key, with a TTL derived from its timeout settings.
+async fn tt_03_a_release_writes_no_key_for_any_timeout_settings(server: Server) {
     let build = |response, call| {
         Client::builder()
             .response_timeout(response)
@@ -132,42 +132,39 @@ async fn tt_03_a_release_writes_no_key_whatever_the_timeouts(server: Server) {
         let waiting = waiter(&other, &other.mutex("x")).await;
         server.query::<()>(&["CONFIG", "RESETSTAT"]).await;
         guard.release().await.unwrap();
-        let woken = timeout(HANG, waiting).await.expect("it is woken");
+        let woken = timeout(HANG, waiting).await.expect("the waiter is woken");
         let expiries = server.calls("pexpire").await + server.calls("set").await;
-        assert_eq!(
-            expiries, 1,
-            "the end of the next hold's lease, and nothing else"
-        );
+        assert_eq!(expiries, 1, "only the next acquire sets a TTL");
         woken.unwrap().release().await.unwrap();
         assert_eq!(server.keys().await, Vec::<String>::new());
     }
 }
 
-/// What a server's clock does to a lock by going `ahead` seconds on, or back: the end of a key is a
-/// time on that clock.
-async fn jump(server: &Server, name: &str, ahead: i64) {
+/// Simulates a server clock jump of `ahead` seconds. Redis stores an expiry as an absolute time, so
+/// the jump changes the remaining TTL.
+async fn jump_clock(server: &Server, name: &str, ahead: i64) {
     let left: i64 = server.query(&["PTTL", name]).await;
     let left = (left - ahead * 1000).to_string();
     assert!(server.query::<bool>(&["PEXPIRE", name, &left]).await);
 }
 
-async fn ck_03_a_clock_that_jumps_is_a_loss_or_a_wait_and_never_a_longer_lease(server: Server) {
+async fn ck_03_a_server_clock_jump_never_extends_a_lease(server: Server) {
     let a = Client::connect(&server.url()).await.unwrap();
     let b = Client::connect(&server.url()).await.unwrap();
     let ttl = 3 * SECOND;
     let held = a.mutex("x").ttl(ttl).lock().await.unwrap();
-    jump(&server, "x", 3600).await;
+    jump_clock(&server, "x", 3600).await;
     step("the loss", held.lost()).await;
     assert_lost_at_renewal(held.release().await);
     assert_eq!(server.keys().await, Vec::<String>::new());
 
     let lease = 2 * SECOND;
     let held = b.mutex("x").fixed_lease(lease).lock().await.unwrap();
-    jump(&server, "x", -3600).await;
+    jump_clock(&server, "x", -3600).await;
     assert!(held.lease().remaining() <= lease);
     step("the expiry", held.lost()).await;
     assert!(a.mutex("x").try_lock().await.unwrap().is_none());
-    // It comes too late, and frees the lock all the same.
+    // The release reports the loss but still deletes the key.
     let released = held.release().await;
     assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
     eventually("the lock is free", async || server.keys().await.is_empty()).await;

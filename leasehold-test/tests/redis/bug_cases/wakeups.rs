@@ -1,12 +1,12 @@
-//! PS: subscriptions that come late, or never. On the memory store, where they can be held back
-//! and the clock stands still.
+//! PS: subscriptions that are confirmed late or never. The tests use the memory store, which can
+//! delay confirmations, and a paused clock.
 
 use std::time::Duration;
 
 use leasehold::{Client, Memory, testing};
 use tokio::time::Instant;
 
-const MOMENT: Duration = Duration::from_millis(10);
+const SHORT_DELAY: Duration = Duration::from_millis(10);
 
 fn two_clients() -> (Client, Client) {
     let memory = Memory::new();
@@ -17,7 +17,7 @@ fn two_clients() -> (Client, Client) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ps_01_a_release_before_the_subscription_is_found_with_it() {
+async fn ps_01_a_release_before_the_subscription_is_detected_on_confirmation() {
     let (a, b) = two_clients();
     let guard = a
         .mutex("x")
@@ -28,10 +28,13 @@ async fn ps_01_a_release_before_the_subscription_is_found_with_it() {
     testing::hold_back_subscriptions(&b, true).unwrap();
     let waiting = b.mutex("x");
     let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
-    tokio::time::sleep(MOMENT).await;
+    tokio::time::sleep(SHORT_DELAY).await;
     guard.release().await.unwrap();
-    tokio::time::sleep(MOMENT).await;
-    assert!(!waiter.is_finished(), "nobody told the waiter yet");
+    tokio::time::sleep(SHORT_DELAY).await;
+    assert!(
+        !waiter.is_finished(),
+        "the waiter has not been notified yet"
+    );
     let confirmed = Instant::now();
     testing::hold_back_subscriptions(&b, false).unwrap();
     let _guard = waiter.await.unwrap();
@@ -39,10 +42,10 @@ async fn ps_01_a_release_before_the_subscription_is_found_with_it() {
     assert_eq!(testing::stats(&b).woken_by_timer, 0);
 }
 
-/// The same with a store that confirms at once: what lies between the try and the subscription
-/// must be found all the same.
+/// The store confirms the subscription immediately, but the release falls between the failed
+/// attempt and the subscription.
 #[tokio::test(start_paused = true)]
-async fn ps_01_a_release_on_the_way_of_the_reply_is_found() {
+async fn ps_01_a_release_while_the_busy_reply_is_in_flight_is_not_missed() {
     let (a, b) = two_clients();
     let _held = a
         .mutex("x")
@@ -57,9 +60,9 @@ async fn ps_01_a_release_on_the_way_of_the_reply_is_found() {
     assert_eq!(begun.elapsed(), Duration::ZERO);
 }
 
-/// The same with a subscription that is confirmed while a try is on its way.
+/// The subscription is confirmed while an attempt is in flight.
 #[tokio::test(start_paused = true)]
-async fn ps_01_a_release_before_a_confirmation_during_a_try_is_found() {
+async fn ps_01_a_release_and_a_confirmation_during_an_attempt_are_not_missed() {
     let (a, b) = two_clients();
     let _held = a
         .mutex("x")
@@ -70,9 +73,9 @@ async fn ps_01_a_release_before_a_confirmation_during_a_try_is_found() {
     testing::hold_back_subscriptions(&b, true).unwrap();
     let waiting = b.mutex("x");
     let waiter = tokio::spawn(async move { waiting.lock().await.unwrap() });
-    tokio::time::sleep(MOMENT).await;
+    tokio::time::sleep(SHORT_DELAY).await;
     let (operator, confirmed) = (a.clone(), b.clone());
-    // Without a confirmation, the waiter looks again after a second.
+    // Without a confirmation, the waiter polls after one second.
     testing::meanwhile(&b, move || {
         assert!(testing::free(&operator, "x").unwrap());
         testing::hold_back_subscriptions(&confirmed, false).unwrap();
@@ -88,7 +91,7 @@ async fn ps_01_a_release_before_a_confirmation_during_a_try_is_found() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ps_04_one_look_needs_no_subscription() {
+async fn ps_04_try_lock_does_not_subscribe() {
     let (a, b) = two_clients();
     let _held = a.mutex("x").lock().await.unwrap();
     testing::hold_back_subscriptions(&b, true).unwrap();
@@ -102,18 +105,25 @@ async fn ps_04_one_look_needs_no_subscription() {
                 .unwrap()
                 .is_none()
         );
-        assert_eq!(testing::stats(&b).listening, 0, "a look subscribed");
+        assert_eq!(
+            testing::stats(&b).listening,
+            0,
+            "a single attempt subscribed"
+        );
     }
     assert_eq!(begun.elapsed(), Duration::ZERO);
     let limit = Duration::from_millis(200);
     assert!(b.mutex("x").try_lock_for(limit).await.unwrap().is_none());
     let waited = begun.elapsed();
-    assert!(waited >= limit && waited < limit + MOMENT, "{waited:?}");
-    assert_eq!(testing::stats(&b).listening, 0, "a listener was left");
+    assert!(
+        waited >= limit && waited < limit + SHORT_DELAY,
+        "{waited:?}"
+    );
+    assert_eq!(testing::stats(&b).listening, 0, "a subscription leaked");
 }
 
 #[tokio::test(start_paused = true)]
-async fn ps_07_a_waiter_that_gives_up_spoils_nothing_for_the_next() {
+async fn ps_07_a_timed_out_waiter_does_not_delay_later_waiters() {
     let (a, b) = two_clients();
     let held = a
         .mutex("x")
@@ -128,7 +138,7 @@ async fn ps_07_a_waiter_that_gives_up_spoils_nothing_for_the_next() {
         tokio::spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
     };
     let first = wait(Duration::from_millis(20));
-    tokio::time::sleep(MOMENT).await;
+    tokio::time::sleep(SHORT_DELAY).await;
     let (second, third) = (wait(Duration::from_secs(5)), wait(Duration::from_secs(5)));
     assert!(first.await.unwrap().is_none());
     let gave_up = begun.elapsed();
@@ -140,7 +150,7 @@ async fn ps_07_a_waiter_that_gives_up_spoils_nothing_for_the_next() {
     second
         .await
         .unwrap()
-        .expect("the second waiter has it")
+        .expect("the second waiter acquires")
         .release()
         .await
         .unwrap();
@@ -152,7 +162,7 @@ async fn ps_07_a_waiter_that_gives_up_spoils_nothing_for_the_next() {
     third
         .await
         .unwrap()
-        .expect("the third waiter has it")
+        .expect("the third waiter acquires")
         .release()
         .await
         .unwrap();

@@ -1,4 +1,4 @@
-//! WD: the watchdog renews what is held, all of it, and nothing else.
+//! WD: the watchdog renews every held lock and nothing else.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,44 +17,55 @@ use crate::bug_cases::{kind_of, on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        wd_02_renewal_never_brings_a_vanished_lock_back, wd_03_a_lock_after_a_loss_is_renewed,
-        wd_05_no_hold_is_immortal_and_none_goes_unrenewed, wd_06_nesting_leaves_others_renewed,
-        wd_07_a_poisoned_lock_stops_no_other,
-        wd_09_a_lease_stays_with_its_hold,
-        wd_10_a_short_inner_lease_cuts_nothing,
-        wd_10_a_renewed_entry_renews_to_the_end,
-        wd_13_a_release_is_no_loss,
+        wd_02_renewal_never_recreates_a_deleted_lock,
+        wd_03_a_lock_acquired_after_a_loss_is_renewed,
+        wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
+        wd_06_nested_releases_do_not_stop_other_renewals,
+        wd_07_a_corrupt_lock_does_not_stop_other_renewals,
+        wd_09_a_lease_setting_affects_only_its_own_hold,
+        wd_10_a_short_inner_lease_does_not_shorten_the_hold,
+        wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release,
+        wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     local: Local [
-        wd_02_renewal_never_brings_a_vanished_lock_back, wd_03_a_lock_after_a_loss_is_renewed,
-        wd_05_no_hold_is_immortal_and_none_goes_unrenewed, wd_06_nesting_leaves_others_renewed,
-        wd_09_a_lease_stays_with_its_hold, wd_10_a_short_inner_lease_cuts_nothing,
-        wd_10_a_renewed_entry_renews_to_the_end, wd_13_a_release_is_no_loss,
+        wd_02_renewal_never_recreates_a_deleted_lock,
+        wd_03_a_lock_acquired_after_a_loss_is_renewed,
+        wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
+        wd_06_nested_releases_do_not_stop_other_renewals,
+        wd_09_a_lease_setting_affects_only_its_own_hold,
+        wd_10_a_short_inner_lease_does_not_shorten_the_hold,
+        wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release,
+        wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     redis: Redis [
-        wd_02_renewal_never_brings_a_vanished_lock_back, wd_03_a_lock_after_a_loss_is_renewed,
-        wd_05_no_hold_is_immortal_and_none_goes_unrenewed, wd_06_nesting_leaves_others_renewed,
-        wd_07_a_poisoned_lock_stops_no_other, wd_08_ten_thousand_holds_are_renewed_in_batches,
-        wd_09_a_lease_stays_with_its_hold, wd_10_a_short_inner_lease_cuts_nothing,
-        wd_10_a_renewed_entry_renews_to_the_end, wd_13_a_release_is_no_loss,
+        wd_02_renewal_never_recreates_a_deleted_lock,
+        wd_03_a_lock_acquired_after_a_loss_is_renewed,
+        wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
+        wd_06_nested_releases_do_not_stop_other_renewals,
+        wd_07_a_corrupt_lock_does_not_stop_other_renewals,
+        wd_08_ten_thousand_holds_are_renewed_in_batches,
+        wd_09_a_lease_setting_affects_only_its_own_hold,
+        wd_10_a_short_inner_lease_does_not_shorten_the_hold,
+        wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release,
+        wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
     ]
 }
 
-on_server! { wd_03_a_lock_after_a_cut_connection_is_renewed }
+on_server! { wd_03_a_lock_is_renewed_after_a_reconnect }
 
-async fn wd_02_renewal_never_brings_a_vanished_lock_back(backend: Backend) {
+async fn wd_02_renewal_never_recreates_a_deleted_lock(backend: Backend) {
     let (a, b) = backend.clients().await;
     let lost = a.mutex("x").ttl(TTL).lock().await.unwrap();
     backend.remove("x").await;
     timeout(limit(kind_of(&backend), TTL / 3), lost.lost())
         .await
-        .expect("the loss is told");
+        .expect("the loss is reported");
     let renewals = testing::stats(&a).renewal_batches;
     let watched_until = Instant::now() + TTL / 2;
     while Instant::now() < watched_until {
         assert!(
             !b.mutex("x").is_locked().await.unwrap(),
-            "the lock came back"
+            "the lock was recreated"
         );
         sleep(Duration::from_millis(50)).await;
     }
@@ -82,13 +93,13 @@ async fn wd_02_renewal_never_brings_a_vanished_lock_back(backend: Backend) {
     let waited = begun.elapsed();
     assert!(
         waited < limit(kind_of(&backend), lease),
-        "{waited:?}: somebody prolonged a foreign lease"
+        "{waited:?}: A extended the lease of B"
     );
     assert!(again.release().await.is_err());
     next.release().await.unwrap();
 }
 
-async fn wd_03_a_lock_after_a_loss_is_renewed(backend: Backend) {
+async fn wd_03_a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x").ttl(TTL);
     for release_first in [true, false] {
@@ -111,7 +122,7 @@ async fn wd_03_a_lock_after_a_loss_is_renewed(backend: Backend) {
     }
 }
 
-async fn wd_05_no_hold_is_immortal_and_none_goes_unrenewed(backend: Backend) {
+async fn wd_05_concurrent_holds_neither_leak_nor_skip_renewal(backend: Backend) {
     let client = backend.client().await;
     let holders: Arc<[AtomicU32; 4]> = Arc::default();
     let mut random = Random::seeded("wd_05");
@@ -163,7 +174,7 @@ async fn wd_05_no_hold_is_immortal_and_none_goes_unrenewed(backend: Backend) {
     );
 }
 
-async fn wd_06_nesting_leaves_others_renewed(backend: Backend) {
+async fn wd_06_nested_releases_do_not_stop_other_renewals(backend: Backend) {
     let client = backend.client().await;
     let held = async |name: &str| client.mutex(name).ttl(TTL).lock().await.unwrap();
     let x = held("x").await;
@@ -193,7 +204,7 @@ async fn wd_06_nesting_leaves_others_renewed(backend: Backend) {
     }
 }
 
-async fn wd_07_a_poisoned_lock_stops_no_other(backend: Backend) {
+async fn wd_07_a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
     let client = backend.client().await;
     let mut guards = HashMap::new();
     for number in 0..50 {
@@ -224,23 +235,23 @@ async fn wd_07_a_poisoned_lock_stops_no_other(backend: Backend) {
 
 async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     let Backend::Redis(server) = &backend else {
-        panic!("this fact counts a server's commands")
+        panic!("this test counts a server's commands")
     };
     let client = backend.build(long_timeouts()).await;
     let ttl = Duration::from_secs(18);
-    let mut takers = JoinSet::new();
-    for taker in 0..100 {
+    let mut workers = JoinSet::new();
+    for worker in 0..100 {
         let client = client.clone();
-        takers.spawn(async move {
+        workers.spawn(async move {
             let mut guards = Vec::new();
             for number in 0..100 {
-                let mutex = client.mutex(&format!("l{taker}:{number}")).ttl(ttl);
+                let mutex = client.mutex(&format!("l{worker}:{number}")).ttl(ttl);
                 guards.push(mutex.lock().await.unwrap());
             }
             guards
         });
     }
-    let guards: Vec<_> = takers.join_all().await.into_iter().flatten().collect();
+    let guards: Vec<_> = workers.join_all().await.into_iter().flatten().collect();
     let begun = Instant::now();
     let renewals_before = server.calls("pexpire").await;
     let before = server.calls("evalsha").await;
@@ -257,7 +268,7 @@ async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
         "{commands} commands for {renewals} renewals"
     );
     assert!(guards.iter().all(|guard| guard.is_held()));
-    // With the record of the client. To list so many keys takes a busy server too long.
+    // The extra key is the client record. Listing this many keys is too slow on a busy server.
     assert_eq!(server.query::<u32>(&["DBSIZE"]).await, 10_001);
     // Each hold is renewed once per period, a hundred at a time, and a few batches are not full.
     // The measurement can start and end in the middle of a period.
@@ -274,7 +285,7 @@ async fn wd_08_ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
     assert_eq!(testing::stats(&client).watched, 0);
 }
 
-async fn wd_09_a_lease_stays_with_its_hold(backend: Backend) {
+async fn wd_09_a_lease_setting_affects_only_its_own_hold(backend: Backend) {
     let client = backend.client().await;
     let mutex = client.mutex("x").ttl(Duration::from_secs(3));
     let long = mutex.clone().fixed_lease(Duration::from_secs(60));
@@ -315,7 +326,7 @@ async fn wd_09_a_lease_stays_with_its_hold(backend: Backend) {
     }
 }
 
-async fn wd_10_a_short_inner_lease_cuts_nothing(backend: Backend) {
+async fn wd_10_a_short_inner_lease_does_not_shorten_the_hold(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mutex = a.mutex("x").owner(&a.owner()).ttl(TTL);
     let outer = mutex.lock().await.unwrap();
@@ -333,7 +344,7 @@ async fn wd_10_a_short_inner_lease_cuts_nothing(backend: Backend) {
     assert!(b.mutex("x").try_lock().await.unwrap().is_some());
 }
 
-async fn wd_10_a_renewed_entry_renews_to_the_end(backend: Backend) {
+async fn wd_10_a_renewed_reentry_keeps_renewing_until_the_last_release(backend: Backend) {
     let (a, b) = backend.clients().await;
     let mutex = a.mutex("x").owner(&a.owner()).fixed_lease(TTL);
     let outer = mutex.lock().await.unwrap();
@@ -348,7 +359,7 @@ async fn wd_10_a_renewed_entry_renews_to_the_end(backend: Backend) {
     assert!(b.mutex("x").try_lock().await.unwrap().is_some());
 }
 
-async fn wd_13_a_release_is_no_loss(backend: Backend) {
+async fn wd_13_a_release_that_races_with_a_renewal_reports_no_loss(backend: Backend) {
     let client = backend.client().await;
     let mut random = Random::seeded("wd_13");
     let mut tasks = JoinSet::new();
@@ -360,15 +371,15 @@ async fn wd_13_a_release_is_no_loss(backend: Backend) {
                 let guard = mutex.lock().await.unwrap();
                 let lease = guard.lease();
                 let watcher = tokio::spawn(async move { lease.lost().await });
-                // About when a renewal is out.
+                // Release at about the time when a renewal is in flight.
                 sleep(
                     TTL / 3 - Duration::from_millis(30) + random.up_to(Duration::from_millis(60)),
                 )
                 .await;
                 guard.release().await.unwrap();
-                assert!(!watcher.is_finished(), "a release was told as a loss");
+                assert!(!watcher.is_finished(), "a release was reported as a loss");
                 watcher.abort();
-                assert!(watcher.await.is_err(), "a release was told as a loss");
+                assert!(watcher.await.is_err(), "a release was reported as a loss");
             }
         });
     }
@@ -379,7 +390,7 @@ async fn wd_13_a_release_is_no_loss(backend: Backend) {
     assert_eq!(stats.watched, 0);
 }
 
-async fn wd_03_a_lock_after_a_cut_connection_is_renewed(server: Server) {
+async fn wd_03_a_lock_is_renewed_after_a_reconnect(server: Server) {
     let client = leasehold::Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("x").ttl(TTL);
     for _ in 0..2 {

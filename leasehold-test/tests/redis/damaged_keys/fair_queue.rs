@@ -30,7 +30,7 @@ async fn a_long_queue_of_dead_waiters_is_pruned_in_steps_and_is_not_busy() {
 }
 
 #[tokio::test]
-async fn a_waiter_beyond_the_scan_limit_keeps_its_place_and_can_leave() {
+async fn a_waiter_beyond_the_scan_limit_stays_queued_and_can_dequeue() {
     let mut harness = Harness::start().await;
     let waiters = " java".repeat(5_001);
     let state = format!("RPUSH {QUEUE}{waiters}; ZADD {SCORES} {FUTURE} java");

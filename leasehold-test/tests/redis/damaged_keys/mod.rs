@@ -100,8 +100,8 @@ async fn check_all(cases: Cases, mut random: Random) {
     assert!(violations.is_empty(), "{violations:#?}");
 }
 
-/// Whether a script only passes over this field of a read-write lock. Damage to it must not cost
-/// a healthy holder its lock, so the script leaves the field in place and continues.
+/// Returns whether a script only iterates over this field of a read-write lock. Damage to it must
+/// not cost a healthy holder its lock, so the script leaves the field in place and continues.
 fn is_unrelated(script: &str, field: &[u8]) -> bool {
     let is_own = field.starts_with(OWN.as_bytes());
     match script {

@@ -1,4 +1,4 @@
-//! One fair lock on a server, and who asks for it there.
+//! A fair lock on a real server, with simulated Leasehold and Java waiters.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,56 +11,56 @@ use redis::FromRedisValue;
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
 
-pub(crate) const ALLOWANCE: i64 = 300_000;
+pub(crate) const JAVA_WAIT: i64 = 300_000;
 pub(crate) const TTL: i64 = 30_000;
-/// How long a place of ours outlives a sign of life, unless a test says else.
-pub(crate) const PLACE: i64 = 30_000;
-/// For how long Java's clients let it stand.
-pub(crate) const LEAD: i64 = 6 * PLACE;
-/// What a machine may need between two looks at the clock, in ms.
-pub(crate) const SLACK: i64 = 10_000;
+/// The default time in ms for which a Leasehold waiter stays queued after a heartbeat.
+pub(crate) const WAITER_TTL: i64 = 30_000;
+/// The time in ms after which Java clients evict a Leasehold waiter that sends no heartbeat.
+pub(crate) const SCORE_TTL: i64 = 6 * WAITER_TTL;
+/// The tolerance in ms for delays between two clock readings.
+pub(crate) const TOLERANCE: i64 = 10_000;
 
 pub(crate) const LOCK: &str = "foo";
 pub(crate) const QUEUE: &str = "redisson_lock_queue:{foo}";
 pub(crate) const SCORES: &str = "redisson_lock_timeout:{foo}";
-pub(crate) const SIGNS: &str = "leasehold_waiting:{foo}";
+pub(crate) const HEARTBEATS: &str = "leasehold_waiting:{foo}";
 
-/// What a Java client says when it has the lock.
-const HAS: i64 = -1000;
+/// The reply of `java.lua` when it acquires the lock.
+const JAVA_ACQUIRED: i64 = -1000;
 
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     pub(crate) server: Server,
     pub(crate) client: Client,
     started: Instant,
     connection: MultiplexedConnection,
 }
 
-/// One of ours, by its number.
+/// Returns the hold ID of a Leasehold waiter.
 pub(crate) fn ours(number: u64) -> String {
     format!("71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:{number}")
 }
 
-/// A Java thread, by its number.
+/// Returns the owner ID of a Java thread.
 pub(crate) fn java(number: u64) -> String {
     format!("0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:{number}")
 }
 
-fn place() -> Duration {
-    Duration::from_millis(PLACE.unsigned_abs())
+fn waiter_ttl() -> Duration {
+    Duration::from_millis(WAITER_TTL.unsigned_abs())
 }
 
-/// One of ours asks for the lock, or for a place in its queue.
-pub(crate) fn asking(hold: &str) -> Call {
+/// Builds a Leasehold request that acquires the lock or enqueues.
+pub(crate) fn acquire_call(hold: &str) -> Call {
     Call::FairAcquire {
         name: LOCK.to_owned(),
         hold: hold.parse().unwrap(),
         count: 1,
         ttl: Duration::from_millis(30_000),
-        place: Some(place()),
+        place: Some(waiter_ttl()),
     }
 }
 
-impl Bench {
+impl Fixture {
     pub(crate) async fn new() -> Self {
         let server = Server::start().await;
         let client = Client::connect(&server.url()).await.unwrap();
@@ -86,14 +86,13 @@ impl Bench {
         (reply.text, reply.time)
     }
 
-    /// One of ours asks, and stands in the queue if the lock is not free for it. Whether it has
-    /// the lock.
-    pub(crate) async fn asks(&self, hold: &str) -> bool {
-        self.call(asking(hold)).await.0 == "Held"
+    /// Acquires or enqueues as a Leasehold waiter. Returns `true` if it acquired the lock.
+    pub(crate) async fn acquire(&self, hold: &str) -> bool {
+        self.call(acquire_call(hold)).await.0 == "Held"
     }
 
-    /// One of ours gives back the lock or its place.
-    pub(crate) async fn leaves(&self, hold: &str) -> String {
+    /// Releases the lock or dequeues.
+    pub(crate) async fn release(&self, hold: &str) -> String {
         let call = Call::FairRelease {
             name: LOCK.to_owned(),
             hold: hold.parse().unwrap(),
@@ -103,24 +102,24 @@ impl Bench {
         self.call(call).await.0
     }
 
-    /// Ours say that they live. Whether each stands in the queue.
-    pub(crate) async fn attend(&self, holds: &[String]) -> String {
+    /// Sends a heartbeat for `holds`. The reply lists whether each one is queued.
+    pub(crate) async fn heartbeat(&self, holds: &[String]) -> String {
         let holds: Vec<HoldId> = holds.iter().map(|hold| hold.parse().unwrap()).collect();
-        let (name, place) = (LOCK.to_owned(), place());
+        let (name, place) = (LOCK.to_owned(), waiter_ttl());
         self.call(Call::FairAttend { name, holds, place }).await.0
     }
 
-    /// A Java client acts. Whether it has the lock then.
+    /// Runs an action as a Java client. Returns `true` if it acquired the lock.
     pub(crate) async fn java(&self, act: &str, owner: &str, wait: i64, clock: i64) -> bool {
         let (wait, clock) = (wait.to_string(), clock.to_string());
         let script = include_str!("java.lua");
         let command = [
             "EVAL", script, "3", LOCK, QUEUE, SCORES, act, owner, &wait, &clock,
         ];
-        self.query::<i64>(&command).await == HAS
+        self.query::<i64>(&command).await == JAVA_ACQUIRED
     }
 
-    /// Lets so much time pass for all who wait, in ms.
+    /// Simulates the passing of `time` ms for all waiters.
     pub(crate) async fn age(&self, time: i64) {
         let less = (-time).to_string();
         let script = "for _, key in ipairs(KEYS) do \
@@ -128,7 +127,7 @@ impl Bench {
                     redis.call('zincrby', key, ARGV[1], waiter) \
                 end \
             end";
-        let command = ["EVAL", script, "2", SCORES, SIGNS, &less];
+        let command = ["EVAL", script, "2", SCORES, HEARTBEATS, &less];
         self.query::<()>(&command).await;
     }
 
@@ -145,7 +144,7 @@ impl Bench {
         self.query(&["LRANGE", QUEUE, "0", "-1"]).await
     }
 
-    /// How far off each score in the queue is, in its order; none where there is none.
+    /// Returns the ms until each waiter's deadline, in queue order, or `None` if it has no score.
     pub(crate) async fn scores(&self) -> Vec<Option<i64>> {
         let (seconds, micros): (i64, i64) = self.query(&["TIME"]).await;
         let now = seconds * 1_000 + micros / 1_000;
@@ -158,8 +157,8 @@ impl Bench {
             .collect()
     }
 
-    /// The scores are so far off, in the order of the queue.
-    pub(crate) async fn scored(&self, expected: &[i64]) {
+    /// Asserts the ms until each waiter's deadline, in queue order.
+    pub(crate) async fn assert_scores(&self, expected: &[i64]) {
         let seen = self.scores().await;
         let near = |(seen, expected): (&Option<i64>, &i64)| {
             seen.is_some_and(|seen| seen <= *expected + 5 && seen >= expected - self.elapsed() - 5)
@@ -168,7 +167,7 @@ impl Bench {
         assert!(all, "{seen:?}, not {expected:?}");
     }
 
-    pub(crate) async fn is_empty(&self) {
+    pub(crate) async fn assert_no_keys(&self) {
         assert_eq!(self.server.keys().await, Vec::<String>::new());
     }
 }

@@ -1,10 +1,10 @@
--- What a Java client of Redisson does to a fair lock, after the description of its protocol.
+-- Simulates a Redisson client of a fair lock, based on the description of its protocol.
 -- KEYS[1]  the lock   KEYS[2]  its queue   KEYS[3]  its scores
 -- ARGV[1]  acquire, try or leave
 -- ARGV[2]  owner
--- ARGV[3]  how long it waits, in ms
--- ARGV[4]  by how much its clock is wrong, in ms
--- reply    -1000: it has the lock | else how long to wait, in ms
+-- ARGV[3]  wait timeout, in ms
+-- ARGV[4]  clock skew, in ms
+-- reply    -1000 if acquired, otherwise the time to wait in ms
 local time = redis.call('time')
 local now = time[1] * 1000 + math.floor(time[2] / 1000) + ARGV[4]
 local wait = tonumber(ARGV[3])

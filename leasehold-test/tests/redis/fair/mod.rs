@@ -1,135 +1,147 @@
-//! Key states of the fair lock on a real server, and Java's clients beside ours in its queue.
+//! Key states of the fair lock on a real server, with Java and Leasehold waiters in one queue.
 //!
-//! Where we deviate from Redisson, and on purpose:
+//! Deliberate differences from Redisson:
 //!
-//! | Redisson | we | why |
+//! | Redisson | Leasehold | Reason |
 //! |---|---|---|
-//! | a waiter adds what it waits, or 300 s, to the score of the one in front, once | ours write theirs anew with each sign of life | Java's clients pass a dead one by in half a minute |
-//! | scores tell who is dead | of ours, a sorted set of our own does | in seconds, not minutes |
-//! | a head without a score stays for ever | it counts as dead | a lost key must not close a lock |
-//! | scores go by the clocks of clients | by that of the server | a wrong clock throws out all others |
-//! | a release of nothing succeeds | it is a loss | so it is for every lock |
-//! | who died at the end of a lease is found by who polls | by the next sign of life | nobody asks again and again |
+//! | a waiter's score is set once: its predecessor's plus its timeout, or 300 s | each heartbeat rewrites the score | Java clients skip a dead waiter after half a minute |
+//! | scores identify dead waiters | a separate sorted set tracks heartbeats | detection takes seconds, not minutes |
+//! | a first waiter without a score stays forever | it counts as dead | a lost key must not block the lock |
+//! | scores use client clocks | they use the server's clock | one skewed client would evict all other waiters |
+//! | releasing a lock that is not held succeeds | it reports a loss | consistent with the other locks |
+//! | polling detects a dead waiter when a lease expires | the next heartbeat does | waiters do not poll |
 
-mod bench;
+mod fixture;
 mod scores;
 
 use std::time::Duration;
 
-use bench::{ALLOWANCE, Bench, LEAD, LOCK, PLACE, QUEUE, SCORES, SIGNS, TTL, java, ours};
+use fixture::{
+    Fixture, HEARTBEATS, JAVA_WAIT, LOCK, QUEUE, SCORE_TTL, SCORES, TTL, WAITER_TTL, java, ours,
+};
 use leasehold::{Client, Error, Refusal, testing};
 use leasehold_test::{HANG, LONG, eventually, step, waiters_parked, within};
 use tokio::time::{Instant, timeout};
 
-/// What a Java client waits that was not told how long.
-const ALWAYS: i64 = ALLOWANCE;
+/// The default wait timeout of a Java client, in ms.
+const DEFAULT_WAIT: i64 = JAVA_WAIT;
 
 #[tokio::test]
-async fn ours_stand_behind_each_other_and_shift_nobody() {
-    let bench = Bench::new().await;
+async fn leasehold_waiters_queue_in_order_without_shifting_scores() {
+    let fixture = Fixture::new().await;
     let [a, b, c] = [1, 2, 3].map(ours);
-    assert!(bench.asks(&a).await);
-    assert_eq!(bench.server.keys().await, [LOCK]);
-    assert!(!bench.asks(&b).await && !bench.asks(&c).await);
-    assert_eq!(bench.server.keys().await, [LOCK, SIGNS, QUEUE, SCORES]);
-    assert_eq!(bench.queue().await, [&*b, &*c]);
-    bench.scored(&[LEAD; 2]).await;
-    for key in [QUEUE, SCORES, SIGNS] {
-        assert_eq!(bench.server.query::<i64>(&["PTTL", key]).await, -1);
+    assert!(fixture.acquire(&a).await);
+    assert_eq!(fixture.server.keys().await, [LOCK]);
+    assert!(!fixture.acquire(&b).await && !fixture.acquire(&c).await);
+    assert_eq!(
+        fixture.server.keys().await,
+        [LOCK, HEARTBEATS, QUEUE, SCORES]
+    );
+    assert_eq!(fixture.queue().await, [&*b, &*c]);
+    fixture.assert_scores(&[SCORE_TTL; 2]).await;
+    for key in [QUEUE, SCORES, HEARTBEATS] {
+        assert_eq!(fixture.server.query::<i64>(&["PTTL", key]).await, -1);
     }
-    let mut first = bench
+    let mut first = fixture
         .server
         .listen(&format!("redisson_lock__channel:{{foo}}:{b}"))
         .await;
-    assert_eq!(bench.leaves(&a).await, "Freed { announced: true }");
+    assert_eq!(fixture.release(&a).await, "Freed { announced: true }");
     assert_eq!(first.next().await, "0");
-    assert!(!bench.asks(&c).await, "it is not its turn");
-    assert!(bench.asks(&b).await);
-    assert_eq!(bench.queue().await, [&*c]);
-    bench.scored(&[LEAD]).await;
-    assert_eq!(bench.leaves(&c).await, "Gone");
-    assert_eq!(bench.server.keys().await, [LOCK]);
-    bench.leaves(&b).await;
-    bench.is_empty().await;
+    assert!(!fixture.acquire(&c).await, "C is not first in the queue");
+    assert!(fixture.acquire(&b).await);
+    assert_eq!(fixture.queue().await, [&*c]);
+    fixture.assert_scores(&[SCORE_TTL]).await;
+    assert_eq!(fixture.release(&c).await, "Gone");
+    assert_eq!(fixture.server.keys().await, [LOCK]);
+    fixture.release(&b).await;
+    fixture.assert_no_keys().await;
 }
 
 #[tokio::test]
-async fn a_java_client_is_an_equal_in_the_queue() {
-    let bench = Bench::new().await;
+async fn java_and_leasehold_waiters_share_one_fifo_queue() {
+    let fixture = Fixture::new().await;
     let (a, b, c) = (ours(1), ours(2), ours(3));
     let (j, k) = (java(1), java(2));
-    assert!(bench.asks(&a).await);
-    assert!(!bench.asks(&b).await);
-    assert!(!bench.java("acquire", &j, ALWAYS, 0).await);
-    assert!(!bench.asks(&c).await);
-    assert!(!bench.java("acquire", &k, 5_000, 0).await);
-    let behind = LEAD + ALLOWANCE;
-    bench.scored(&[LEAD, behind, behind, behind + 5_000]).await;
-    bench.leaves(&a).await;
-    assert!(!bench.java("acquire", &j, ALWAYS, 0).await);
-    assert!(bench.asks(&b).await);
-    // What Java added on our account goes with ours.
-    let first = PLACE + TTL + ALLOWANCE;
-    bench.scored(&[first, behind, behind + 5_000]).await;
-    bench.leaves(&b).await;
-    assert!(!bench.asks(&c).await);
-    assert!(bench.java("acquire", &j, ALWAYS, 0).await);
-    bench.scored(&[LEAD, LEAD + 5_000]).await;
-    assert_eq!(bench.leaves(&j).await, "Freed { announced: true }");
-    assert!(!bench.java("try", &k, ALWAYS, 0).await);
-    assert!(bench.asks(&c).await);
-    bench.leaves(&c).await;
-    assert!(bench.java("acquire", &k, 5_000, 0).await);
-    bench.leaves(&k).await;
-    bench.is_empty().await;
+    assert!(fixture.acquire(&a).await);
+    assert!(!fixture.acquire(&b).await);
+    assert!(!fixture.java("acquire", &j, DEFAULT_WAIT, 0).await);
+    assert!(!fixture.acquire(&c).await);
+    assert!(!fixture.java("acquire", &k, 5_000, 0).await);
+    let behind = SCORE_TTL + JAVA_WAIT;
+    fixture
+        .assert_scores(&[SCORE_TTL, behind, behind, behind + 5_000])
+        .await;
+    fixture.release(&a).await;
+    assert!(!fixture.java("acquire", &j, DEFAULT_WAIT, 0).await);
+    assert!(fixture.acquire(&b).await);
+    // The part of the Java scores that accounted for B is removed with B.
+    let first = WAITER_TTL + TTL + JAVA_WAIT;
+    fixture
+        .assert_scores(&[first, behind, behind + 5_000])
+        .await;
+    fixture.release(&b).await;
+    assert!(!fixture.acquire(&c).await);
+    assert!(fixture.java("acquire", &j, DEFAULT_WAIT, 0).await);
+    fixture.assert_scores(&[SCORE_TTL, SCORE_TTL + 5_000]).await;
+    assert_eq!(fixture.release(&j).await, "Freed { announced: true }");
+    assert!(!fixture.java("try", &k, DEFAULT_WAIT, 0).await);
+    assert!(fixture.acquire(&c).await);
+    fixture.release(&c).await;
+    assert!(fixture.java("acquire", &k, 5_000, 0).await);
+    fixture.release(&k).await;
+    fixture.assert_no_keys().await;
 }
 
 #[tokio::test]
-async fn a_java_client_that_died_keeps_its_place_until_its_score_has_passed() {
-    let bench = Bench::new().await;
-    let mutex = bench.client.fair_mutex(LOCK);
+async fn a_dead_java_waiter_stays_queued_until_its_deadline() {
+    let fixture = Fixture::new().await;
+    let mutex = fixture.client.fair_mutex(LOCK);
     let guard = mutex.clone().lock().await.unwrap();
-    assert!(!bench.java("acquire", &java(1), 2_000, -TTL).await);
+    assert!(!fixture.java("acquire", &java(1), 2_000, -TTL).await);
     let mutex = mutex.keep_place(leasehold_test::TTL);
     let next = tokio::spawn(async move { mutex.lock().await });
-    eventually("it stands there", async || bench.queue().await.len() == 2).await;
+    eventually("the waiter is queued", async || {
+        fixture.queue().await.len() == 2
+    })
+    .await;
     guard.release().await.unwrap();
     let next = timeout(HANG, next).await;
-    let next = next.expect("the dead one is passed by").unwrap().unwrap();
+    let next = next.expect("the dead waiter is skipped").unwrap().unwrap();
     next.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_single_try_takes_no_place() {
-    let bench = Bench::new().await;
-    let guard = bench.client.fair_mutex(LOCK).lock().await.unwrap();
+async fn try_lock_does_not_enqueue() {
+    let fixture = Fixture::new().await;
+    let guard = fixture.client.fair_mutex(LOCK).lock().await.unwrap();
     for _ in 0..3 {
-        let tried = bench.client.fair_mutex(LOCK).try_lock().await.unwrap();
+        let tried = fixture.client.fair_mutex(LOCK).try_lock().await.unwrap();
         assert!(tried.is_none());
     }
-    assert!(bench.queue().await.is_empty());
+    assert!(fixture.queue().await.is_empty());
     guard.release().await.unwrap();
-    let next = bench.client.fair_mutex(LOCK).try_lock().await.unwrap();
-    next.expect("nobody waits").release().await.unwrap();
+    let next = fixture.client.fair_mutex(LOCK).try_lock().await.unwrap();
+    next.expect("the queue is empty").release().await.unwrap();
 }
 
 #[tokio::test]
-async fn leases_that_run_out_serve_all_in_order() {
+async fn waiters_acquire_in_order_as_leases_expire() {
     const LEASE: Duration = Duration::from_millis(1500);
-    let bench = Bench::new().await;
-    let guard = bench.client.fair_mutex(LOCK).lock().await.unwrap();
+    let fixture = Fixture::new().await;
+    let guard = fixture.client.fair_mutex(LOCK).lock().await.unwrap();
     let mut waiters = vec![];
     for number in 1..4 {
-        let mutex = bench.client.fair_mutex(LOCK).fixed_lease(LEASE);
+        let mutex = fixture.client.fair_mutex(LOCK).fixed_lease(LEASE);
         let mutex = mutex.keep_place(leasehold_test::TTL);
         waiters.push(tokio::spawn(async move {
             // Times out before the 30 s lease of the first holder would expire.
             let got = mutex.try_lock_for(HANG).await.unwrap();
-            let _never_given_back = got.expect("it has its turn").forget();
+            let _never_released = got.expect("the waiter acquires the lock").forget();
             Instant::now()
         }));
-        eventually("it stands in the queue", async || {
-            bench.queue().await.len() == number
+        eventually("the waiter is queued", async || {
+            fixture.queue().await.len() == number
         })
         .await;
     }
@@ -137,16 +149,16 @@ async fn leases_that_run_out_serve_all_in_order() {
     guard.release().await.unwrap();
     for waiter in waiters {
         let at = waiter.await.unwrap();
-        assert!(at > last, "one came before another that had come before it");
+        assert!(at > last, "a waiter acquired out of order");
         last = at;
     }
 }
 
 #[tokio::test]
-async fn a_prefix_is_in_the_names_of_all_keys_of_the_queue() {
-    let bench = Bench::new().await;
+async fn every_queue_key_is_prefixed() {
+    let fixture = Fixture::new().await;
     let builder = Client::builder().prefix("app:");
-    let client = builder.connect(&bench.server.url()).await.unwrap();
+    let client = builder.connect(&fixture.server.url()).await.unwrap();
     let guard = client.fair_mutex("m").lock().await.unwrap();
     let mutex = client.fair_mutex("m");
     let next = tokio::spawn(async move { mutex.lock().await.unwrap() });
@@ -156,8 +168,8 @@ async fn a_prefix_is_in_the_names_of_all_keys_of_the_queue() {
         "redisson_lock_queue:{app:m}",
         "redisson_lock_timeout:{app:m}",
     ];
-    eventually("it stands in the queue", async || {
-        let mut keys = bench.server.keys().await;
+    eventually("the waiter is queued", async || {
+        let mut keys = fixture.server.keys().await;
         keys.retain(|key| !key.starts_with("leasehold:client:"));
         keys == expected
     })
@@ -167,10 +179,10 @@ async fn a_prefix_is_in_the_names_of_all_keys_of_the_queue() {
 }
 
 #[tokio::test]
-async fn a_hand_over_is_as_many_commands_as_without_a_queue() {
+async fn a_fair_handover_sends_as_many_commands_as_an_unfair_one() {
     const TURNS: u64 = 6;
-    let bench = Bench::new().await;
-    let other = Client::connect(&bench.server.url()).await.unwrap();
+    let fixture = Fixture::new().await;
+    let other = Client::connect(&fixture.server.url()).await.unwrap();
     let mut commands = vec![];
     for fair in [false, true] {
         let lock = move |client: Client| async move {
@@ -180,16 +192,16 @@ async fn a_hand_over_is_as_many_commands_as_without_a_queue() {
                 false => client.mutex(LOCK).lock().await,
             }
         };
-        let mut guard = lock(bench.client.clone()).await.unwrap();
+        let mut guard = lock(fixture.client.clone()).await.unwrap();
         let mut count = 0;
         for turn in 0..TURNS {
-            let next = [&other, &bench.client][usize::from(turn % 2 == 1)];
+            let next = [&other, &fixture.client][usize::from(turn % 2 == 1)];
             let waiting = tokio::spawn(lock(next.clone()));
             waiters_parked(next).await;
-            let before = bench.server.calls("evalsha").await;
+            let before = fixture.server.calls("evalsha").await;
             guard.release().await.unwrap();
             guard = step("the waiter", waiting).await.unwrap().unwrap();
-            count += bench.server.calls("evalsha").await - before;
+            count += fixture.server.calls("evalsha").await - before;
         }
         guard.release().await.unwrap();
         commands.push(count);
@@ -197,86 +209,89 @@ async fn a_hand_over_is_as_many_commands_as_without_a_queue() {
     assert_eq!(commands, [2 * TURNS; 2]);
 }
 
-/// What a turn costs the server does not grow with the queue: not by a thousandth for each waiter.
+/// The cost of a handover grows by less than 0.1% per waiter.
 #[tokio::test]
 async fn handover_command_count_is_independent_of_queue_length() {
-    let (short, long) = (Bench::new().await, Bench::new().await);
-    for (bench, count) in [(&short, 2), (&long, 1_000)] {
+    let (short, long) = (Fixture::new().await, Fixture::new().await);
+    for (fixture, count) in [(&short, 2), (&long, 1_000)] {
         let holds: Vec<_> = (0..count).map(ours).collect();
         for hold in &holds {
-            bench.asks(hold).await;
+            fixture.acquire(hold).await;
         }
-        bench.attend(&holds[1..]).await;
+        fixture.heartbeat(&holds[1..]).await;
     }
     // This counts commands; the benchmark measures the time.
     let mut commands = [0; 2];
     for turn in 0..100 {
-        for (cost, (bench, count)) in commands.iter_mut().zip([(&short, 2), (&long, 1_000)]) {
-            let before = bench.commands_executed().await;
-            bench.leaves(&ours(turn)).await;
-            assert!(bench.asks(&ours(turn + 1)).await);
-            assert!(!bench.asks(&ours(turn + count)).await);
-            *cost += bench.commands_executed().await - before;
+        for (cost, (fixture, count)) in commands.iter_mut().zip([(&short, 2), (&long, 1_000)]) {
+            let before = fixture.commands_executed().await;
+            fixture.release(&ours(turn)).await;
+            assert!(fixture.acquire(&ours(turn + 1)).await);
+            assert!(!fixture.acquire(&ours(turn + count)).await);
+            *cost += fixture.commands_executed().await - before;
         }
     }
     assert!(commands[1] < commands[0] * 3 / 2, "{commands:?}");
 }
 
-/// A server does nothing else while a script calls it.
+/// A script blocks the server, so its number of commands matters.
 #[tokio::test]
-async fn hundreds_of_ours_live_and_die_in_a_few_calls() {
-    let bench = Bench::new().await;
+async fn heartbeats_and_pruning_batch_hundreds_of_waiters() {
+    let fixture = Fixture::new().await;
     let holds: Vec<_> = (0..500).map(ours).collect();
     for hold in &holds {
-        bench.asks(hold).await;
+        fixture.acquire(hold).await;
     }
-    let looks_and_changes = async || {
-        let looks = bench.server.calls("zscore").await;
-        looks + bench.server.calls("zadd").await + bench.server.calls("zrem").await
+    let zset_calls = async || {
+        let reads = fixture.server.calls("zscore").await;
+        reads + fixture.server.calls("zadd").await + fixture.server.calls("zrem").await
     };
-    let before = looks_and_changes().await;
-    let stand = bench.attend(&holds[1..]).await;
-    assert!(!stand.contains("false"));
-    assert!(looks_and_changes().await - before < 5);
-    let mut past = vec!["ZADD", SIGNS];
+    let before = zset_calls().await;
+    let queued = fixture.heartbeat(&holds[1..]).await;
+    assert!(!queued.contains("false"));
+    assert!(zset_calls().await - before < 5);
+    let mut past = vec!["ZADD", HEARTBEATS];
     past.extend(holds[1..].iter().flat_map(|hold| ["1", hold]));
-    assert_eq!(bench.server.query::<i64>(&past).await, 0);
-    let before = looks_and_changes().await;
-    bench.leaves(&holds[0]).await;
+    assert_eq!(fixture.server.query::<i64>(&past).await, 0);
+    let before = zset_calls().await;
+    fixture.release(&holds[0]).await;
     assert!(
-        looks_and_changes().await - before < 520,
-        "more than a look at each"
+        zset_calls().await - before < 520,
+        "more than one command per waiter"
     );
-    bench.is_empty().await;
+    fixture.assert_no_keys().await;
 }
 
 #[tokio::test]
-async fn a_queue_that_lost_a_key_heals() {
+async fn the_queue_recovers_from_a_deleted_key() {
     for lost in [
         &[SCORES][..],
-        &[SIGNS],
+        &[HEARTBEATS],
         &[QUEUE],
-        &[SCORES, SIGNS],
-        &[QUEUE, SIGNS],
+        &[SCORES, HEARTBEATS],
+        &[QUEUE, HEARTBEATS],
     ] {
-        let bench = Bench::new().await;
-        let guard = bench.client.fair_mutex(LOCK).lock().await.unwrap();
+        let fixture = Fixture::new().await;
+        let guard = fixture.client.fair_mutex(LOCK).lock().await.unwrap();
         let mut waiters = vec![];
         for number in 1..4 {
-            let mutex = bench.client.fair_mutex(LOCK);
+            let mutex = fixture.client.fair_mutex(LOCK);
             let mutex = mutex.keep_place(leasehold_test::TTL);
             waiters.push(tokio::spawn(async move {
                 let guard = mutex.lock().await.unwrap();
                 guard.release().await.unwrap();
             }));
-            eventually("it stands", async || bench.queue().await.len() == number).await;
+            eventually("the waiter is queued", async || {
+                fixture.queue().await.len() == number
+            })
+            .await;
         }
         let delete = [&["DEL"], lost].concat();
-        assert_eq!(bench.server.query::<usize>(&delete).await, lost.len());
-        eventually("all stand again", async || {
-            let scores = bench.scores().await;
-            let signs: usize = bench.server.query(&["ZCARD", SIGNS]).await;
-            (scores.len(), signs) == (3, 3) && scores.iter().all(Option::is_some)
+        assert_eq!(fixture.server.query::<usize>(&delete).await, lost.len());
+        eventually("all waiters are queued again", async || {
+            let scores = fixture.scores().await;
+            let heartbeats: usize = fixture.server.query(&["ZCARD", HEARTBEATS]).await;
+            (scores.len(), heartbeats) == (3, 3) && scores.iter().all(Option::is_some)
         })
         .await;
         guard.release().await.unwrap();
@@ -284,44 +299,47 @@ async fn a_queue_that_lost_a_key_heals() {
             within("a waiter", waiter).await.unwrap();
         }
         let record = |key: &String| key.starts_with("leasehold:client:");
-        let keys = bench.server.keys().await;
+        let keys = fixture.server.keys().await;
         assert!(keys.iter().all(record), "{lost:?}: {keys:?}");
     }
 }
 
 #[tokio::test]
-async fn a_low_score_is_raised_before_javas_clients_throw_ours_out() {
-    let bench = Bench::new().await;
+async fn a_heartbeat_raises_a_low_score_before_java_clients_evict_the_waiter() {
+    let fixture = Fixture::new().await;
     let (a, b) = (ours(1), ours(2));
-    assert!(bench.asks(&a).await && !bench.asks(&b).await);
+    assert!(fixture.acquire(&a).await && !fixture.acquire(&b).await);
     let past = ["ZADD", SCORES, "1", &b];
-    assert_eq!(bench.server.query::<i64>(&past).await, 0);
-    assert_eq!(bench.attend(&[b.clone(), a.clone()]).await, "[true, false]");
-    bench.scored(&[LEAD]).await;
-    assert!(!bench.java("try", &java(1), ALWAYS, 0).await);
-    assert_eq!(bench.queue().await, [b]);
+    assert_eq!(fixture.server.query::<i64>(&past).await, 0);
+    assert_eq!(
+        fixture.heartbeat(&[b.clone(), a.clone()]).await,
+        "[true, false]"
+    );
+    fixture.assert_scores(&[SCORE_TTL]).await;
+    assert!(!fixture.java("try", &java(1), DEFAULT_WAIT, 0).await);
+    assert_eq!(fixture.queue().await, [b]);
 }
 
-/// Rights are looked at call by call, so that one may be missing when the lock is taken already.
+/// Redis checks ACLs per command, so the script can fail after it has written the lock.
 #[tokio::test]
-async fn a_first_that_may_not_leave_the_queue_leaves_no_lock_behind() {
+async fn an_acquire_without_permission_to_dequeue_leaves_no_lock() {
     for missing in ["lrem", "zrem"] {
-        let bench = Bench::new().await;
+        let fixture = Fixture::new().await;
         let (a, b) = (ours(1), ours(2));
-        assert!(bench.asks(&a).await && !bench.asks(&b).await);
-        assert_eq!(bench.leaves(&a).await, "Freed { announced: true }");
-        let (but, port) = (format!("-{missing}"), bench.server.port());
+        assert!(fixture.acquire(&a).await && !fixture.acquire(&b).await);
+        assert_eq!(fixture.release(&a).await, "Freed { announced: true }");
+        let (deny, port) = (format!("-{missing}"), fixture.server.port());
         let user = [
-            "ACL", "SETUSER", "u", "on", "nopass", "~*", "&*", "+@all", &but,
+            "ACL", "SETUSER", "u", "on", "nopass", "~*", "&*", "+@all", &deny,
         ];
-        bench.server.query::<()>(&user).await;
+        fixture.server.query::<()>(&user).await;
         let url = format!("redis://u:any@127.0.0.1:{port}/");
         let client = Client::connect(&url).await.unwrap();
-        let error = testing::call(&client, &bench::asking(&b))
+        let error = testing::call(&client, &fixture::acquire_call(&b))
             .await
             .unwrap_err();
         assert!(matches!(error, Error::Refused(Refusal::Permission(_))));
-        let left: u64 = bench.server.query(&["EXISTS", LOCK]).await;
+        let left: u64 = fixture.server.query(&["EXISTS", LOCK]).await;
         assert_eq!(left, 0, "without {missing}");
     }
 }

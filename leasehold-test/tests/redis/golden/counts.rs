@@ -1,12 +1,12 @@
-//! Key states of semaphores, latches and counters, as every Redisson client sees them.
+//! Key states of semaphores, latches and counters, as Redisson clients see them.
 //!
-//! Where we deviate, and on purpose:
+//! Deliberate differences from Redisson:
 //!
-//! | Redisson | we | why |
+//! | Redisson | Leasehold | Reason |
 //! |---|---|---|
-//! | nothing is remembered of a request | `leasehold_once:{name}:REQUEST`, for a minute | a request may be sent twice, and counts once |
-//! | adding permits and draining them take the TTL away | the TTL stays | who gave it an end meant one |
-//! | a sum of fractions has up to 17 digits behind the point | as many as it needs | the number that is read is the one that was written |
+//! | requests are not recorded | `leasehold_once:{name}:REQUEST` records one for a minute | a retried request is deduplicated |
+//! | adding or draining permits removes the TTL | the TTL is kept | the caller set it deliberately |
+//! | a float sum has up to 17 decimal places | it has as many as it needs | the value round-trips |
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use leasehold::{Client, HoldId};
 use leasehold_test::Server;
 
 const REQUEST: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
-const ONCE: &str = "leasehold_once:{s}:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
+const IDEMPOTENCY_KEY: &str = "leasehold_once:{s}:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 
-async fn bench() -> (Server, Client) {
+async fn start() -> (Server, Client) {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     (server, client)
@@ -27,7 +27,7 @@ async fn value(server: &Server, key: &str) -> Option<String> {
     server.query(&["GET", key]).await
 }
 
-/// The same request each time.
+/// Sends `count`, always with the same request ID.
 async fn call(client: &Client, count: Count) -> String {
     let request: HoldId = REQUEST.parse().unwrap();
     let name = "s".to_owned();
@@ -40,58 +40,58 @@ async fn call(client: &Client, count: Count) -> String {
 }
 
 #[tokio::test]
-async fn a_semaphore_is_a_number_and_tells_how_many_are_free() {
-    let (server, client) = bench().await;
-    let mut told = server.listen("redisson_sc:{s}").await;
+async fn a_semaphore_is_an_integer_and_publishes_its_available_permits() {
+    let (server, client) = start().await;
+    let mut messages = server.listen("redisson_sc:{s}").await;
     let semaphore = client.semaphore("s");
     semaphore.release_many(3).await.unwrap();
     assert_eq!(value(&server, "s").await.unwrap(), "3");
-    assert_eq!(told.next().await, "3");
+    assert_eq!(messages.next().await, "3");
     semaphore.add_permits(-5).await.unwrap();
     assert_eq!(value(&server, "s").await.unwrap(), "-2");
-    assert_eq!(told.next().await, "-2");
+    assert_eq!(messages.next().await, "-2");
     semaphore.delete().await.unwrap();
     let ttl = Duration::from_secs(50);
     assert!(semaphore.try_set_permits_with_ttl(3, ttl).await.unwrap());
-    assert_eq!(told.next().await, "3");
+    assert_eq!(messages.next().await, "3");
     semaphore.acquire().await.unwrap();
     assert_eq!(value(&server, "s").await.unwrap(), "2");
     semaphore.release().await.unwrap();
-    assert_eq!(told.next().await, "3");
+    assert_eq!(messages.next().await, "3");
     semaphore.drain_permits().await.unwrap();
     let left: i64 = server.query(&["PTTL", "s"]).await;
     assert!((30_000..=50_000).contains(&left), "{left}");
-    // Beyond what the numbers of scripts can tell.
+    // This value is too large for an exact Lua number.
     server.query::<()>(&["SET", "s", "9007199254740993"]).await;
     semaphore.add_permits(2).await.unwrap();
-    assert_eq!(told.next().await, "9007199254740995");
+    assert_eq!(messages.next().await, "9007199254740995");
 }
 
 #[tokio::test]
-async fn a_latch_is_a_number_that_goes_at_zero() {
-    let (server, client) = bench().await;
-    let mut told = server.listen("redisson_countdownlatch__channel__{l}").await;
+async fn a_latch_is_an_integer_that_is_deleted_at_zero() {
+    let (server, client) = start().await;
+    let mut messages = server.listen("redisson_countdownlatch__channel__{l}").await;
     let latch = client.latch("l");
     latch.try_set(2).await.unwrap();
     assert_eq!(value(&server, "l").await.unwrap(), "2");
-    assert_eq!(told.next().await, "1");
+    assert_eq!(messages.next().await, "1");
     latch.count_down().await.unwrap();
     assert_eq!(value(&server, "l").await.unwrap(), "1");
     latch.count_down().await.unwrap();
-    assert_eq!(told.next().await, "0");
+    assert_eq!(messages.next().await, "0");
     latch.count_down().await.unwrap();
     assert_eq!(value(&server, "l").await, None);
-    // Nothing was said of the last one.
+    // The last countdown published nothing.
     latch.try_set(1).await.unwrap();
-    assert_eq!(told.next().await, "1");
+    assert_eq!(messages.next().await, "1");
     latch.delete().await.unwrap();
-    assert_eq!(told.next().await, "1");
+    assert_eq!(messages.next().await, "1");
     assert_eq!(value(&server, "l").await, None);
 }
 
 #[tokio::test]
-async fn a_counter_is_a_number_in_plain_decimals() {
-    let (server, client) = bench().await;
+async fn a_counter_is_stored_in_decimal_notation() {
+    let (server, client) = start().await;
     client.counter("n").store(-12).await.unwrap();
     assert_eq!(value(&server, "n").await.unwrap(), "-12");
     let counter = client.float_counter("f");
@@ -111,8 +111,8 @@ async fn a_counter_is_a_number_in_plain_decimals() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_has_the_reply_of_the_first_and_changes_nothing() {
-    let (server, client) = bench().await;
+async fn a_retried_request_returns_the_first_reply_and_changes_nothing() {
+    let (server, client) = start().await;
     for (count, reply, left) in [
         (Count::Release(3, false), "true", "8"),
         (Count::Make(4, None), "Some(5)", "5"),
@@ -126,14 +126,14 @@ async fn a_repeated_request_has_the_reply_of_the_first_and_changes_nothing() {
             assert_eq!(call(&client, count.clone()).await, reply, "{count:?}");
             assert_eq!(value(&server, "s").await.unwrap(), left, "{count:?}");
         }
-        let left: i64 = server.query(&["PTTL", ONCE]).await;
+        let left: i64 = server.query(&["PTTL", IDEMPOTENCY_KEY]).await;
         assert!((50_000..=60_000).contains(&left), "{left}");
     }
 }
 
 #[tokio::test]
-async fn an_acquire_is_undone_once_also_before_it_comes() {
-    let (server, client) = bench().await;
+async fn a_rollback_applies_once_even_if_it_precedes_the_acquire() {
+    let (server, client) = start().await;
     server.query::<()>(&["SET", "s", "5"]).await;
     assert_eq!(call(&client, Count::Acquire(2)).await, "Held");
     let undone = call(&client, Count::Undo).await;
@@ -143,13 +143,13 @@ async fn an_acquire_is_undone_once_also_before_it_comes() {
         assert_eq!(call(&client, Count::Acquire(2)).await, "Gone");
         assert_eq!(value(&server, "s").await.unwrap(), "5");
     }
-    // The undoing may come first.
-    server.query::<u64>(&["DEL", ONCE]).await;
+    // The rollback may arrive before the acquire.
+    server.query::<u64>(&["DEL", IDEMPOTENCY_KEY]).await;
     assert_eq!(call(&client, Count::Undo).await, "Gone");
     assert_eq!(call(&client, Count::Acquire(2)).await, "Gone");
     assert_eq!(value(&server, "s").await.unwrap(), "5");
-    // What was deleted meanwhile is not made anew.
-    server.query::<u64>(&["DEL", ONCE]).await;
+    // A rollback does not recreate a deleted semaphore.
+    server.query::<u64>(&["DEL", IDEMPOTENCY_KEY]).await;
     assert_eq!(call(&client, Count::Acquire(5)).await, "Held");
     server.query::<u64>(&["DEL", "s"]).await;
     assert_eq!(call(&client, Count::Undo).await, "Gone");

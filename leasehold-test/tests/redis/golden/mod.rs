@@ -1,17 +1,17 @@
-//! Key states of the plain lock on a real server, as every Redisson client sees them.
+//! Key states of the mutex on a real server, as Redisson clients see them.
 //!
-//! C is a client id, A = `C:1`, B = `C:2`. Where we deviate, and on purpose:
+//! C is a client ID, A = `C:1`, B = `C:2`. Deliberate differences from Redisson:
 //!
-//! | Redisson | we | why |
+//! | Redisson | Leasehold | Reason |
 //! |---|---|---|
-//! | an unlock leaves `redisson_unlock_latch:{name}:request` | no latch | a step names the count that it leaves, so repeating it changes nothing |
-//! | re-entry sets the TTL, also to a shorter one | the longer TTL stays | no operation shortens the lease of another |
-//! | a partial unlock sets the TTL to the internal lease | the longer TTL stays | the same |
-//! | re-entry adds 1 to whatever is there | re-entry names the count to reach | a request may arrive twice |
-//! | unlock of a lock that is not held is nil | it is -3, "no such hold" | it must differ from "held" |
-//! | the first fencing token is 1 | it is the server's clock, or one more than the last | tokens rise although a server forgets |
-//! | a re-entry mints another token | the token is that of the hold | a repeated request has the same reply |
-//! | force-unlock deletes whatever is there | it refuses a key that is no lock | an operator's typing error |
+//! | an unlock leaves `redisson_unlock_latch:{name}:request` | no latch | a request carries the target count, so it is idempotent |
+//! | reentry sets the TTL, even to a shorter one | the longer TTL is kept | no operation shortens another's lease |
+//! | a partial unlock sets the TTL to the internal lease | the longer TTL is kept | as above |
+//! | reentry increments the stored count | reentry carries the target count | a request may arrive twice |
+//! | unlocking a lock that is not held returns nil | it returns -3, "no such hold" | it must differ from "held" |
+//! | the first fencing token is 1 | it is the server's clock, or the last token plus one | tokens increase even after data loss |
+//! | reentry issues a new token | it returns the hold's token | a retry gets the same reply |
+//! | force-unlock deletes any key | it rejects a key that is not a lock | an operator may mistype the name |
 
 mod counts;
 
@@ -26,13 +26,13 @@ const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
 const CHANNEL: &str = "redisson_lock__channel:{foo}";
 
-struct Bench {
+struct Fixture {
     server: Server,
     client: Client,
     started: Instant,
 }
 
-impl Bench {
+impl Fixture {
     async fn new() -> Self {
         let server = Server::start().await;
         let client = Client::connect(&server.url()).await.unwrap();
@@ -77,8 +77,8 @@ impl Bench {
         self.call(Call::ForceUnlock { name }).await.0
     }
 
-    /// The whole server holds `foo` with one field, and at most this TTL.
-    async fn holds(&self, field: &str, count: &str, ttl: i64) {
+    /// Asserts that `foo` is the only key, and has this field, this count and at most this TTL.
+    async fn assert_held(&self, field: &str, count: &str, ttl: i64) {
         assert_eq!(self.server.keys().await, ["foo"]);
         let hash: Vec<(String, String)> = self.server.query(&["HGETALL", "foo"]).await;
         assert_eq!(hash, [(field.to_owned(), count.to_owned())]);
@@ -87,7 +87,7 @@ impl Bench {
         assert!(left <= ttl && left > ttl - elapsed - 5, "{left}");
     }
 
-    async fn is_empty(&self) {
+    async fn assert_no_keys(&self) {
         assert_eq!(self.server.keys().await, Vec::<String>::new());
     }
 }
@@ -97,127 +97,143 @@ fn held() -> (String, Option<Duration>) {
 }
 
 #[tokio::test]
-async fn an_acquire_makes_a_hash_of_one_field_with_a_ttl() {
-    let bench = Bench::new().await;
-    assert_eq!(bench.acquire(A, 1, 30_000).await, held());
-    bench.holds(A, "1", 30_000).await;
+async fn an_acquire_creates_a_hash_with_one_field_and_a_ttl() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.acquire(A, 1, 30_000).await, held());
+    fixture.assert_held(A, "1", 30_000).await;
 }
 
 #[tokio::test]
-async fn a_shorter_re_entry_counts_and_keeps_the_longer_ttl() {
-    let bench = Bench::new().await;
-    assert_eq!(bench.acquire(A, 1, 30_000).await, held());
-    assert_eq!(bench.acquire(A, 2, 10_000).await, held());
-    bench.holds(A, "2", 30_000).await;
-    assert_eq!(bench.acquire(A, 2, 10_000).await, held());
-    bench.holds(A, "2", 30_000).await;
-    assert_eq!(bench.acquire(A, 3, 60_000).await, held());
-    bench.holds(A, "3", 60_000).await;
+async fn a_shorter_reentry_increments_the_count_and_keeps_the_longer_ttl() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.acquire(A, 1, 30_000).await, held());
+    assert_eq!(fixture.acquire(A, 2, 10_000).await, held());
+    fixture.assert_held(A, "2", 30_000).await;
+    assert_eq!(fixture.acquire(A, 2, 10_000).await, held());
+    fixture.assert_held(A, "2", 30_000).await;
+    assert_eq!(fixture.acquire(A, 3, 60_000).await, held());
+    fixture.assert_held(A, "3", 60_000).await;
 }
 
 #[tokio::test]
-async fn several_locks_are_as_many_hashes_taken_in_one_step() {
-    let bench = Bench::new().await;
-    let take = |holds: [(&str, &str); 3]| {
+async fn a_multi_lock_atomically_creates_one_hash_per_name() {
+    let fixture = Fixture::new().await;
+    let acquire_all = |holds: [(&str, &str); 3]| {
         let wanted = holds.map(|(name, hold)| (name.to_owned(), hold.parse().unwrap()));
         let (wanted, ttl) = (wanted.to_vec(), Duration::from_secs(30));
-        bench.call(Call::AcquireAll { wanted, ttl })
+        fixture.call(Call::AcquireAll { wanted, ttl })
     };
-    assert_eq!(take([("foo", A), ("bar", B), ("baz", A)]).await, held());
-    assert_eq!(bench.server.keys().await, ["bar", "baz", "foo"]);
+    assert_eq!(
+        acquire_all([("foo", A), ("bar", B), ("baz", A)]).await,
+        held()
+    );
+    assert_eq!(fixture.server.keys().await, ["bar", "baz", "foo"]);
     for (name, hold) in [("foo", A), ("bar", B), ("baz", A)] {
-        let hash: Vec<(String, String)> = bench.server.query(&["HGETALL", name]).await;
+        let hash: Vec<(String, String)> = fixture.server.query(&["HGETALL", name]).await;
         assert_eq!(hash, [(hold.to_owned(), "1".to_owned())]);
-        let left: i64 = bench.server.query(&["PTTL", name]).await;
+        let left: i64 = fixture.server.query(&["PTTL", name]).await;
         assert!(left <= 30_000 && left > 20_000, "{left}");
     }
-    // A repeat has the same reply; others get none, and are told which is busy.
-    assert_eq!(take([("foo", A), ("bar", B), ("baz", A)]).await, held());
-    assert_eq!(take([("foo", B), ("x", B), ("baz", B)]).await.0, "Busy");
-    assert_eq!(take([("x", B), ("y", B), ("baz", B)]).await.0, "Elsewhere");
-    assert_eq!(bench.server.keys().await, ["bar", "baz", "foo"]);
-    // A repeat that comes when one of them is gone takes it not again.
-    bench.server.query::<u64>(&["DEL", "bar"]).await;
-    assert_eq!(take([("foo", A), ("bar", B), ("baz", A)]).await.0, "Gone");
-    assert_eq!(bench.server.keys().await, ["baz", "foo"]);
+    // A retry gets the same reply. Another holder acquires nothing and learns which lock is busy.
+    assert_eq!(
+        acquire_all([("foo", A), ("bar", B), ("baz", A)]).await,
+        held()
+    );
+    assert_eq!(
+        acquire_all([("foo", B), ("x", B), ("baz", B)]).await.0,
+        "Busy"
+    );
+    assert_eq!(
+        acquire_all([("x", B), ("y", B), ("baz", B)]).await.0,
+        "Elsewhere"
+    );
+    assert_eq!(fixture.server.keys().await, ["bar", "baz", "foo"]);
+    // A retry does not reacquire a member that was deleted.
+    fixture.server.query::<u64>(&["DEL", "bar"]).await;
+    assert_eq!(
+        acquire_all([("foo", A), ("bar", B), ("baz", A)]).await.0,
+        "Gone"
+    );
+    assert_eq!(fixture.server.keys().await, ["baz", "foo"]);
 }
 
 #[tokio::test]
-async fn another_is_told_the_time_that_is_left() {
-    let bench = Bench::new().await;
-    assert_eq!(bench.acquire(A, 1, 10_000).await, held());
-    let (text, left) = bench.acquire(B, 1, 30_000).await;
+async fn a_busy_reply_carries_the_remaining_ttl() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.acquire(A, 1, 10_000).await, held());
+    let (text, left) = fixture.acquire(B, 1, 30_000).await;
     assert_eq!(text, "Busy");
     let left = left.unwrap();
     assert!(
-        left <= Duration::from_secs(10) && left + bench.started.elapsed() > Duration::from_secs(9)
+        left <= Duration::from_secs(10)
+            && left + fixture.started.elapsed() > Duration::from_secs(9)
     );
-    bench.holds(A, "1", 10_000).await;
+    fixture.assert_held(A, "1", 10_000).await;
 }
 
 #[tokio::test]
-async fn a_release_by_another_changes_nothing() {
-    let bench = Bench::new().await;
-    let mut heard = bench.server.listen(CHANNEL).await;
-    assert_eq!(bench.acquire(A, 1, 30_000).await, held());
-    assert_eq!(bench.release(B, 0, 30_000).await, "Gone");
-    bench.holds(A, "1", 30_000).await;
-    bench
+async fn a_release_by_a_non_holder_changes_nothing() {
+    let fixture = Fixture::new().await;
+    let mut messages = fixture.server.listen(CHANNEL).await;
+    assert_eq!(fixture.acquire(A, 1, 30_000).await, held());
+    assert_eq!(fixture.release(B, 0, 30_000).await, "Gone");
+    fixture.assert_held(A, "1", 30_000).await;
+    fixture
         .server
         .query::<u64>(&["PUBLISH", CHANNEL, "end"])
         .await;
-    assert_eq!(heard.next().await, "end");
+    assert_eq!(messages.next().await, "end");
 }
 
 #[tokio::test]
-async fn a_partial_release_counts_down_leaves_no_latch_and_may_be_repeated() {
-    let bench = Bench::new().await;
-    bench.acquire(A, 1, 60_000).await;
-    bench.acquire(A, 2, 60_000).await;
+async fn a_partial_release_is_idempotent_and_leaves_no_latch() {
+    let fixture = Fixture::new().await;
+    fixture.acquire(A, 1, 60_000).await;
+    fixture.acquire(A, 2, 60_000).await;
     for _ in 0..2 {
-        assert_eq!(bench.release(A, 1, 30_000).await, "StillHeld");
-        bench.holds(A, "1", 60_000).await;
+        assert_eq!(fixture.release(A, 1, 30_000).await, "StillHeld");
+        fixture.assert_held(A, "1", 60_000).await;
     }
 }
 
 #[tokio::test]
-async fn the_last_release_deletes_and_announces_once() {
-    let bench = Bench::new().await;
-    let mut heard = bench.server.listen(CHANNEL).await;
-    bench.acquire(A, 1, 30_000).await;
+async fn the_last_release_deletes_the_key_and_publishes_once() {
+    let fixture = Fixture::new().await;
+    let mut messages = fixture.server.listen(CHANNEL).await;
+    fixture.acquire(A, 1, 30_000).await;
     let freed = "Freed { announced: true }";
-    assert_eq!(bench.release(A, 0, 30_000).await, freed);
-    bench.is_empty().await;
-    assert_eq!(bench.release(A, 0, 30_000).await, "Gone");
-    assert_eq!(heard.next().await, "0");
-    bench
+    assert_eq!(fixture.release(A, 0, 30_000).await, freed);
+    fixture.assert_no_keys().await;
+    assert_eq!(fixture.release(A, 0, 30_000).await, "Gone");
+    assert_eq!(messages.next().await, "0");
+    fixture
         .server
         .query::<u64>(&["PUBLISH", CHANNEL, "end"])
         .await;
-    assert_eq!(heard.next().await, "end");
+    assert_eq!(messages.next().await, "end");
 }
 
 #[tokio::test]
-async fn breaking_a_lock_deletes_and_announces_once() {
-    let bench = Bench::new().await;
-    let mut heard = bench.server.listen(CHANNEL).await;
-    bench.acquire(A, 1, 30_000).await;
-    bench.acquire(A, 2, 30_000).await;
-    assert_eq!(bench.force_unlock().await, "true");
-    bench.is_empty().await;
-    assert_eq!(bench.force_unlock().await, "false");
-    assert_eq!(heard.next().await, "0");
-    bench
+async fn force_unlock_deletes_the_key_and_publishes_once() {
+    let fixture = Fixture::new().await;
+    let mut messages = fixture.server.listen(CHANNEL).await;
+    fixture.acquire(A, 1, 30_000).await;
+    fixture.acquire(A, 2, 30_000).await;
+    assert_eq!(fixture.force_unlock().await, "true");
+    fixture.assert_no_keys().await;
+    assert_eq!(fixture.force_unlock().await, "false");
+    assert_eq!(messages.next().await, "0");
+    fixture
         .server
         .query::<u64>(&["PUBLISH", CHANNEL, "end"])
         .await;
-    assert_eq!(heard.next().await, "end");
+    assert_eq!(messages.next().await, "end");
 }
 
 #[tokio::test]
-async fn breaking_refuses_what_is_no_lock() {
-    let bench = Bench::new().await;
-    let server = &bench.server;
+async fn force_unlock_rejects_a_key_that_is_not_a_lock() {
+    let fixture = Fixture::new().await;
+    let server = &fixture.server;
     for (put, count) in [
         (&["SET", "foo", "text"][..], 1_u64),
         (&["HSET", "foo", "field", "1"], 1),
@@ -228,71 +244,76 @@ async fn breaking_refuses_what_is_no_lock() {
         (&["RPUSH", "foo", A], 1),
     ] {
         server.query::<redis::Value>(put).await;
-        assert_eq!(bench.force_unlock().await, "Protocol", "{put:?} {count}");
+        assert_eq!(fixture.force_unlock().await, "Protocol", "{put:?} {count}");
         assert_eq!(server.query::<u64>(&["DEL", "foo"]).await, 1, "{put:?}");
     }
 }
 
 #[tokio::test]
-async fn a_step_without_its_base_makes_nothing() {
-    let bench = Bench::new().await;
-    assert_eq!(bench.acquire(A, 2, 30_000).await.0, "Gone");
-    assert_eq!(bench.release(A, 1, 30_000).await, "Gone");
-    bench.is_empty().await;
-    bench.acquire(A, 1, 30_000).await;
-    assert_eq!(bench.acquire(A, 3, 30_000).await.0, "Gone");
-    bench.holds(A, "1", 30_000).await;
+async fn a_count_change_from_an_unexpected_count_has_no_effect() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.acquire(A, 2, 30_000).await.0, "Gone");
+    assert_eq!(fixture.release(A, 1, 30_000).await, "Gone");
+    fixture.assert_no_keys().await;
+    fixture.acquire(A, 1, 30_000).await;
+    assert_eq!(fixture.acquire(A, 3, 30_000).await.0, "Gone");
+    fixture.assert_held(A, "1", 30_000).await;
     for count in [2, 3] {
-        bench.acquire(A, count, 30_000).await;
+        fixture.acquire(A, count, 30_000).await;
     }
-    assert_eq!(bench.release(A, 1, 30_000).await, "Gone");
-    bench.holds(A, "3", 30_000).await;
+    assert_eq!(fixture.release(A, 1, 30_000).await, "Gone");
+    fixture.assert_held(A, "3", 30_000).await;
 }
 
 #[tokio::test]
-async fn the_mutex_of_a_client_is_that_very_hash() {
-    let bench = Bench::new().await;
-    let mut heard = bench.server.listen(CHANNEL).await;
-    let guard = bench.client.mutex("foo").lock().await.unwrap();
-    bench.holds(guard.hold_id().as_str(), "1", 30_000).await;
+async fn the_mutex_api_writes_the_same_hash() {
+    let fixture = Fixture::new().await;
+    let mut messages = fixture.server.listen(CHANNEL).await;
+    let guard = fixture.client.mutex("foo").lock().await.unwrap();
+    fixture
+        .assert_held(guard.hold_id().as_str(), "1", 30_000)
+        .await;
     let (client, serial) = guard.hold_id().as_str().split_once(':').unwrap();
     assert!(uuid::Uuid::try_parse(client).is_ok());
     assert!(serial.bytes().all(|digit| digit.is_ascii_digit()));
     guard.release().await.unwrap();
-    assert_eq!(heard.next().await, "0");
-    bench.is_empty().await;
+    assert_eq!(messages.next().await, "0");
+    fixture.assert_no_keys().await;
 }
 
-/// Redisson's spin lock tells nobody of a release.
+/// Redisson's spin lock publishes no notification on release.
 #[tokio::test]
-async fn a_release_in_silence_is_found_at_the_end_of_the_ttl() {
-    let bench = Bench::new().await;
-    let (server, ttl) = (&bench.server, Duration::from_millis(2_000));
+async fn an_unpublished_release_is_detected_when_the_ttl_elapses() {
+    let fixture = Fixture::new().await;
+    let (server, ttl) = (&fixture.server, Duration::from_millis(2_000));
     server.query::<u64>(&["HSET", "foo", A, "1"]).await;
     let begun = Instant::now();
     server.query::<u64>(&["PEXPIRE", "foo", "2000"]).await;
-    let mutex = bench.client.mutex("foo");
+    let mutex = fixture.client.mutex("foo");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    leasehold_test::eventually("it listens", async || {
-        let told: (String, u64) = server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
-        told.1 == 1
+    leasehold_test::eventually("the waiter is subscribed", async || {
+        let numsub: (String, u64) = server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
+        numsub.1 == 1
     })
     .await;
-    // It asks once more when it listens. To be told that it is busy, the fields are counted.
-    leasehold_test::eventually("it sleeps", async || server.calls("hlen").await >= 2).await;
+    // The waiter retries after subscribing. Each attempt on a busy lock calls HLEN.
+    leasehold_test::eventually("the waiter has retried", async || {
+        server.calls("hlen").await >= 2
+    })
+    .await;
     server.query::<u64>(&["DEL", "foo"]).await;
     let guard = leasehold_test::within("the waiter", waiter).await.unwrap();
     let waited = begun.elapsed();
     assert!(waited >= ttl && waited < HANG, "{waited:?}");
-    assert_eq!(testing::stats(&bench.client).woken_by_timer, 1);
+    assert_eq!(testing::stats(&fixture.client).woken_by_timer, 1);
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn an_announcement_is_a_hint_and_no_grant() {
-    let bench = Bench::new().await;
-    let server = &bench.server;
-    let guard = bench.client.mutex("foo").lock().await.unwrap();
+async fn a_notification_does_not_grant_the_lock() {
+    let fixture = Fixture::new().await;
+    let server = &fixture.server;
+    let guard = fixture.client.mutex("foo").lock().await.unwrap();
     let other = Client::connect(&server.url()).await.unwrap();
     let mutex = other.mutex("foo");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
@@ -302,12 +323,14 @@ async fn an_announcement_is_a_hint_and_no_grant() {
         .enumerate()
     {
         server.query::<u64>(&["PUBLISH", CHANNEL, payload]).await;
-        leasehold_test::eventually("it is woken", async || {
+        leasehold_test::eventually("the waiter is woken", async || {
             testing::stats(&other).woken_by_message > woken as u64
         })
         .await;
         assert!(!waiter.is_finished());
-        bench.holds(guard.hold_id().as_str(), "1", 30_000).await;
+        fixture
+            .assert_held(guard.hold_id().as_str(), "1", 30_000)
+            .await;
     }
     guard.release().await.unwrap();
     let guard = leasehold_test::within("the waiter", waiter).await.unwrap();
@@ -315,65 +338,68 @@ async fn an_announcement_is_a_hint_and_no_grant() {
 }
 
 #[tokio::test]
-async fn a_script_that_the_server_forgot_is_no_busy_lock() {
-    let bench = Bench::new().await;
-    let mutex = bench.client.mutex("foo");
+async fn a_flushed_script_is_not_reported_as_busy() {
+    let fixture = Fixture::new().await;
+    let mutex = fixture.client.mutex("foo");
     for _ in 0..3 {
-        bench.server.query::<()>(&["SCRIPT", "FLUSH"]).await;
+        fixture.server.query::<()>(&["SCRIPT", "FLUSH"]).await;
         let guard = mutex.try_lock().await.unwrap().unwrap();
-        bench.server.query::<()>(&["SCRIPT", "FLUSH"]).await;
+        fixture.server.query::<()>(&["SCRIPT", "FLUSH"]).await;
         guard.release().await.unwrap();
-        bench.is_empty().await;
+        fixture.assert_no_keys().await;
     }
 }
 
 #[tokio::test]
-async fn a_lock_without_a_ttl_is_held_and_its_time_is_unknown() {
-    let bench = Bench::new().await;
-    bench.server.query::<u64>(&["HSET", "foo", A, "3"]).await;
-    let mutex = bench.client.mutex("foo");
-    assert_eq!(bench.acquire(B, 1, 30_000).await, ("Busy".to_owned(), None));
+async fn a_lock_without_a_ttl_is_held_with_unknown_remaining_time() {
+    let fixture = Fixture::new().await;
+    fixture.server.query::<u64>(&["HSET", "foo", A, "3"]).await;
+    let mutex = fixture.client.mutex("foo");
+    assert_eq!(
+        fixture.acquire(B, 1, 30_000).await,
+        ("Busy".to_owned(), None)
+    );
     let status = mutex.status().await.unwrap().unwrap();
     assert_eq!(
         (status.holders[0].hold.as_str(), status.holders[0].count),
         (A, 3)
     );
     assert_eq!(status.remaining, None);
-    // Whoever looks leaves it as it is.
-    let look = vec![("foo".to_owned(), A.parse().unwrap(), None)];
-    assert_eq!(bench.call(Call::Renew(look)).await.0, "[true]");
-    assert_eq!(bench.server.query::<i64>(&["PTTL", "foo"]).await, -1);
-    let before = bench.server.calls("evalsha").await;
+    // A check does not add a TTL.
+    let check = vec![("foo".to_owned(), A.parse().unwrap(), None)];
+    assert_eq!(fixture.call(Call::Renew(check)).await.0, "[true]");
+    assert_eq!(fixture.server.query::<i64>(&["PTTL", "foo"]).await, -1);
+    let before = fixture.server.calls("evalsha").await;
     assert!(mutex.try_lock_for(WAIT).await.unwrap().is_none());
-    let tries = bench.server.calls("evalsha").await - before;
+    let tries = fixture.server.calls("evalsha").await - before;
     assert!(tries <= 4, "{tries}");
     let waiter = tokio::spawn(async move { mutex.lock().await });
-    leasehold_test::eventually("it listens", async || {
-        let told: (String, u64) = bench.server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
-        told.1 == 1
+    leasehold_test::eventually("the waiter is subscribed", async || {
+        let numsub: (String, u64) = fixture.server.query(&["PUBSUB", "NUMSUB", CHANNEL]).await;
+        numsub.1 == 1
     })
     .await;
-    assert_eq!(bench.force_unlock().await, "true");
+    assert_eq!(fixture.force_unlock().await, "true");
     let guard = leasehold_test::within("the waiter", waiter).await.unwrap();
     guard.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_key_of_another_type_is_told_apart_from_a_busy_lock() {
-    let bench = Bench::new().await;
-    bench.server.query::<u64>(&["RPUSH", "foo", "x"]).await;
-    assert_eq!(bench.acquire(A, 1, 30_000).await.0, "Protocol");
-    assert_eq!(bench.release(A, 0, 30_000).await, "Protocol");
-    let taken = bench.client.mutex("foo").try_lock().await;
+async fn a_key_of_another_type_is_not_reported_as_busy() {
+    let fixture = Fixture::new().await;
+    fixture.server.query::<u64>(&["RPUSH", "foo", "x"]).await;
+    assert_eq!(fixture.acquire(A, 1, 30_000).await.0, "Protocol");
+    assert_eq!(fixture.release(A, 0, 30_000).await, "Protocol");
+    let taken = fixture.client.mutex("foo").try_lock().await;
     assert!(matches!(taken, Err(Error::Protocol(_))));
-    assert_eq!(bench.server.query::<u64>(&["LLEN", "foo"]).await, 1);
+    assert_eq!(fixture.server.query::<u64>(&["LLEN", "foo"]).await, 1);
 }
 
-/// Redisson's first token is 1, and re-entry mints another. Ours is at least the server's clock,
-/// so that it rises although the server forgets, and there is one for each hold.
+/// Redisson's first token is 1, and reentry issues a new one. A Leasehold token is at least the
+/// server's clock, so that it increases even after data loss.
 #[tokio::test]
-async fn a_fenced_acquire_mints_one_token_for_each_hold() {
-    let bench = Bench::new().await;
+async fn a_fenced_acquire_issues_one_token_per_hold() {
+    let fixture = Fixture::new().await;
     let fenced = async |hold: &str, count: u64| {
         let name = "foo".to_owned();
         let (hold, ttl) = (hold.parse().unwrap(), Duration::from_secs(30));
@@ -383,50 +409,56 @@ async fn a_fenced_acquire_mints_one_token_for_each_hold() {
             count,
             ttl,
         };
-        testing::call(&bench.client, &call).await.unwrap()
+        testing::call(&fixture.client, &call).await.unwrap()
     };
-    let time: (u64, u64) = bench.server.query(&["TIME"]).await;
+    let time: (u64, u64) = fixture.server.query(&["TIME"]).await;
     let first = fenced(A, 1).await.token.unwrap();
     assert!(first.get() >= (time.0 << 20) + time.1);
-    // The same request once more, and one more level.
+    // A retry and a reentry return the same token.
     assert_eq!(fenced(A, 1).await.token, Some(first));
     assert_eq!(fenced(A, 2).await.token, Some(first));
     let busy = fenced(B, 1).await;
     assert_eq!((busy.text.as_str(), busy.token), ("Busy", None));
     assert!(busy.time.is_some());
     let key = "redisson_lock_token:{foo}";
-    assert_eq!(bench.server.query::<u64>(&["GET", key]).await, first.get());
-    assert_eq!(bench.server.query::<i64>(&["PTTL", key]).await, -1);
-    assert_eq!(bench.server.keys().await, ["foo", key]);
-    let hash: Vec<(String, String)> = bench.server.query(&["HGETALL", "foo"]).await;
+    assert_eq!(
+        fixture.server.query::<u64>(&["GET", key]).await,
+        first.get()
+    );
+    assert_eq!(fixture.server.query::<i64>(&["PTTL", key]).await, -1);
+    assert_eq!(fixture.server.keys().await, ["foo", key]);
+    let hash: Vec<(String, String)> = fixture.server.query(&["HGETALL", "foo"]).await;
     assert_eq!(hash, [(A.to_owned(), "2".to_owned())]);
-    bench.release(A, 0, 30_000).await;
-    assert_eq!(bench.server.query::<u64>(&["GET", key]).await, first.get());
+    fixture.release(A, 0, 30_000).await;
+    assert_eq!(
+        fixture.server.query::<u64>(&["GET", key]).await,
+        first.get()
+    );
     assert!(fenced(B, 1).await.token > Some(first));
 }
 
 #[tokio::test]
-async fn a_field_that_counts_nothing_is_no_hold() {
-    let bench = Bench::new().await;
+async fn a_release_rejects_an_invalid_hold_count() {
+    let fixture = Fixture::new().await;
     for odd in ["abc", "0", "-1"] {
-        let _: u64 = bench.server.query(&["HSET", "foo", A, odd]).await;
-        assert_eq!(bench.release(A, 0, 30_000).await, "Protocol");
-        assert_eq!(bench.release(A, 1, 30_000).await, "Protocol");
-        let hash: Vec<(String, String)> = bench.server.query(&["HGETALL", "foo"]).await;
+        let _: u64 = fixture.server.query(&["HSET", "foo", A, odd]).await;
+        assert_eq!(fixture.release(A, 0, 30_000).await, "Protocol");
+        assert_eq!(fixture.release(A, 1, 30_000).await, "Protocol");
+        let hash: Vec<(String, String)> = fixture.server.query(&["HGETALL", "foo"]).await;
         assert_eq!(hash, [(A.to_owned(), odd.to_owned())]);
     }
 }
 
-/// A moment in the year 2100, in ms.
-const FAR: &str = "4102444800000";
+/// A Unix time in the year 2100, in ms.
+const FAR_FUTURE: &str = "4102444800000";
 
-/// What Redisson's waiters of each kind are woken by.
+/// These are the messages that wake Redisson's waiters.
 #[tokio::test]
-async fn breaking_is_announced_as_each_kind_expects() {
-    let bench = Bench::new().await;
-    let server = &bench.server;
+async fn force_unlock_publishes_the_message_that_each_kind_expects() {
+    let fixture = Fixture::new().await;
+    let server = &fixture.server;
     let waiter = format!("{CHANNEL}:{B}");
-    for (state, channel, word) in [
+    for (state, channel, message) in [
         (&["HSET", "foo", A, "2"][..], CHANNEL, "0"),
         (
             &["HSET", "foo", "mode", "read", A, "1"],
@@ -435,7 +467,7 @@ async fn breaking_is_announced_as_each_kind_expects() {
         ),
         (&["SET", "foo", A], "leasehold_plain:{foo}", "0"),
         (
-            &["ZADD", "{foo}:timeout", FAR, "a permit of 16 b"],
+            &["ZADD", "{foo}:timeout", FAR_FUTURE, "a permit of 16 b"],
             "redisson_sc:{foo}",
             "3",
         ),
@@ -444,18 +476,21 @@ async fn breaking_is_announced_as_each_kind_expects() {
         match state[0] {
             "ZADD" => server.query::<()>(&["SET", "foo", "2"]).await,
             "RPUSH" => {
-                let lives = ["ZADD", "redisson_lock_timeout:{foo}", FAR, B];
-                server.query::<u64>(&lives).await;
+                let deadline = ["ZADD", "redisson_lock_timeout:{foo}", FAR_FUTURE, B];
+                server.query::<u64>(&deadline).await;
                 server.query::<()>(&["HSET", "foo", A, "1"]).await;
             }
             _ => {}
         }
-        let mut heard = server.listen(channel).await;
+        let mut messages = server.listen(channel).await;
         server.query::<redis::Value>(state).await;
-        assert!(bench.client.force_unlock("foo").await.unwrap(), "{state:?}");
-        assert_eq!(heard.next().await, word, "{state:?}");
+        assert!(
+            fixture.client.force_unlock("foo").await.unwrap(),
+            "{state:?}"
+        );
+        assert_eq!(messages.next().await, message, "{state:?}");
         server.query::<u64>(&["DEL", "foo"]).await;
     }
-    let line = ["redisson_lock_queue:{foo}", "redisson_lock_timeout:{foo}"];
-    assert_eq!(server.keys().await, line);
+    let queue_keys = ["redisson_lock_queue:{foo}", "redisson_lock_timeout:{foo}"];
+    assert_eq!(server.keys().await, queue_keys);
 }

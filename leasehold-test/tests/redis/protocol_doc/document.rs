@@ -1,19 +1,19 @@
-//! The page as a text: sections, and the blocks in them.
+//! Parses the document into sections and code blocks.
 
 use std::cell::Cell;
 
-const PAGE: &str = include_str!("../../../../docs/protocol.md");
+const DOCUMENT: &str = include_str!("../../../../docs/protocol.md");
 
-/// What stands between two fences.
+/// A fenced code block.
 struct Block {
-    /// What stands behind the first fence.
+    /// The info string of the opening fence.
     language: &'static str,
     text: String,
     was_run: Cell<bool>,
 }
 
 impl Block {
-    /// Its first line without the marks of a comment.
+    /// Returns the first line without its comment marker.
     fn title(&self) -> &str {
         let first = self.text.lines().next().unwrap_or_default();
         first.trim_start_matches(['-', '#', ' '])
@@ -33,7 +33,7 @@ pub(crate) struct Section {
 fn sections() -> Vec<Section> {
     let mut sections = vec![];
     let mut block: Option<Block> = None;
-    for line in PAGE.lines() {
+    for line in DOCUMENT.lines() {
         match (line.strip_prefix("```"), &mut block) {
             (Some(language), None) => {
                 let (text, was_run) = (String::new(), Cell::new(false));
@@ -55,7 +55,7 @@ fn sections() -> Vec<Section> {
             }
         }
     }
-    assert!(block.is_none(), "the last block has no end");
+    assert!(block.is_none(), "the last block is not closed");
     sections
 }
 
@@ -70,26 +70,26 @@ impl Section {
         let section = sections()
             .into_iter()
             .find(|section| section.heading == heading);
-        section.unwrap_or_else(|| panic!("the page has no section {heading:?}"))
+        section.unwrap_or_else(|| panic!("the document has no section {heading:?}"))
     }
 
-    /// The script whose title begins so.
+    /// Returns the script whose title starts with `title`.
     pub(crate) fn script(&self, title: &str) -> &str {
         let mut scripts = self.blocks.iter().filter(|it| it.language == "lua");
         let found = scripts.find(|script| script.title().starts_with(title));
         found
-            .unwrap_or_else(|| panic!("the page has no script {title:?}"))
+            .unwrap_or_else(|| panic!("the document has no script {title:?}"))
             .run()
     }
 
-    /// What was typed, and what was shown.
+    /// Returns the next unused `redis-cli` transcript.
     pub(crate) fn example(&self) -> &str {
         let mut examples = self.blocks.iter().filter(|it| it.language == "text");
         examples.find(|it| !it.was_run.get()).unwrap().run()
     }
 
-    /// The titles of the blocks that were not run.
-    pub(crate) fn left_out(&self) -> Vec<&str> {
+    /// Returns the titles of the blocks that were not run.
+    pub(crate) fn unused_blocks(&self) -> Vec<&str> {
         let left = self.blocks.iter().filter(|block| !block.was_run.get());
         left.map(Block::title).collect()
     }

@@ -1,4 +1,4 @@
-//! An example of the page, step by step beside a server.
+//! Compares an example from the document with a server, step by step.
 
 use std::collections::VecDeque;
 
@@ -8,21 +8,21 @@ use redis::aio::MultiplexedConnection;
 use redis::{PushInfo, PushKind, Value};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::protocol_page::page::Section;
-use crate::protocol_page::scene::{A, B, C, Stranger};
+use crate::protocol_doc::document::Section;
+use crate::protocol_doc::fixture::{A, B, C, ForeignClient};
 use crate::support::raw_config;
 
-/// By how much a time may differ from the one on the page, in ms.
-const SLACK: u64 = 4_000;
-/// What is later is a moment, and not how long something lasts.
-const MOMENT: i64 = 1_000_000_000_000;
-/// Ends what was published in a step.
-const END: &str = "the end of the step";
+/// The tolerance for times, in ms.
+const TOLERANCE: u64 = 4_000;
+/// Larger numbers are timestamps, smaller ones durations.
+const MIN_TIMESTAMP: i64 = 1_000_000_000_000;
+/// The channel of the marker that ends a step's messages.
+const END_OF_STEP: &str = "the end of the step";
 
-/// A sentence of the page about what was done, and what the server had then.
+/// A step of an example: its description and the expected server state.
 #[derive(Default)]
 struct Step {
-    says: String,
+    description: String,
     published: Vec<String>,
     /// Commands, and the lines of their replies.
     shown: Vec<(String, Vec<String>)>,
@@ -34,10 +34,10 @@ fn steps(example: &str) -> VecDeque<Step> {
         if let Some(published) = line.strip_prefix("# published: ") {
             let step: &mut Step = steps.back_mut().unwrap();
             step.published.push(published.to_owned());
-        } else if let Some(says) = line.strip_prefix("# ") {
-            let says = says.to_owned();
+        } else if let Some(description) = line.strip_prefix("# ") {
+            let description = description.to_owned();
             steps.push_back(Step {
-                says,
+                description,
                 ..Step::default()
             });
         } else if let Some(command) = line.strip_prefix("> ") {
@@ -54,17 +54,17 @@ fn steps(example: &str) -> VecDeque<Step> {
 pub(crate) struct Example {
     steps: VecDeque<Step>,
     pub(crate) server: Server,
-    pub(crate) stranger: Stranger,
-    /// The time of day on the page, and here.
+    pub(crate) foreign: ForeignClient,
+    /// The current time in the document and on the server.
     now: (i64, i64),
-    heard: UnboundedReceiver<PushInfo>,
+    messages: UnboundedReceiver<PushInfo>,
     connection: MultiplexedConnection,
 }
 
 impl Example {
     pub(crate) async fn begin(section: &Section) -> Self {
         let server = Server::start().await;
-        let (push, heard) = unbounded_channel();
+        let (push, messages) = unbounded_channel();
         let client = redis::Client::open(format!("{}?protocol=resp3", server.url())).unwrap();
         let config = raw_config().set_push_sender(push);
         let connection = client.get_multiplexed_async_connection_with_config(&config);
@@ -72,61 +72,65 @@ impl Example {
         connection.psubscribe("*").await.unwrap();
         Self {
             steps: steps(section.example()),
-            stranger: Stranger::of(&server).await,
+            foreign: ForeignClient::of(&server).await,
             server,
             now: (0, 0),
-            heard,
+            messages,
             connection,
         }
     }
 
-    /// Compares the next step with the server. The page says this of it, with an `N` for each
-    /// number that varies; these numbers are returned.
-    pub(crate) async fn shows(&mut self, says: &str) -> Vec<i64> {
+    /// Compares the next step with the server. `description` is the step's text with an `N` for
+    /// each variable number. Returns those numbers.
+    pub(crate) async fn check_step(&mut self, description: &str) -> Vec<i64> {
         let step = self.steps.pop_front().unwrap();
-        let (said, numbers) = apart(&step.says);
-        assert_eq!(said, says, "the page tells of another step");
-        if said.ends_with("now is N") {
+        let (template, numbers) = extract_numbers(&step.description);
+        assert_eq!(template, description, "the document describes another step");
+        if template.ends_with("now is N") {
             let (seconds, micros): (i64, i64) = self.server.query(&["TIME"]).await;
             self.now = (*numbers.last().unwrap(), seconds * 1000 + micros / 1000);
         }
-        assert_eq!(self.published().await, step.published, "{says}");
+        assert_eq!(self.published().await, step.published, "{description}");
         for (command, shown) in step.shown {
             let words: Vec<_> = command.split(' ').map(with_ids).collect();
             let words: Vec<_> = words.iter().map(String::as_str).collect();
-            // Not over the connection that listens: its replies have the forms of another protocol.
+            // Do not use the subscriber's connection: it returns RESP3 replies.
             let reply: Value = self.server.query(&words).await;
             let found = with_letters(&lines(&reply).join("\n"));
-            self.is_alike(&shown.join("\n"), &found, &command);
+            self.assert_alike(&shown.join("\n"), &found, &command);
         }
         numbers
     }
 
-    /// The page shows no more than was done.
-    pub(crate) fn ends(self) {
-        let left: Vec<_> = self.steps.into_iter().map(|step| step.says).collect();
-        assert_eq!(left, [""; 0], "no test does these steps");
+    /// Asserts that the example has no unchecked steps.
+    pub(crate) fn finish(self) {
+        let left: Vec<_> = self
+            .steps
+            .into_iter()
+            .map(|step| step.description)
+            .collect();
+        assert_eq!(left, [""; 0], "no test runs these steps");
     }
 
-    /// Whether two texts differ in nothing but in times, and in those little.
-    fn is_alike(&self, shown: &str, found: &str, what: &str) {
-        let (text, numbers) = apart(shown);
-        let (found_text, found_numbers) = apart(found);
+    /// Asserts that two strings are equal, except for times within the tolerance.
+    fn assert_alike(&self, shown: &str, found: &str, what: &str) {
+        let (text, numbers) = extract_numbers(shown);
+        let (found_text, found_numbers) = extract_numbers(found);
         assert_eq!(text, found_text, "{what}");
         for (shown, found) in numbers.into_iter().zip(found_numbers) {
-            match shown < MOMENT {
-                true => is_near(shown, found),
-                false => is_near(shown - self.now.0, found - self.now.1),
+            match shown < MIN_TIMESTAMP {
+                true => assert_near(shown, found),
+                false => assert_near(shown - self.now.0, found - self.now.1),
             }
         }
     }
 
-    /// What was published since the last step: payloads and channels.
+    /// Returns the payloads and channels published since the last step.
     async fn published(&mut self) -> Vec<String> {
-        let _: u64 = ask(&mut self.connection, &["PUBLISH", END, ""]).await;
+        let _: u64 = ask(&mut self.connection, &["PUBLISH", END_OF_STEP, ""]).await;
         let mut published = vec![];
         loop {
-            let push = self.heard.recv().await.unwrap();
+            let push = self.messages.recv().await.unwrap();
             if push.kind != PushKind::PMessage {
                 continue;
             }
@@ -134,7 +138,7 @@ impl Example {
                 unreachable!("a message has three parts: {push:?}");
             };
             let [channel, payload] = [channel, payload].map(|part| text(part).unwrap());
-            if channel == END {
+            if channel == END_OF_STEP {
                 return published;
             }
             published.push(with_letters(&format!("{payload} on {channel}")));
@@ -142,11 +146,11 @@ impl Example {
     }
 }
 
-pub(crate) fn is_near(shown: i64, found: i64) {
-    assert!(shown.abs_diff(found) <= SLACK, "{shown} and {found}");
+pub(crate) fn assert_near(shown: i64, found: i64) {
+    assert!(shown.abs_diff(found) <= TOLERANCE, "{shown} and {found}");
 }
 
-/// The page writes letters for hold ids.
+/// Expands the letters that the document uses for hold IDs.
 fn with_ids(word: &str) -> String {
     let id = |part| match part {
         "A" => A,
@@ -161,22 +165,22 @@ fn with_letters(text: &str) -> String {
     text.replace(A, "A").replace(B, "B").replace(C, "C")
 }
 
-/// A text with an `N` for each number of four digits or more, and these numbers. All others, and
-/// parts of words, stay as they are.
-fn apart(text: &str) -> (String, Vec<i64>) {
-    let (mut said, mut numbers) = (String::new(), vec![]);
+/// Replaces each standalone number of four or more digits with `N`. Returns the result and those
+/// numbers.
+fn extract_numbers(text: &str) -> (String, Vec<i64>) {
+    let (mut template, mut numbers) = (String::new(), vec![]);
     for word in text.split_inclusive(|c: char| !c.is_alphanumeric() && !r"-\".contains(c)) {
         let end = word.trim_end_matches(|c: char| !c.is_ascii_digit()).len();
         let (digits, rest) = word.split_at(end);
         match digits.parse() {
             Ok(number) if end >= 4 => {
                 numbers.push(number);
-                said.extend(["N", rest]);
+                template.extend(["N", rest]);
             }
-            _ => said.push_str(word),
+            _ => template.push_str(word),
         }
     }
-    (said, numbers)
+    (template, numbers)
 }
 
 fn text(value: &Value) -> Option<String> {
@@ -186,7 +190,7 @@ fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// A reply as `redis-cli` shows it.
+/// Formats a reply as `redis-cli` does.
 fn lines(reply: &Value) -> Vec<String> {
     match reply {
         Value::Int(number) => vec![format!("(integer) {number}")],
@@ -196,7 +200,7 @@ fn lines(reply: &Value) -> Vec<String> {
             items.map(|(at, line)| format!("{at}) {line}")).collect()
         }
         Value::BulkString(bytes) => vec![format!("\"{}\"", quoted(bytes))],
-        other => unreachable!("the page has no such reply: {other:?}"),
+        other => unreachable!("the document has no such reply: {other:?}"),
     }
 }
 

@@ -1,22 +1,22 @@
-//! Keeps `docs/protocol.md` true: its scripts are run beside this library, and its examples are
-//! compared with a server.
+//! Verifies `docs/protocol.md`: runs its scripts against this library, and compares its examples
+//! with a server.
 //!
-//! A stranger's client has nothing but the page. Each section with blocks has a test, which fails
-//! if it has left one of them out.
+//! The foreign client uses only the document. Each section with code blocks has a test, which fails
+//! if it leaves a block unused.
 
-mod counts;
+mod document;
 mod example;
 mod fair;
+mod fixture;
 mod mutex;
-mod page;
 mod permits;
 mod plain;
 mod read_write;
-mod scene;
+mod semaphore_latch;
 
-use page::Section;
+use document::Section;
 
-/// A test for each section of the page that has blocks, and the list of these sections.
+/// Generates a test for each section with code blocks, and the list of those sections.
 macro_rules! sections {
     ($($test:ident: $heading:literal, $run:path;)+) => {
         const TESTED: &[&str] = &[$($heading),+];
@@ -25,22 +25,22 @@ macro_rules! sections {
         async fn $test() {
             let section = Section::find($heading);
             $run(&section).await;
-            assert_eq!(section.left_out(), [""; 0], "no test runs these blocks");
+            assert_eq!(section.unused_blocks(), [""; 0], "no test runs these blocks");
         })+
     };
 }
 
 sections! {
-    a_mutex_by_the_page_is_one_of_ours: "Mutex", mutex::run;
-    a_plain_lock_by_the_page_is_one_of_ours: "Plain format", plain::run;
-    a_fair_lock_by_the_page_is_one_of_ours: "Fair lock", fair::run;
-    a_read_write_lock_by_the_page_is_one_of_ours: "Read-write lock", read_write::run;
-    a_semaphore_by_the_page_is_one_of_ours: "Semaphore", counts::run_semaphore;
-    permits_by_the_page_are_ours: "Permit semaphore", permits::run;
-    a_latch_by_the_page_is_one_of_ours: "Countdown latch", counts::run_latch;
+    the_documented_mutex_interoperates: "Mutex", mutex::run;
+    the_documented_plain_lock_interoperates: "Plain format", plain::run;
+    the_documented_fair_lock_interoperates: "Fair lock", fair::run;
+    the_documented_read_write_lock_interoperates: "Read-write lock", read_write::run;
+    the_documented_semaphore_interoperates: "Semaphore", semaphore_latch::run_semaphore;
+    the_documented_permit_semaphore_interoperates: "Permit semaphore", permits::run;
+    the_documented_latch_interoperates: "Countdown latch", semaphore_latch::run_latch;
 }
 
 #[test]
-fn no_section_with_blocks_is_forgotten() {
-    assert_eq!(page::sections_with_blocks(), TESTED);
+fn every_section_with_code_blocks_has_a_test() {
+    assert_eq!(document::sections_with_blocks(), TESTED);
 }

@@ -1,12 +1,12 @@
 //! Permits with leases.
 
-use crate::protocol_page::example::{Example, is_near};
-use crate::protocol_page::page::Section;
-use crate::protocol_page::scene::{Scene, Stranger};
+use crate::protocol_doc::document::Section;
+use crate::protocol_doc::example::{Example, assert_near};
+use crate::protocol_doc::fixture::{Fixture, ForeignClient};
 
 struct Permits<'a> {
     section: &'a Section,
-    stranger: &'a Stranger,
+    foreign: &'a ForeignClient,
     name: &'a str,
 }
 
@@ -16,29 +16,29 @@ impl Permits<'_> {
         let channel = format!("redisson_sc:{{{}}}", self.name);
         let args = [args, &[channel.as_bytes()]].concat();
         let script = self.section.script(title);
-        self.stranger.run(script, &[self.name, &out], &args).await
+        self.foreign.run(script, &[self.name, &out], &args).await
     }
 
-    async fn take(&self, id: &[u8], ttl: &str) -> Option<i64> {
+    async fn acquire(&self, id: &[u8], ttl: &str) -> Option<i64> {
         self.run("permit: acquire", &[id, ttl.as_bytes()]).await
     }
 
-    async fn give_back(&self, id: &[u8]) -> bool {
+    async fn release(&self, id: &[u8]) -> bool {
         self.run("permit: release", &[id]).await == Some(1)
     }
 }
 
 pub(crate) async fn run(section: &Section) {
-    follow(section).await;
-    contend(section).await;
+    check_example(section).await;
+    check_contention(section).await;
 }
 
-async fn follow(section: &Section) {
+async fn check_example(section: &Section) {
     const CLIENT: u128 = 0x1b22_5577_95d6_4e04_b591_cd00_0000_0000;
     let mut example = Example::begin(section).await;
     let pool = Permits {
         section,
-        stranger: &Stranger::of(&example.server).await,
+        foreign: &ForeignClient::of(&example.server).await,
         name: "sem:orders",
     };
     let client = uuid::Uuid::from_u128(CLIENT);
@@ -47,48 +47,48 @@ async fn follow(section: &Section) {
         .server
         .query::<()>(&["SET", "sem:orders", "2"])
         .await;
-    assert_eq!(pool.take(&id, "30000").await, None);
-    let says = format!("client {client} acquires 1 of 2 permits for 30 s; now is N");
-    example.shows(&says).await;
-    assert!(pool.give_back(&id).await);
-    example.shows("the permit is released").await;
-    example.ends();
+    assert_eq!(pool.acquire(&id, "30000").await, None);
+    let description = format!("client {client} acquires 1 of 2 permits for 30 s; now is N");
+    example.check_step(&description).await;
+    assert!(pool.release(&id).await);
+    example.check_step("the permit is released").await;
+    example.finish();
 }
 
-async fn contend(section: &Section) {
+async fn check_contention(section: &Section) {
     let [one, two] = [b"sixteen bytes, 1", b"sixteen bytes, 2"];
-    let scene = Scene::new().await;
+    let fixture = Fixture::new().await;
     let pool = Permits {
         section,
-        stranger: &scene.stranger,
+        foreign: &fixture.foreign,
         name: "s",
     };
-    let ours = scene.ours.permit_semaphore("s");
+    let ours = fixture.ours.permit_semaphore("s");
     assert!(ours.try_set_permits(2).await.unwrap());
     for _ in 0..2 {
         assert_eq!(
-            pool.take(one, "20000").await,
+            pool.acquire(one, "20000").await,
             None,
-            "a repeat takes no more"
+            "a retry acquires no second permit"
         );
     }
     assert_eq!(ours.available_permits().await.unwrap(), 1);
     let permit = ours.try_acquire().await.unwrap().unwrap();
     assert!(ours.try_acquire().await.unwrap().is_none());
-    is_near(20_000, pool.take(two, "30000").await.unwrap());
-    let (other, mut heard) = (ours.clone(), scene.server.listen("redisson_sc:{s}").await);
+    assert_near(20_000, pool.acquire(two, "30000").await.unwrap());
+    let (other, mut messages) = (ours.clone(), fixture.server.listen("redisson_sc:{s}").await);
     let waiter = tokio::spawn(async move { other.acquire().await.unwrap() });
-    scene.is_listening().await;
-    assert!(pool.give_back(one).await);
-    assert!(!pool.give_back(one).await);
-    let second = scene.woken(waiter).await;
-    assert_eq!(heard.next().await, "1");
+    fixture.wait_until_subscribed().await;
+    assert!(pool.release(one).await);
+    assert!(!pool.release(one).await);
+    let second = fixture.join_notified(waiter).await;
+    assert_eq!(messages.next().await, "1");
     permit.release().await.unwrap();
-    assert_eq!(heard.next().await, "1");
-    // The lease of one who dies ends.
-    assert_eq!(pool.take(one, "300").await, None);
+    assert_eq!(messages.next().await, "1");
+    // The permit of a dead holder expires.
+    assert_eq!(pool.acquire(one, "300").await, None);
     ours.acquire().await.unwrap().release().await.unwrap();
-    assert!(!pool.give_back(one).await);
+    assert!(!pool.release(one).await);
     second.release().await.unwrap();
     assert_eq!(ours.available_permits().await.unwrap(), 2);
 }

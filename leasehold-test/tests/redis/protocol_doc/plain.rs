@@ -3,50 +3,50 @@
 use leasehold::Wire;
 use leasehold_test::within;
 
-use crate::protocol_page::example::Example;
-use crate::protocol_page::page::Section;
-use crate::protocol_page::scene::{A, B, Scene, Stranger, holders};
+use crate::protocol_doc::document::Section;
+use crate::protocol_doc::example::Example;
+use crate::protocol_doc::fixture::{A, B, Fixture, ForeignClient, holders};
 
-async fn take(stranger: &Stranger, name: &str, hold: &str) -> bool {
+async fn acquire(foreign: &ForeignClient, name: &str, hold: &str) -> bool {
     let set = "return redis.call('set', KEYS[1], ARGV[1], 'nx', 'px', 30000)";
-    let reply: Option<String> = stranger.run(set, &[name], &[hold.as_bytes()]).await;
+    let reply: Option<String> = foreign.run(set, &[name], &[hold.as_bytes()]).await;
     reply.is_some()
 }
 
-async fn release(section: &Section, stranger: &Stranger, name: &str, hold: &str) -> bool {
+async fn release(section: &Section, foreign: &ForeignClient, name: &str, hold: &str) -> bool {
     let channel = format!("leasehold_plain:{{{name}}}");
     let args = [hold, &channel].map(str::as_bytes);
     let script = section.script("plain: release");
-    stranger.run(script, &[name], &args).await
+    foreign.run(script, &[name], &args).await
 }
 
 pub(crate) async fn run(section: &Section) {
     let mut example = Example::begin(section).await;
-    assert!(take(&example.stranger, "lock:orders", A).await);
-    example.shows("A acquires the lock").await;
-    assert!(release(section, &example.stranger, "lock:orders", A).await);
-    example.shows("A releases the lock").await;
-    example.ends();
+    assert!(acquire(&example.foreign, "lock:orders", A).await);
+    example.check_step("A acquires the lock").await;
+    assert!(release(section, &example.foreign, "lock:orders", A).await);
+    example.check_step("A releases the lock").await;
+    example.finish();
 
-    let scene = Scene::new().await;
-    let (mutex, stranger) = (scene.ours.mutex("m").wire(Wire::Plain), &scene.stranger);
-    assert!(take(stranger, "m", A).await);
+    let fixture = Fixture::new().await;
+    let (mutex, foreign) = (fixture.ours.mutex("m").wire(Wire::Plain), &fixture.foreign);
+    assert!(acquire(foreign, "m", A).await);
     assert!(mutex.try_lock().await.unwrap().is_none());
-    assert!(!release(section, stranger, "m", B).await);
+    assert!(!release(section, foreign, "m", B).await);
     assert_eq!(
         holders(mutex.status().await.unwrap().as_ref()),
         [(A, 1)],
-        "only who has it can free it"
+        "only the holder can release"
     );
     let other = mutex.clone();
     let waiter = tokio::spawn(async move { other.lock().await.unwrap() });
-    scene.is_listening().await;
-    assert!(release(section, stranger, "m", A).await);
+    fixture.wait_until_subscribed().await;
+    assert!(release(section, foreign, "m", A).await);
     let guard = within("the waiter", waiter).await.unwrap();
-    assert!(!take(stranger, "m", A).await);
-    assert!(!release(section, stranger, "m", A).await);
-    let mut heard = scene.server.listen("leasehold_plain:{m}").await;
+    assert!(!acquire(foreign, "m", A).await);
+    assert!(!release(section, foreign, "m", A).await);
+    let mut messages = fixture.server.listen("leasehold_plain:{m}").await;
     guard.release().await.unwrap();
-    assert_eq!(heard.next().await, "0");
-    assert!(take(stranger, "m", A).await);
+    assert_eq!(messages.next().await, "0");
+    assert!(acquire(foreign, "m", A).await);
 }

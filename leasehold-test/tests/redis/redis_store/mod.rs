@@ -1,9 +1,6 @@
-//! The Redis store against real servers, each test with one of its own.
+//! The Redis store against real servers. Each test starts its own.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "the helpers of these tests are tests, too"
-)]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod refusals;
 
@@ -32,7 +29,7 @@ async fn raw(server: &Server) -> Raw {
     Raw::connect(&server.url()).await
 }
 
-/// A connection beside the client under test.
+/// A connection that bypasses the client under test.
 struct Raw(MultiplexedConnection);
 
 impl Raw {
@@ -40,11 +37,11 @@ impl Raw {
         Self(raw_connection(url).await)
     }
 
-    async fn ask<T: FromRedisValue>(&mut self, words: &str) -> T {
-        self.try_ask(words).await.unwrap()
+    async fn query<T: FromRedisValue>(&mut self, words: &str) -> T {
+        self.try_query(words).await.unwrap()
     }
 
-    async fn try_ask<T: FromRedisValue>(&mut self, words: &str) -> RedisResult<T> {
+    async fn try_query<T: FromRedisValue>(&mut self, words: &str) -> RedisResult<T> {
         let mut words = words.split_whitespace();
         let mut command = redis::cmd(words.next().unwrap());
         for word in words {
@@ -60,25 +57,25 @@ fn waiter(client: &Client, name: &str) -> tokio::task::JoinHandle<leasehold::Mut
 }
 
 async fn subscribed(raw: &mut Raw, name: &str) {
-    let ask = format!("PUBSUB NUMSUB redisson_lock__channel:{{{name}}}");
+    let numsub = format!("PUBSUB NUMSUB redisson_lock__channel:{{{name}}}");
     eventually("the waiter is subscribed", async || {
-        raw.ask::<(String, u64)>(&ask).await.1 == 1
+        raw.query::<(String, u64)>(&numsub).await.1 == 1
     })
     .await;
 }
 
-/// Every key but the records of clients.
+/// Returns every key except client records.
 async fn locks(raw: &mut Raw) -> Vec<String> {
-    let mut keys: Vec<String> = raw.ask("KEYS *").await;
+    let mut keys: Vec<String> = raw.query("KEYS *").await;
     keys.retain(|key| !key.starts_with("leasehold:client:"));
     keys
 }
 
 async fn commands(raw: &mut Raw) -> String {
-    raw.ask("INFO commandstats").await
+    raw.query("INFO commandstats").await
 }
 
-/// How often the server has rejected `command`.
+/// Returns how often the server has rejected `command`.
 async fn rejected_calls(raw: &mut Raw, command: &str) -> u64 {
     let (all, prefix) = (commands(raw).await, format!("cmdstat_{command}:"));
     let line = all.lines().find(|line| line.starts_with(&prefix));
@@ -107,14 +104,14 @@ async fn an_uncontended_lock_and_unlock_are_two_commands_and_no_subscription() {
     assert_eq!(lines.next_line().await.unwrap().unwrap(), "+OK");
 
     let guard = client.mutex("once").lock().await.unwrap();
-    let hash: Vec<(String, String)> = raw.ask("HGETALL once").await;
+    let hash: Vec<(String, String)> = raw.query("HGETALL once").await;
     assert_eq!(hash, [(guard.hold_id().to_string(), "1".to_owned())]);
     let (client_id, serial) = hash[0].0.split_once(':').unwrap();
     assert!(client_id.parse::<uuid::Uuid>().is_ok() && serial.parse::<u64>().is_ok());
-    let pttl: u64 = raw.ask("PTTL once").await;
+    let pttl: u64 = raw.query("PTTL once").await;
     assert!((20_001..=30_000).contains(&pttl), "{pttl}");
     guard.release().await.unwrap();
-    assert_eq!(raw.ask::<u64>("EXISTS once").await, 0);
+    assert_eq!(raw.query::<u64>("EXISTS once").await, 0);
 
     let mut ours = Vec::new();
     loop {
@@ -131,7 +128,7 @@ async fn an_uncontended_lock_and_unlock_are_two_commands_and_no_subscription() {
     }
     let scripts = ours.iter().filter(|line| line.contains("\"EVALSHA\""));
     assert!(scripts.count() == 2 && ours.len() == 2, "{ours:#?}");
-    let list: String = raw.ask("CLIENT LIST").await;
+    let list: String = raw.query("CLIENT LIST").await;
     assert_eq!(list.matches(" name=leasehold").count(), 1, "{list}");
 }
 
@@ -147,14 +144,14 @@ async fn a_release_wakes_the_waiter_of_another_client_long_before_the_ttl() {
     let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     assert_eq!(stats(&other).woken_by_message, 1);
     guard.release().await.unwrap();
-    eventually("nobody is subscribed", async || {
-        raw.ask::<Vec<String>>("PUBSUB CHANNELS").await.is_empty()
+    eventually("no subscription remains", async || {
+        raw.query::<Vec<String>>("PUBSUB CHANNELS").await.is_empty()
     })
     .await;
 }
 
 #[tokio::test]
-async fn many_channels_are_listened_to_and_all_are_woken() {
+async fn waiters_on_many_channels_are_all_woken() {
     let server = Server::start().await;
     let (holder, other) = (client(&server).await, client(&server).await);
     let mut raw = raw(&server).await;
@@ -164,12 +161,12 @@ async fn many_channels_are_listened_to_and_all_are_woken() {
         waiting.push(waiter(&other, &format!("m{n}")));
     }
     for kills in [0, 1] {
-        eventually("all are subscribed", async || {
-            raw.ask::<Vec<String>>("PUBSUB CHANNELS").await.len() == 200
+        eventually("all waiters are subscribed", async || {
+            raw.query::<Vec<String>>("PUBSUB CHANNELS").await.len() == 200
         })
         .await;
         if kills == 0 {
-            assert_eq!(raw.ask::<u64>("CLIENT KILL TYPE pubsub").await, 1);
+            assert_eq!(raw.query::<u64>("CLIENT KILL TYPE pubsub").await, 1);
         }
     }
     for guard in guards {
@@ -188,44 +185,44 @@ async fn a_script_flush_between_any_two_commands_is_harmless() {
     let mut raw = raw(&server).await;
     let mutex = client.mutex("flush");
     for _ in 0..3 {
-        let _: () = raw.ask("SCRIPT FLUSH").await;
+        let _: () = raw.query("SCRIPT FLUSH").await;
         let guard = mutex.lock().await.unwrap();
-        let _: () = raw.ask("SCRIPT FLUSH").await;
+        let _: () = raw.query("SCRIPT FLUSH").await;
         assert!(mutex.try_lock().await.unwrap().is_none());
-        let _: () = raw.ask("SCRIPT FLUSH").await;
+        let _: () = raw.query("SCRIPT FLUSH").await;
         guard.release().await.unwrap();
     }
-    assert_eq!(raw.ask::<u64>("EXISTS flush").await, 0);
+    assert_eq!(raw.query::<u64>("EXISTS flush").await, 0);
 }
 
 #[tokio::test]
-async fn a_hold_outlives_its_connection_and_is_certain_again() {
+async fn a_hold_is_revalidated_after_a_reconnect() {
     let server = Server::start().await;
     let client = client(&server).await;
     let mut raw = raw(&server).await;
     let guard = client.mutex("cut").lock().await.unwrap();
-    // The engine asks about the hold as soon as the store tells of the new connection.
-    let looks = server.calls("hget").await;
-    // Whoever counted the calls may not have hung up yet.
-    eventually("only the two are connected", async || {
-        let clients: String = raw.ask("CLIENT LIST TYPE normal").await;
+    // The engine revalidates the hold as soon as the store reports the reconnect.
+    let checks = server.calls("hget").await;
+    // The connection that counted the calls may still be open.
+    eventually("only two connections remain", async || {
+        let clients: String = raw.query("CLIENT LIST TYPE normal").await;
         clients.lines().count() == 2
     })
     .await;
     assert_eq!(
-        raw.ask::<u64>("CLIENT KILL TYPE normal SKIPME yes").await,
+        raw.query::<u64>("CLIENT KILL TYPE normal SKIPME yes").await,
         1
     );
-    eventually("the hold was asked for again", async || {
-        server.calls("hget").await > looks
+    eventually("the hold is revalidated", async || {
+        server.calls("hget").await > checks
     })
     .await;
-    eventually("the hold is certain", async || {
+    eventually("the lease state is `Held`", async || {
         guard.lease().state() == LeaseState::Held
     })
     .await;
     guard.release().await.unwrap();
-    assert_eq!(raw.ask::<u64>("EXISTS cut").await, 0);
+    assert_eq!(raw.query::<u64>("EXISTS cut").await, 0);
 }
 
 #[tokio::test]
@@ -236,9 +233,9 @@ async fn a_waiter_is_woken_after_all_connections_were_killed() {
     let guard = holder.mutex("kills").lock().await.unwrap();
     let waiting = waiter(&other, "kills");
     subscribed(&mut raw, "kills").await;
-    assert_eq!(raw.ask::<u64>("CLIENT KILL TYPE pubsub").await, 1);
+    assert_eq!(raw.query::<u64>("CLIENT KILL TYPE pubsub").await, 1);
     assert_eq!(
-        raw.ask::<u64>("CLIENT KILL TYPE normal SKIPME yes").await,
+        raw.query::<u64>("CLIENT KILL TYPE normal SKIPME yes").await,
         2
     );
     subscribed(&mut raw, "kills").await;
@@ -248,7 +245,7 @@ async fn a_waiter_is_woken_after_all_connections_were_killed() {
 }
 
 #[tokio::test]
-async fn a_waiter_is_woken_though_its_connection_dies_at_the_moment_of_the_release() {
+async fn a_waiter_is_woken_when_a_disconnect_races_with_the_release() {
     let server = Server::start().await;
     let holder = client(&server).await;
     let mut raw = raw(&server).await;
@@ -258,7 +255,7 @@ async fn a_waiter_is_woken_though_its_connection_dies_at_the_moment_of_the_relea
         let guard = holder.mutex("gap").lock().await.unwrap();
         let waiting = waiter(&other, "gap");
         subscribed(&mut raw, "gap").await;
-        let killed = raw.ask::<u64>("CLIENT KILL TYPE pubsub");
+        let killed = raw.query::<u64>("CLIENT KILL TYPE pubsub");
         let (_, released) = tokio::join!(killed, guard.release());
         released.unwrap();
         let guard = timeout(HANG, waiting).await.unwrap().unwrap();
@@ -268,7 +265,7 @@ async fn a_waiter_is_woken_though_its_connection_dies_at_the_moment_of_the_relea
 }
 
 #[tokio::test]
-async fn a_server_that_forgot_is_noticed_and_gives_new_locks() {
+async fn a_restart_with_data_loss_is_detected_and_locking_resumes() {
     let mut server = Server::start().await;
     let client = client(&server).await;
     let mutex = client.mutex("forgot").ttl(LONG);
@@ -282,7 +279,7 @@ async fn a_server_that_forgot_is_noticed_and_gives_new_locks() {
 }
 
 #[tokio::test]
-async fn a_frozen_server_fails_the_call_in_time_and_keeps_nothing_when_it_thaws() {
+async fn a_call_to_a_paused_server_times_out_and_leaks_no_lock() {
     let server = Server::start().await;
     let client = Client::builder()
         .response_timeout(MILLI * 300)
@@ -298,23 +295,23 @@ async fn a_frozen_server_fails_the_call_in_time_and_keeps_nothing_when_it_thaws(
     let took = begun.elapsed();
     server.resume();
     assert!(took < HANG, "{took:?}");
-    let away = matches!(error, Error::Timeout(_) | Error::Unavailable { .. });
-    assert!(away, "{error:?}");
-    eventually("nothing is owed", async || stats(&client).owed == 0).await;
-    assert_eq!(raw.ask::<u64>("EXISTS frozen").await, 0);
-    // Whatever the old connection still had in it was cut off.
+    let unavailable = matches!(error, Error::Timeout(_) | Error::Unavailable { .. });
+    assert!(unavailable, "{error:?}");
+    eventually("no release is pending", async || stats(&client).owed == 0).await;
+    assert_eq!(raw.query::<u64>("EXISTS frozen").await, 0);
+    // The client killed the old connection, so its pending requests cannot execute.
     let commands = commands(&mut raw).await;
-    // Redis 6 does not count subcommands apart.
-    let apart = commands.contains("cmdstat_client|");
+    // Redis 6 does not count subcommands separately.
+    let counts_subcommands = commands.contains("cmdstat_client|");
     assert!(
-        !apart || commands.contains("cmdstat_client|kill"),
+        !counts_subcommands || commands.contains("cmdstat_client|kill"),
         "{commands}"
     );
     assert!(client.mutex("frozen").try_lock().await.unwrap().is_some());
 }
 
 #[tokio::test]
-async fn a_frozen_server_does_not_leave_a_waiter_deaf() {
+async fn a_waiter_recovers_after_a_server_pause() {
     let server = Server::start().await;
     let other = Client::builder()
         .response_timeout(MILLI * 300)
@@ -322,36 +319,39 @@ async fn a_frozen_server_does_not_leave_a_waiter_deaf() {
         .await
         .unwrap();
     let mut raw = raw(&server).await;
-    // Held by hand, so that nobody but the waiter runs scripts.
+    // Write the lock directly, so that only the waiter runs scripts.
     let _: () = raw
-        .ask("HSET beat 71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1 1")
+        .query("HSET beat 71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1 1")
         .await;
-    let _: () = raw.ask("PEXPIRE beat 600000").await;
+    let _: () = raw.query("PEXPIRE beat 600000").await;
     let before = scripts_run(&mut raw).await;
     let waiting = waiter(&other, "beat");
-    // One before it listens, and one after. The last question is answered after them.
-    eventually("the waiter has tried twice", async || {
+    // The waiter makes one attempt before subscribing and one after. The server replies to the next
+    // query after both.
+    eventually("the waiter has made two attempts", async || {
         scripts_run(&mut raw).await >= before + 2
     })
     .await;
     subscribed(&mut raw, "beat").await;
     server.pause();
-    // A heartbeat that is missed cuts the connection, and the waiter looks by itself.
-    eventually("the waiter was told of a gap", async || {
+    // A missed heartbeat closes the connection, and the waiter retries.
+    eventually("the waiter was woken by the interruption", async || {
         stats(&other).woken_by_gap > 0
     })
     .await;
     server.resume();
-    let _: () = raw.ask("DEL beat").await;
-    let _: () = raw.ask("PUBLISH redisson_lock__channel:{beat} 0").await;
+    let _: () = raw.query("DEL beat").await;
+    let _: () = raw.query("PUBLISH redisson_lock__channel:{beat} 0").await;
     drop(timeout(HANG, waiting).await.unwrap().unwrap());
 }
 
 #[tokio::test]
-async fn a_user_that_may_not_ping_keeps_its_subscription() {
+async fn a_user_without_ping_permission_keeps_its_subscription() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
-    let _: () = raw.ask("ACL SETUSER bob on nopass ~* &* +@all -ping").await;
+    let _: () = raw
+        .query("ACL SETUSER bob on nopass ~* &* +@all -ping")
+        .await;
     let holder = client(&server).await;
     let url = format!("redis://bob@127.0.0.1:{}", server.port());
     let other = Client::connect(&url).await.unwrap();
@@ -368,7 +368,7 @@ async fn a_user_that_may_not_ping_keeps_its_subscription() {
 }
 
 #[tokio::test]
-async fn a_dead_server_is_unavailable_and_waited_for_when_it_comes_back() {
+async fn a_dead_server_is_unavailable_and_a_waiter_survives_its_restart() {
     let mut server = Server::start().await;
     let client = client(&server).await;
     server.kill();
@@ -385,23 +385,23 @@ async fn a_dead_server_is_unavailable_and_waited_for_when_it_comes_back() {
 }
 
 #[tokio::test]
-async fn a_key_of_another_type_is_named_and_left_alone() {
+async fn a_key_of_another_type_is_reported_and_preserved() {
     let server = Server::start().await;
     let client = client(&server).await;
     let mut raw = raw(&server).await;
-    let _: () = raw.ask("SET text hello").await;
+    let _: () = raw.query("SET text hello").await;
     let error = client.mutex("text").lock().await.unwrap_err();
     let named = matches!(&error, Error::Protocol(words) if words.contains("\"text\""));
     assert!(named, "{error:?}");
-    assert_eq!(raw.ask::<String>("GET text").await, "hello");
+    assert_eq!(raw.query::<String>("GET text").await, "hello");
 }
 
 #[tokio::test]
-async fn names_are_listed_by_star_and_question_mark_and_nothing_else_is_wild() {
+async fn list_treats_only_star_and_question_mark_as_wildcards() {
     let server = Server::start().await;
     let client = client(&server).await;
     let mut raw = raw(&server).await;
-    let _: () = raw.ask("SET a:text x").await;
+    let _: () = raw.query("SET a:text x").await;
     let mut guards = Vec::new();
     for name in ["a:1", "a:22", "a:[1]", "b:1", "a:\u{e9}"] {
         guards.push(client.mutex(name).lock().await.unwrap());
@@ -426,13 +426,13 @@ async fn a_dropped_client_closes_both_connections() {
     let guard = holder.mutex("drop").lock().await.unwrap();
     let waiting = waiter(&client, "drop");
     subscribed(&mut raw, "drop").await;
-    let list: String = raw.ask("CLIENT LIST").await;
+    let list: String = raw.query("CLIENT LIST").await;
     assert_eq!(list.matches(" name=leasehold").count(), 3, "{list}");
     waiting.abort();
     assert!(waiting.await.unwrap_err().is_cancelled());
     drop(client);
     eventually("only the holder is connected", async || {
-        let list: String = raw.ask("CLIENT LIST").await;
+        let list: String = raw.query("CLIENT LIST").await;
         list.matches(" name=leasehold").count() == 1
     })
     .await;
@@ -440,7 +440,7 @@ async fn a_dropped_client_closes_both_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_killed_under_load_wedge_nothing_and_leave_nothing() {
+async fn connections_killed_under_load_cause_no_hang_and_no_leak() {
     let server = Server::start().await;
     let builder = Client::builder().call_timeout(HANG);
     let client = builder.connect(&server.url()).await.unwrap();
@@ -456,7 +456,7 @@ async fn connections_killed_under_load_wedge_nothing_and_leave_nothing() {
     };
     let mut tasks = Vec::new();
     for n in 0..64 {
-        // Some alone, some contended, so that commands and subscriptions are both hit.
+        // Some locks are contended, so that the kills hit both commands and subscriptions.
         let mutex = client.mutex(&format!("load{}", n % 48));
         tasks.push(tokio::spawn(work(mutex, rounds.clone())));
     }
@@ -465,19 +465,19 @@ async fn connections_killed_under_load_wedge_nothing_and_leave_nothing() {
         step("more rounds", progress.wait_for(|rounds| *rounds >= next))
             .await
             .unwrap();
-        let _: u64 = raw.ask("CLIENT KILL TYPE normal SKIPME yes").await;
-        let _: u64 = raw.ask("CLIENT KILL TYPE pubsub").await;
+        let _: u64 = raw.query("CLIENT KILL TYPE normal SKIPME yes").await;
+        let _: u64 = raw.query("CLIENT KILL TYPE pubsub").await;
     }
     drop(progress);
     for task in tasks {
         step("a worker", task).await.unwrap();
     }
-    eventually("nothing is owed", async || stats(&client).owed == 0).await;
+    eventually("no release is pending", async || stats(&client).owed == 0).await;
     assert_eq!(locks(&mut raw).await, Vec::<String>::new());
 }
 
 #[test]
-fn a_client_whose_runtime_ended_says_so_and_does_not_hang() {
+fn a_client_reports_closed_after_its_runtime_shuts_down() {
     let runtime = || {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         builder.enable_all().build().unwrap()
@@ -496,7 +496,7 @@ fn a_client_whose_runtime_ended_says_so_and_does_not_hang() {
     drop(server);
 }
 
-/// A renewal that waits for a connection gets one just when the hold is lost.
+/// A renewal that is waiting for a connection gets one just after the hold is lost.
 #[tokio::test]
 async fn a_lost_hold_is_not_renewed() {
     let server = Server::start().await;
@@ -506,12 +506,12 @@ async fn a_lost_hold_is_not_renewed() {
     let guard = mutex.lock().await.unwrap();
     let renewal = || Aim::script("renew");
     proxy.plan(renewal(), Point::AfterExecution, Then::Cut);
-    let greeting = Aim::command("ROLE");
-    let greeting = proxy.plan(greeting, Point::BeforeExecution, Then::Mute);
-    greeting.fired().await;
+    let handshake = Aim::command("ROLE");
+    let handshake = proxy.plan(handshake, Point::BeforeExecution, Then::Mute);
+    handshake.fired().await;
     let renewed = proxy.plan(renewal(), Point::BeforeExecution, Then::Delay(MILLI));
     guard.lost().await;
-    greeting.resume();
+    handshake.resume();
     let other = Client::connect(&server.url()).await.unwrap();
     let next = timeout(HANG, other.mutex("x").lock()).await.unwrap();
     assert!(!renewed.has_fired());

@@ -1,4 +1,4 @@
-//! What a server refuses: log-ins, rights, scripts, writes of a replica, and memory.
+//! Server rejections: authentication, ACLs, disabled scripting, read-only replicas and memory.
 
 use std::time::Duration;
 
@@ -8,43 +8,43 @@ use tokio::time::{Instant, timeout};
 
 use super::{MILLI, Raw, client, commands, locks, raw, rejected_calls, subscribed, waiter};
 
-/// The password must not be seen in anything that is shown.
-fn is_discreet(shown: &dyn std::fmt::Debug) {
+/// Asserts that the debug output omits the password.
+fn assert_redacted(shown: &dyn std::fmt::Debug) {
     let shown = format!("{shown:?} {shown:#?}");
     assert!(!shown.contains("hunter2"), "{shown}");
 }
 
 #[tokio::test]
-async fn a_wrong_or_missing_password_is_an_authentication_error_that_hides_it() {
+async fn a_wrong_or_missing_password_is_a_redacted_authentication_error() {
     let server = Server::start_with(&["--requirepass", "right"]).await;
-    for log_in in ["", ":hunter2@", "nobody:hunter2@"] {
-        let url = format!("redis://{log_in}127.0.0.1:{}", server.port());
+    for credentials in ["", ":hunter2@", "nobody:hunter2@"] {
+        let url = format!("redis://{credentials}127.0.0.1:{}", server.port());
         let error = Client::connect(&url).await.unwrap_err();
         let auth = matches!(error, Error::Refused(Refusal::Auth(_)));
-        assert!(auth, "{log_in} {error:?}");
+        assert!(auth, "{credentials} {error:?}");
         assert!(!error.to_string().contains("hunter2"));
-        is_discreet(&error);
+        assert_redacted(&error);
     }
 }
 
 #[tokio::test]
-async fn a_password_that_was_changed_fails_calls_at_once_after_a_reconnect() {
+async fn a_changed_password_fails_calls_immediately_after_a_reconnect() {
     let server = Server::start_with(&["--requirepass", "hunter2"]).await;
     let url = format!("redis://:hunter2@127.0.0.1:{}", server.port());
     let client = Client::connect(&url).await.unwrap();
-    is_discreet(&client);
+    assert_redacted(&client);
     let mut raw = Raw::connect(&url).await;
-    let _: () = raw.ask("CONFIG SET requirepass other").await;
-    let _: u64 = raw.ask("CLIENT KILL TYPE normal SKIPME yes").await;
+    let _: () = raw.query("CONFIG SET requirepass other").await;
+    let _: u64 = raw.query("CLIENT KILL TYPE normal SKIPME yes").await;
     let lock = timeout(HANG, client.mutex("x").lock()).await.unwrap();
     let error = lock.unwrap_err();
     assert!(
         matches!(error, Error::Refused(Refusal::Auth(_))),
         "{error:?}"
     );
-    is_discreet(&error);
-    let _: () = raw.ask("CONFIG SET requirepass hunter2").await;
-    eventually("the client logs in again", async || {
+    assert_redacted(&error);
+    let _: () = raw.query("CONFIG SET requirepass hunter2").await;
+    eventually("the client authenticates again", async || {
         let lock = client.mutex("x").try_lock().await;
         lock.is_ok_and(|guard| guard.is_some())
     })
@@ -55,47 +55,47 @@ async fn a_password_that_was_changed_fails_calls_at_once_after_a_reconnect() {
 async fn user_password_and_database_number_are_used() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
-    let _: () = raw.ask("ACL SETUSER ann on >hunter2 ~* &* +@all").await;
+    let _: () = raw.query("ACL SETUSER ann on >hunter2 ~* &* +@all").await;
     let url = format!("redis://ann:hunter2@127.0.0.1:{}/3", server.port());
     let client = Client::connect(&url).await.unwrap();
-    is_discreet(&client);
+    assert_redacted(&client);
     let guard = client.mutex("third").lock().await.unwrap();
-    assert_eq!(raw.ask::<u64>("EXISTS third").await, 0);
+    assert_eq!(raw.query::<u64>("EXISTS third").await, 0);
     let mut third = Raw::connect(&format!("{}3", server.url())).await;
-    assert_eq!(third.ask::<u64>("EXISTS third").await, 1);
-    let list: String = raw.ask("CLIENT LIST").await;
+    assert_eq!(third.query::<u64>("EXISTS third").await, 1);
+    let list: String = raw.query("CLIENT LIST").await;
     assert!(list.contains("user=ann"), "{list}");
-    // The connection that follows uses them as well.
-    assert_eq!(raw.ask::<u64>("CLIENT KILL USER ann").await, 1);
+    // A reconnect uses the same credentials and database.
+    assert_eq!(raw.query::<u64>("CLIENT KILL USER ann").await, 1);
     guard.release().await.unwrap();
-    assert_eq!(third.ask::<u64>("EXISTS third").await, 0);
+    assert_eq!(third.query::<u64>("EXISTS third").await, 0);
     let error = Client::connect(&format!("{}99", server.url())).await;
     assert!(matches!(error, Err(Error::Config(_))), "{error:?}");
 }
 
 #[tokio::test]
-async fn a_missing_right_is_a_permission_error() {
+async fn a_missing_acl_rule_is_a_permission_error() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
     let _: () = raw
-        .ask("ACL SETUSER bob on >hunter2 ~* &* +@all -evalsha")
+        .query("ACL SETUSER bob on >hunter2 ~* &* +@all -evalsha")
         .await;
     let url = format!("redis://bob:hunter2@127.0.0.1:{}", server.port());
     let client = Client::connect(&url).await.unwrap();
     let error = client.mutex("x").lock().await.unwrap_err();
     let denied = matches!(error, Error::Refused(Refusal::Permission(_)));
     assert!(denied, "{error:?}");
-    is_discreet(&error);
+    assert_redacted(&error);
     assert_eq!(client.close().await.unreleased, 0);
 }
 
 #[tokio::test]
-async fn a_right_missed_half_way_leaves_no_lock_behind() {
+async fn a_permission_error_mid_script_leaves_no_lock() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
     for missing in ["-pexpire", "-pexpire -hdel", "-pexpire -del"] {
         let _: () = raw
-            .ask(&format!(
+            .query(&format!(
                 "ACL SETUSER bob reset on nopass ~* &* +@all {missing}"
             ))
             .await;
@@ -104,21 +104,21 @@ async fn a_right_missed_half_way_leaves_no_lock_behind() {
         let error = client.mutex("half").lock().await.unwrap_err();
         let denied = matches!(error, Error::Refused(Refusal::Permission(_)));
         assert!(denied, "{missing}: {error:?}");
-        assert_eq!(raw.ask::<u64>("EXISTS half").await, 0, "{missing}");
+        assert_eq!(raw.query::<u64>("EXISTS half").await, 0, "{missing}");
     }
 }
 
-/// A refusal says nothing of the hold, so it is neither a loss nor a renewal.
+/// A rejection reveals nothing about the hold, so it counts as neither a loss nor a renewal.
 #[tokio::test]
-async fn a_refused_renewal_makes_a_hold_uncertain_and_then_lost_by_time() {
+async fn a_rejected_renewal_makes_a_hold_uncertain_until_it_expires() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
-    let _: () = raw.ask("ACL SETUSER cy on nopass ~* &* +@all").await;
+    let _: () = raw.query("ACL SETUSER cy on nopass ~* &* +@all").await;
     let url = format!("redis://cy@127.0.0.1:{}", server.port());
     let client = Client::connect(&url).await.unwrap();
     let ttl = MILLI * 3000;
     let guard = client.mutex("x").ttl(ttl).lock().await.unwrap();
-    let _: () = raw.ask("ACL SETUSER cy -evalsha").await;
+    let _: () = raw.query("ACL SETUSER cy -evalsha").await;
     eventually("the hold is uncertain", async || {
         guard.lease().state() == LeaseState::Uncertain
     })
@@ -127,15 +127,15 @@ async fn a_refused_renewal_makes_a_hold_uncertain_and_then_lost_by_time() {
     timeout(HANG, guard.lost()).await.unwrap();
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 
-    let _: () = raw.ask("ACL SETUSER cy +evalsha").await;
+    let _: () = raw.query("ACL SETUSER cy +evalsha").await;
     let guard = client.mutex("y").ttl(ttl).lock().await.unwrap();
-    let _: () = raw.ask("ACL SETUSER cy -evalsha").await;
+    let _: () = raw.query("ACL SETUSER cy -evalsha").await;
     eventually("the hold is uncertain", async || {
         guard.lease().state() == LeaseState::Uncertain
     })
     .await;
-    let _: () = raw.ask("ACL SETUSER cy +evalsha").await;
-    eventually("the hold is certain again", async || {
+    let _: () = raw.query("ACL SETUSER cy +evalsha").await;
+    eventually("the lease state is `Held` again", async || {
         guard.lease().state() == LeaseState::Held
     })
     .await;
@@ -143,13 +143,13 @@ async fn a_refused_renewal_makes_a_hold_uncertain_and_then_lost_by_time() {
 }
 
 #[tokio::test]
-async fn only_the_rights_that_are_used_are_needed() {
+async fn a_minimal_acl_is_sufficient() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
-    let rights = "ACL SETUSER few on nopass ~* &* -@all +hello +evalsha +script|load +hdel +hget \
+    let rules = "ACL SETUSER few on nopass ~* &* -@all +hello +evalsha +script|load +hdel +hget \
                   +hset +hlen +hgetall +exists +pttl +pexpire +del +publish +subscribe \
                   +unsubscribe +ping";
-    let _: () = raw.ask(rights).await;
+    let _: () = raw.query(rules).await;
     let url = format!("redis://few@127.0.0.1:{}", server.port());
     let client = Client::connect(&url).await.unwrap();
     let other = Client::connect(&url).await.unwrap();
@@ -162,7 +162,7 @@ async fn only_the_rights_that_are_used_are_needed() {
 }
 
 #[tokio::test]
-async fn scripts_that_cannot_be_called_are_said_to_be_disabled() {
+async fn a_missing_evalsha_is_reported_as_disabled_scripting() {
     let server = Server::start_with(&["--rename-command", "EVALSHA", "\"\""]).await;
     let client = client(&server).await;
     let error = client.mutex("x").lock().await.unwrap_err();
@@ -171,11 +171,11 @@ async fn scripts_that_cannot_be_called_are_said_to_be_disabled() {
 }
 
 #[tokio::test]
-async fn a_waiter_that_may_not_subscribe_looks_by_itself() {
+async fn a_waiter_without_subscribe_permission_polls() {
     let server = Server::start().await;
     let mut raw = raw(&server).await;
     let _: () = raw
-        .ask("ACL SETUSER deaf on nopass ~* &* +@all -subscribe")
+        .query("ACL SETUSER deaf on nopass ~* &* +@all -subscribe")
         .await;
     let url = format!("redis://deaf@127.0.0.1:{}", server.port());
     let (client, other) = (client(&server).await, Client::connect(&url).await.unwrap());
@@ -206,53 +206,53 @@ async fn a_replica_is_refused_and_a_demoted_master_is_waited_for() {
     let mut raw = raw(&server).await;
     let closed = Port::reserve();
     let demote = format!("REPLICAOF 127.0.0.1 {}", closed.number());
-    let _: () = raw.ask(&demote).await;
+    let _: () = raw.query(&demote).await;
     let mutex = client.mutex("demoted").outage(WAIT);
     let error = mutex.lock().await.unwrap_err();
     let read_only = matches!(error, Error::Refused(Refusal::ReadOnly(_)));
     assert!(read_only, "{error:?}");
     let waiting = waiter(&client, "demoted");
-    let _: () = raw.ask("REPLICAOF NO ONE").await;
+    let _: () = raw.query("REPLICAOF NO ONE").await;
     let guard = timeout(HANG, waiting).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_dropped_guard_is_released_once_its_server_takes_writes_again() {
+async fn a_dropped_guard_is_released_once_its_server_accepts_writes_again() {
     let server = Server::start().await;
     let client = client(&server).await;
     let mut raw = raw(&server).await;
     let guard = client.mutex("x").lock().await.unwrap();
     let closed = Port::reserve();
     let demote = format!("REPLICAOF 127.0.0.1 {}", closed.number());
-    let _: () = raw.ask(&demote).await;
+    let _: () = raw.query(&demote).await;
     drop(guard);
     eventually("the release is refused", async || {
         server.calls("evalsha").await > 1
     })
     .await;
-    let _: () = raw.ask("REPLICAOF NO ONE").await;
+    let _: () = raw.query("REPLICAOF NO ONE").await;
     eventually("the lock is free", async || {
-        raw.ask::<u64>("EXISTS x").await == 0
+        raw.query::<u64>("EXISTS x").await == 0
     })
     .await;
     assert_eq!(client.close().await.released, 1);
 }
 
-/// A script whose first call is a write that needs no memory is past the server's memory check.
+/// Redis skips its memory check for a script whose first write cannot allocate memory.
 #[tokio::test]
-async fn a_full_server_refuses_locks_and_takes_releases() {
+async fn locks_are_rejected_and_releases_succeed_when_out_of_memory() {
     let server = Server::start_with(&["--maxmemory-policy", "noeviction"]).await;
     let client = client(&server).await;
     let mut raw = raw(&server).await;
     let before = client.mutex("before").lock().await.unwrap();
-    let _: () = raw.ask("CONFIG SET maxmemory 1").await;
-    for answer in [
+    let _: () = raw.query("CONFIG SET maxmemory 1").await;
+    for result in [
         client.mutex("after").lock().await.map(drop),
         client.mutex("after").try_lock().await.map(drop),
     ] {
-        let full = matches!(answer, Err(Error::Refused(Refusal::OutOfMemory(_))));
-        assert!(full, "{answer:?}");
+        let full = matches!(result, Err(Error::Refused(Refusal::OutOfMemory(_))));
+        assert!(full, "{result:?}");
     }
     before.release().await.unwrap();
     assert_eq!(locks(&mut raw).await, Vec::<String>::new());
