@@ -117,7 +117,7 @@ async fn a_force_unlock_is_reported_as_a_loss() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_lease_ends_for_its_holder_before_another_client_acquires() -> Result<()> {
+async fn a_lease_expires_for_its_holder_before_another_client_acquires() -> Result<()> {
     let name = unique_name();
     let first = connect()
         .await?

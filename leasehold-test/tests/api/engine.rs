@@ -26,7 +26,7 @@ async fn hasty(server: &Server) -> Client {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_polling_waiter_behind_a_listening_one_asks_at_its_pauses() {
+async fn a_polling_waiter_behind_a_subscribed_one_keeps_polling() {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     let (one, two) = (client(), client());
@@ -50,7 +50,7 @@ async fn a_polling_waiter_behind_a_listening_one_asks_at_its_pauses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn looks_without_a_subscription_count_as_wakes_by_timer() {
+async fn polls_without_a_subscription_count_as_timer_wakes() {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     let (one, two) = (client(), client());
@@ -73,7 +73,7 @@ fn begin_close(client: Client) -> Pin<Box<dyn Future<Output = CloseReport> + Sen
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_granted_while_its_client_is_closed_is_given_back() {
+async fn a_lock_granted_during_close_is_released() {
     let client = Client::memory();
     let (mutex, other) = (client.mutex("m"), client.clone());
     let (sender, receiver) = std::sync::mpsc::channel();
@@ -87,7 +87,7 @@ async fn a_lock_granted_while_its_client_is_closed_is_given_back() {
 }
 
 #[tokio::test]
-async fn bounded_tries_that_end_together_all_say_busy() {
+async fn timed_waits_that_expire_together_all_report_busy() {
     for kind in [Kind::Local, Kind::Redis] {
         let store = Backend::start(kind).await;
         let (one, two) = store.clients().await;
@@ -105,7 +105,7 @@ async fn bounded_tries_that_end_together_all_say_busy() {
 }
 
 #[tokio::test]
-async fn a_close_waits_for_a_release_that_is_under_way() {
+async fn close_waits_for_an_in_flight_release() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let guard = client.mutex("m").lock().await.unwrap();
@@ -124,7 +124,7 @@ async fn a_close_waits_for_a_release_that_is_under_way() {
 }
 
 #[tokio::test]
-async fn waiters_in_one_line_bear_an_outage_together() {
+async fn queued_waiters_share_one_outage_timeout() {
     let mut server = Server::start().await;
     let client = hasty(&server).await;
     server.kill();
@@ -146,7 +146,7 @@ async fn waiters_in_one_line_bear_an_outage_together() {
 }
 
 #[tokio::test]
-async fn a_break_whose_answer_is_missing_is_not_repeated() {
+async fn an_unanswered_force_unlock_is_not_retried() {
     let server = Server::start().await;
     // A client that retried would keep doing so for longer than the hang guard.
     let builder = Client::builder()
@@ -174,7 +174,7 @@ async fn a_break_whose_answer_is_missing_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_lease_that_was_extended_is_owed_for_as_long() {
+async fn a_pending_release_is_retried_for_the_extended_lease() {
     let server = Server::start().await;
     let client = hasty(&server).await;
     let guard = client.mutex("m").fixed_lease(LEASE).lock().await;
@@ -193,7 +193,7 @@ async fn a_lease_that_was_extended_is_owed_for_as_long() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_extension_without_an_answer_leaves_the_hold_uncertain_until_the_next() {
+async fn an_unanswered_extend_leaves_the_hold_uncertain_until_the_server_replies() {
     let server = Server::start().await;
     let client = hasty(&server).await;
     let lease = 60 * SECOND;
@@ -216,7 +216,7 @@ async fn an_extension_without_an_answer_leaves_the_hold_uncertain_until_the_next
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_poller_keeps_nobody_from_a_free_lock() {
+async fn a_slow_poller_does_not_block_other_waiters() {
     let memory = Memory::new();
     let client = || Client::builder().memory(&memory);
     let (one, two) = (client(), client());
@@ -232,7 +232,7 @@ async fn a_slow_poller_keeps_nobody_from_a_free_lock() {
 }
 
 #[tokio::test]
-async fn a_waiter_bears_its_own_outage_behind_a_patient_one() {
+async fn a_waiter_uses_its_own_outage_timeout_behind_a_longer_one() {
     let mut server = Server::start().await;
     let client = hasty(&server).await;
     let held = client.mutex("m").lock().await.unwrap();

@@ -18,7 +18,7 @@ fn room(bytes: Option<u64>) {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_new_locks_and_keeps_those_that_are_held() {
+async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
     isolated_async(async {
         let _listener = signal(SignalKind::from_raw(XFSZ)).unwrap();
         let dir = tempfile::tempdir().unwrap();

@@ -39,7 +39,7 @@ fn assert_names_the_limit(error: &Error) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_descriptor_limit_refuses_new_holds_and_loses_none() {
+async fn the_descriptor_limit_rejects_new_holds_and_loses_none() {
     isolated_async(async {
         let (_store, client, other) = limited_clients().await;
         let mut guards = vec![other.mutex("other").ttl(TTL).lock().await.unwrap()];

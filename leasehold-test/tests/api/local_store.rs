@@ -71,7 +71,7 @@ async fn two_clients_on_one_directory_exclude_each_other() {
 }
 
 #[tokio::test]
-async fn another_directory_is_another_world() {
+async fn different_directories_have_independent_locks() {
     let (here, there) = (directory(), directory());
     let (a, b) = (client(here.path()).await, client(there.path()).await);
     let _guard = a.mutex("name").lock().await.unwrap();
@@ -99,7 +99,7 @@ async fn a_release_wakes_the_waiter_of_another_client() {
 /// Somebody else gets what is said to the waiters, as if it were lost. What they wait for does not
 /// vanish from the store, as a mutex does.
 #[tokio::test]
-async fn a_release_that_nobody_hears_of_is_found_by_looking() {
+async fn a_missed_notification_is_recovered_by_polling() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let semaphore = a.permit_semaphore("permits");
@@ -141,7 +141,7 @@ fn intercept(dir: &Path) -> Vec<UnixDatagram> {
 }
 
 #[tokio::test]
-async fn many_tasks_of_several_clients_are_in_one_at_a_time() {
+async fn tasks_of_several_clients_exclude_each_other() {
     let dir = directory();
     let inside = std::sync::Arc::new(std::sync::atomic::AtomicU32::new(0));
     let mut tasks = tokio::task::JoinSet::new();
@@ -166,7 +166,7 @@ async fn many_tasks_of_several_clients_are_in_one_at_a_time() {
 }
 
 #[tokio::test]
-async fn a_dropped_guard_frees() {
+async fn dropping_a_guard_releases_the_lock() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     drop(a.mutex("name").lock().await.unwrap());
@@ -175,7 +175,7 @@ async fn a_dropped_guard_frees() {
 }
 
 #[tokio::test]
-async fn nothing_is_left_when_all_is_released() {
+async fn no_files_remain_after_all_locks_are_released() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let guard = a.mutex("name").lock().await.unwrap();
@@ -190,7 +190,7 @@ async fn nothing_is_left_when_all_is_released() {
 }
 
 #[tokio::test]
-async fn a_waiter_that_is_dropped_leaves_nothing() {
+async fn a_dropped_waiter_leaves_no_files() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let guard = a.mutex("name").lock().await.unwrap();
@@ -207,7 +207,7 @@ async fn a_waiter_that_is_dropped_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_hold_that_was_forgotten_ends_by_its_ttl() {
+async fn a_forgotten_hold_expires_after_its_ttl() {
     let dir = directory();
     let a = client(dir.path()).await;
     let ttl = LEASE;
@@ -223,7 +223,7 @@ async fn a_hold_that_was_forgotten_ends_by_its_ttl() {
 }
 
 #[tokio::test]
-async fn a_fixed_lease_ends_although_its_holder_lives() {
+async fn a_fixed_lease_expires_while_its_holder_is_alive() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let short = a.mutex("name").fixed_lease(Duration::from_millis(100));
@@ -246,7 +246,7 @@ fn keeper(guard: &MutexGuard) -> Child {
 }
 
 #[tokio::test]
-async fn a_lock_that_was_handed_over_is_free_when_the_last_process_ends() {
+async fn a_handed_over_lock_is_released_when_the_last_process_exits() {
     isolated_async(async {
         let dir = directory();
         let (a, b) = (client(dir.path()).await, client(dir.path()).await);
@@ -268,7 +268,7 @@ async fn a_lock_that_was_handed_over_is_free_when_the_last_process_ends() {
 }
 
 #[tokio::test]
-async fn a_lock_that_nobody_else_has_is_released_by_handing_it_over() {
+async fn hand_over_releases_a_lock_that_no_other_process_inherited() {
     isolated_async(async {
         let dir = directory();
         let a = client(dir.path()).await;
@@ -281,7 +281,7 @@ async fn a_lock_that_nobody_else_has_is_released_by_handing_it_over() {
 }
 
 #[tokio::test]
-async fn a_client_that_opens_frees_what_the_dead_held() {
+async fn connecting_removes_the_locks_of_dead_processes() {
     isolated_async(async {
         let dir = directory();
         let a = client(dir.path()).await;
@@ -299,7 +299,7 @@ async fn a_client_that_opens_frees_what_the_dead_held() {
 }
 
 #[tokio::test]
-async fn a_listing_shows_what_other_processes_keep_past_its_ttl() {
+async fn list_includes_a_lock_that_a_live_process_keeps_past_its_ttl() {
     isolated_async(async {
         let dir = directory();
         let a = client(dir.path()).await;
@@ -317,7 +317,7 @@ async fn a_listing_shows_what_other_processes_keep_past_its_ttl() {
 }
 
 #[tokio::test]
-async fn a_listing_shows_what_is_held() {
+async fn list_returns_the_held_locks() {
     let dir = directory();
     let client = client(dir.path()).await;
     let mut guards = vec![];
@@ -332,7 +332,7 @@ async fn a_listing_shows_what_is_held() {
 }
 
 #[tokio::test]
-async fn a_file_of_another_boot_holds_nothing() {
+async fn a_lock_from_a_previous_boot_is_not_held() {
     let dir = directory();
     let a = client(dir.path()).await;
     let _hold = a.mutex("name").lock().await.unwrap().forget();
@@ -345,7 +345,7 @@ async fn a_file_of_another_boot_holds_nothing() {
 }
 
 #[tokio::test]
-async fn a_token_rises_through_a_reboot() {
+async fn tokens_keep_increasing_across_a_reboot() {
     let dir = directory();
     let a = client(dir.path()).await;
     let fenced = a.mutex("name").fenced();
@@ -368,7 +368,7 @@ async fn a_token_rises_through_a_reboot() {
 }
 
 #[tokio::test]
-async fn numbers_outlive_a_reboot() {
+async fn counters_survive_a_reboot() {
     for number in [7.0, -1.5, 1e300] {
         let dir = directory();
         let counter = client(dir.path()).await.float_counter("n");
@@ -406,7 +406,7 @@ fn of_another_boot(mut bytes: Vec<u8>, (was, is): (&str, &str)) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_lock_file_that_is_removed_by_hand_is_a_loss() {
+async fn deleting_a_lock_file_is_a_loss() {
     let dir = directory();
     let a = client(dir.path()).await;
     let mutex = a.mutex("name").ttl(TTL);
@@ -417,7 +417,7 @@ async fn a_lock_file_that_is_removed_by_hand_is_a_loss() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_dropped_while_the_file_is_busy_is_never_run() {
+async fn a_request_dropped_while_the_file_is_locked_never_executes() {
     let dir = directory();
     let a = client(dir.path()).await;
     let _hold = a.mutex("{x}1").lock().await.unwrap().forget();
@@ -440,7 +440,7 @@ async fn a_request_that_is_dropped_while_the_file_is_busy_is_never_run() {
 
 /// The worker of this runtime does nothing else while this test does not await.
 #[tokio::test]
-async fn a_worker_that_is_blocked_keeps_no_lock_file_from_others() {
+async fn a_blocked_runtime_does_not_keep_a_lock_file_locked() {
     let dir = directory();
     let a = client(dir.path()).await;
     let _hold = a.mutex("{x}1").lock().await.unwrap().forget();

@@ -57,7 +57,7 @@ async fn short_lived_clients_sweep_expired_names_in_bounded_steps() {
 }
 
 #[tokio::test]
-async fn fenced_names_leave_a_bounded_number_of_files_and_their_tokens_rise() {
+async fn fenced_names_leave_a_bounded_number_of_files_and_their_tokens_increase() {
     let store = Backend::start(Kind::Local).await;
     let client = store.client().await;
     let mut tokens = vec![];

@@ -84,7 +84,7 @@ const TOLD: [(&str, Damage); 7] = [
 ];
 
 #[tokio::test]
-async fn a_damaged_file_is_reported_and_left() {
+async fn a_corrupt_file_is_reported_and_left_unchanged() {
     for (what, damage) in TOLD {
         let dir = directory();
         let client = client(dir.path()).await;
@@ -112,7 +112,7 @@ async fn a_damaged_file_is_reported_and_left() {
 /// It cannot be told from a write that was cut off. So the last write is gone, and whoever counts
 /// on it learns that at the next renewal.
 #[tokio::test]
-async fn a_damaged_descriptor_costs_the_last_write_and_that_is_told() {
+async fn a_corrupt_descriptor_loses_the_last_write_and_the_holder_is_notified() {
     let dir = directory();
     let client = client(dir.path()).await;
     let lock = async |name| {
@@ -135,7 +135,7 @@ async fn a_damaged_descriptor_costs_the_last_write_and_that_is_told() {
 }
 
 #[tokio::test]
-async fn a_directory_that_cannot_be_trusted_is_refused() {
+async fn an_untrusted_directory_is_rejected() {
     let dir = directory();
     let inner = dir.path().join("inner");
     fs::create_dir(&inner).unwrap();
@@ -153,7 +153,7 @@ async fn a_directory_that_cannot_be_trusted_is_refused() {
 }
 
 #[tokio::test]
-async fn a_directory_of_another_user_is_refused() {
+async fn a_directory_of_another_user_is_rejected() {
     let dir = directory();
     // Who may give nothing away finds one that is root's.
     let given = chown(dir.path(), Some(STRANGERS[0]), None).is_ok();
@@ -180,7 +180,7 @@ fn users() -> Vec<(u32, Vec<String>)> {
 }
 
 #[tokio::test]
-async fn each_user_has_locks_of_its_own() {
+async fn each_user_has_separate_locks() {
     // A child of another test could inherit the copy while it is open for writing (`ETXTBSY`).
     isolated_async(async {
         // Where everybody may run it.

@@ -17,7 +17,7 @@ fn two_clients() -> (Client, Client) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_of_thirty_seconds_is_held_for_three_hundred() {
+async fn a_thirty_second_lease_is_renewed_for_five_minutes() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     for second in 0..300 {
@@ -36,7 +36,7 @@ async fn a_lease_of_thirty_seconds_is_held_for_three_hundred() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_of_three_hundred_seconds_is_woken_once() {
+async fn a_five_minute_waiter_is_notified_once() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
@@ -53,7 +53,7 @@ async fn a_waiter_of_three_hundred_seconds_is_woken_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fixed_lease_ends_to_the_millisecond() {
+async fn a_fixed_lease_expires_to_the_millisecond() {
     let (one, two) = two_clients();
     let lease = 30 * SECOND;
     let begun = Instant::now();
@@ -77,7 +77,7 @@ async fn a_fixed_lease_ends_to_the_millisecond() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hold_of_a_clock_that_jumped_is_lost_before_anything_else() {
+async fn a_hold_is_lost_immediately_after_a_clock_jump() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     // As after a suspend: no task ran, and the lease is over.
@@ -90,7 +90,7 @@ async fn a_hold_of_a_clock_that_jumped_is_lost_before_anything_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewal_ends_at_the_longest_hold_and_the_lease_one_ttl_later() {
+async fn renewal_stops_at_max_hold_and_the_lease_expires_within_one_ttl() {
     let (one, _) = two_clients();
     let mutex = one.mutex("m").max_hold(60 * SECOND);
     let begun = Instant::now();
@@ -101,7 +101,7 @@ async fn renewal_ends_at_the_longest_hold_and_the_lease_one_ttl_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_lock_is_lost_at_the_next_renewal() {
+async fn a_deleted_lock_is_lost_at_the_next_renewal() {
     let (one, _) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     sleep(4 * SECOND).await;
@@ -113,7 +113,7 @@ async fn a_removed_lock_is_lost_at_the_next_renewal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bounded_try_ends_to_the_millisecond() {
+async fn try_lock_for_times_out_to_the_millisecond() {
     let (one, two) = two_clients();
     let _guard = one.mutex("m").lock().await.unwrap();
     let begun = Instant::now();
@@ -125,7 +125,7 @@ async fn a_bounded_try_ends_to_the_millisecond() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_polling_waiter_asks_at_its_pauses() {
+async fn a_polling_waiter_retries_at_its_backoff_interval() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     let wait = Wait::Poll(Backoff::constant(10 * SECOND));
@@ -142,7 +142,7 @@ async fn a_polling_waiter_asks_at_its_pauses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_holds_are_renewed_a_hundred_to_a_batch() {
+async fn holds_are_renewed_in_batches_of_a_hundred() {
     let (one, two) = two_clients();
     let mut guards = vec![];
     for number in 0..1_000 {
@@ -161,7 +161,7 @@ async fn many_holds_are_renewed_a_hundred_to_a_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loss_just_before_the_renewal_reply_is_not_healed_by_it() {
+async fn renewal_does_not_revive_a_hold_after_another_client_acquires() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
     assert!(testing::delete(&one, "m").unwrap());
@@ -176,7 +176,7 @@ async fn a_loss_just_before_the_renewal_reply_is_not_healed_by_it() {
 }
 
 #[tokio::test]
-async fn an_unknown_scheme_is_refused() {
+async fn invalid_urls_and_timeouts_are_rejected() {
     let closed = Port::reserve();
     let http = format!("http://127.0.0.1:{}/", closed.number());
     let dir = tempfile::tempdir().unwrap();
@@ -209,7 +209,7 @@ async fn an_unknown_scheme_is_refused() {
 
 /// Each has some of the locks in hand when it meets the others, who began with another.
 #[tokio::test(start_paused = true)]
-async fn who_wants_several_locks_loses_little_time_to_others_who_do() {
+async fn contending_multi_locks_have_little_overhead() {
     const WORK: Duration = Duration::from_millis(10);
     let (one, two) = two_clients();
     let (begun, mut tasks) = (Instant::now(), JoinSet::new());
@@ -236,7 +236,7 @@ async fn who_wants_several_locks_loses_little_time_to_others_who_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_permit_is_kept_for_an_hour_and_comes_back_to_the_second() {
+async fn a_permit_is_renewed_for_an_hour_and_expires_once_forgotten() {
     let (one, two) = two_clients();
     let (ours, theirs) = (one.permit_semaphore("s"), two.permit_semaphore("s"));
     ours.set_permits(2).await.unwrap();

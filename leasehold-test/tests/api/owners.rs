@@ -50,7 +50,7 @@ async fn paid(client: &Client) {
 }
 
 #[tokio::test]
-async fn a_step_that_is_answered_late_is_one_step() {
+async fn a_reentry_with_a_delayed_reply_increments_once() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner());
@@ -68,7 +68,7 @@ async fn a_step_that_is_answered_late_is_one_step() {
 }
 
 #[tokio::test]
-async fn a_step_repeated_over_new_connections_is_one_step() {
+async fn a_reentry_retried_on_new_connections_increments_once() {
     let server = Server::start().await;
     let client = impatient(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -91,7 +91,7 @@ async fn a_step_repeated_over_new_connections_is_one_step() {
 }
 
 #[tokio::test]
-async fn a_dropped_step_is_stepped_back() {
+async fn a_cancelled_reentry_is_rolled_back() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner());
@@ -112,7 +112,7 @@ async fn a_dropped_step_is_stepped_back() {
 }
 
 #[tokio::test]
-async fn a_step_without_an_answer_is_an_error_and_stepped_back() {
+async fn an_unanswered_reentry_fails_and_is_rolled_back() {
     let server = Server::start().await;
     let client = impatient(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -132,7 +132,7 @@ async fn a_step_without_an_answer_is_an_error_and_stepped_back() {
 }
 
 #[tokio::test]
-async fn a_step_down_without_an_answer_is_finished() {
+async fn an_unanswered_decrement_is_completed_in_the_background() {
     let server = Server::start().await;
     let client = impatient(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -155,7 +155,7 @@ async fn a_step_down_without_an_answer_is_finished() {
 }
 
 #[tokio::test]
-async fn a_first_entry_without_an_answer_lets_in_whoever_comes_behind() {
+async fn an_acquire_behind_the_owners_in_flight_acquire_reenters() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let owner = client.owner();
@@ -177,7 +177,7 @@ async fn a_first_entry_without_an_answer_lets_in_whoever_comes_behind() {
 }
 
 #[tokio::test]
-async fn outages_at_random_moments_leave_no_count_behind() {
+async fn random_outages_leak_no_hold_count() {
     let server = Server::start().await;
     let client = impatient(&server, SHORT / 2).await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -226,7 +226,7 @@ async fn outages_at_random_moments_leave_no_count_behind() {
 }
 
 #[tokio::test]
-async fn what_the_server_keeps_of_a_lost_hold_does_not_bar_its_owner() {
+async fn the_stale_key_of_a_lost_hold_does_not_block_its_owner() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner()).fixed_lease(LEASE);
@@ -243,7 +243,7 @@ async fn what_the_server_keeps_of_a_lost_hold_does_not_bar_its_owner() {
 }
 
 #[tokio::test]
-async fn a_count_that_somebody_else_changed_is_read_anew() {
+async fn an_externally_modified_count_is_reconciled() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner());
@@ -260,7 +260,7 @@ async fn a_count_that_somebody_else_changed_is_read_anew() {
 }
 
 #[tokio::test]
-async fn a_step_without_the_right_to_its_end_leaves_the_count_as_it_was() {
+async fn a_reentry_without_pexpire_permission_leaves_the_count_unchanged() {
     let server = Server::start().await;
     let rights = ["ACL", "SETUSER", "bob", "on", "nopass", "~*", "&*", "+@all"];
     server.query::<()>(&rights).await;
@@ -287,7 +287,7 @@ async fn a_step_without_the_right_to_its_end_leaves_the_count_as_it_was() {
 }
 
 #[tokio::test]
-async fn the_hold_of_a_dead_process_is_adopted_on_a_server() {
+async fn the_hold_of_a_dead_process_can_be_adopted_on_redis() {
     let store = Backend::start(Kind::Redis).await;
     let url = store.url().unwrap();
     let mut taker = Taker::spawn(TAKER, &url, "m", &["--ttl", &TTL.as_millis().to_string()]);
@@ -302,7 +302,7 @@ async fn the_hold_of_a_dead_process_is_adopted_on_a_server() {
 }
 
 #[tokio::test]
-async fn a_living_process_learns_that_its_adopted_hold_was_released() {
+async fn a_live_process_detects_that_an_adopter_released_its_hold() {
     let store = Backend::start(Kind::Redis).await;
     let mut taker = Taker::spawn(
         TAKER,
@@ -318,7 +318,7 @@ async fn a_living_process_learns_that_its_adopted_hold_was_released() {
 }
 
 #[tokio::test]
-async fn an_adopted_hold_of_this_machine_stays_bound_to_its_process() {
+async fn an_adopted_local_hold_stays_bound_to_its_process() {
     let store = Backend::start(Kind::Local).await;
     let mut taker = Taker::spawn(TAKER, &store.url().unwrap(), "m", &["--ttl", "60000"]);
     let hold = taker.held().await.parse().unwrap();

@@ -31,7 +31,7 @@ async fn tokens() -> (i64, i64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_row_takes_no_write_of_a_holder_that_was_overtaken() {
+async fn a_row_rejects_an_update_with_a_stale_token() {
     let (stale, fresh) = tokens().await;
     let database = Connection::open_in_memory().unwrap();
     database
@@ -72,7 +72,7 @@ fn insert(database: &Connection, token: i64, amount: i64) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_table_takes_no_row_of_a_holder_that_was_overtaken() {
+async fn a_table_rejects_an_insert_with_a_stale_token() {
     let (stale, fresh) = tokens().await;
     let database = Connection::open_in_memory().unwrap();
     database
@@ -121,7 +121,7 @@ async fn put(store: &InMemory, path: &Path, mode: PutMode, token: i64, text: &st
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_takes_no_write_of_a_holder_that_was_overtaken() {
+async fn an_object_rejects_a_write_with_a_stale_token() {
     let (stale, fresh) = tokens().await;
     let (store, path) = (InMemory::new(), Path::from("orders/42"));
     // Both look before there is an object; the one that was overtaken writes last.

@@ -23,7 +23,7 @@ async fn pttl(server: &Server, key: &str) -> i64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_lives_on_while_something_is_held_and_only_then() {
+async fn a_record_is_refreshed_only_while_a_lock_is_held() {
     let memory = Memory::new();
     let client = Client::builder().memory(&memory);
     let mutex = client.mutex("m");
@@ -54,7 +54,7 @@ async fn a_record_lives_on_while_something_is_held_and_only_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_lives_on_for_a_hold_that_was_let_go() {
+async fn a_record_is_refreshed_for_a_forgotten_hold() {
     let memory = Memory::new();
     let client = Client::builder().memory(&memory);
     let mutex = client.mutex("m").fixed_lease(600 * SECOND);
@@ -68,7 +68,7 @@ async fn a_record_lives_on_for_a_hold_that_was_let_go() {
 }
 
 #[tokio::test]
-async fn a_record_is_a_hash_with_an_end_that_comes_with_the_handshake() {
+async fn the_handshake_writes_the_record_as_a_hash_with_a_ttl() {
     let server = Server::start().await;
     let client = Client::builder().label("it").connect(&server.url()).await;
     let key = record(&server).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_record_lasts_as_long_as_the_longest_lease() {
 }
 
 #[tokio::test]
-async fn a_record_comes_back_with_the_next_connection_and_says_since_when() {
+async fn a_record_is_rewritten_on_reconnect_with_the_same_start_time() {
     let mut server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let key = record(&server).await.unwrap();
@@ -128,7 +128,7 @@ async fn a_record_comes_back_with_the_next_connection_and_says_since_when() {
 }
 
 #[tokio::test]
-async fn the_record_of_a_killed_process_goes_by_its_ttl() {
+async fn the_record_of_a_killed_process_expires() {
     let server = Server::start().await;
     let mut taker = Taker::spawn(TAKER, &server.url(), "m", &[]);
     taker.held().await;
@@ -147,7 +147,7 @@ async fn the_record_of_a_killed_process_goes_by_its_ttl() {
 }
 
 #[tokio::test]
-async fn a_user_without_the_right_has_locks_and_no_record_and_is_not_asked_on() {
+async fn without_record_permission_locks_work_and_the_write_is_not_retried() {
     let server = Server::start().await;
     let user = [
         "ACL", "SETUSER", "bob", "on", "nopass", "~m*", "&*", "+@all",
@@ -181,7 +181,7 @@ async fn a_user_without_the_right_has_locks_and_no_record_and_is_not_asked_on() 
 }
 
 #[tokio::test]
-async fn foreign_holders_and_foreign_records_are_unknown() {
+async fn missing_or_malformed_records_leave_holder_details_empty() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let uuid = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11";
@@ -209,7 +209,7 @@ async fn foreign_holders_and_foreign_records_are_unknown() {
 }
 
 #[tokio::test]
-async fn a_long_lease_that_is_over_leaves_the_client_at_rest() {
+async fn a_released_long_lease_causes_no_further_record_writes() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let _leader = client.mutex("leader").lock().await.unwrap();

@@ -61,7 +61,7 @@ fn manual() -> impl Iterator<Item = &'static str> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_pairs_that_are_refused_are_those_of_the_manual() {
+async fn the_rejected_pairs_of_settings_match_the_manual() {
     let mutex = refused(
         |client| client.mutex("m"),
         common![Mutex;
@@ -122,7 +122,7 @@ fn is_refused<T>(answer: &Result<T>) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_does_not_go_with_an_owner_or_a_hold_is_refused() {
+async fn invalid_uses_of_owners_and_holds_are_rejected() {
     let memory = Memory::new();
     let client = Client::builder().memory(&memory);
     let other = Client::builder().memory(&memory);

@@ -54,7 +54,7 @@ fn is_within(pause: Duration, least: Duration, most: Duration) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pauses_grow_to_the_longest_each_with_jitter_of_a_half() {
+async fn exponential_backoff_grows_to_its_cap_with_up_to_half_jitter() {
     let backoff = Backoff::exponential(10 * MILLI, 100 * MILLI, 3);
     let pauses = pauses(backoff, 2 * SECOND).await;
     assert!(pauses.len() >= 20, "{pauses:?}");
@@ -66,7 +66,7 @@ async fn pauses_grow_to_the_longest_each_with_jitter_of_a_half() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_constant_pause_is_always_the_same() {
+async fn constant_backoff_has_no_jitter() {
     let pauses = pauses(Backoff::constant(30 * MILLI), SECOND).await;
     assert!((31..=33).contains(&pauses.len()), "{}", pauses.len());
     let same = |pause: &Duration| is_within(*pause, 30 * MILLI, 30 * MILLI);
@@ -74,7 +74,7 @@ async fn a_constant_pause_is_always_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sp_02_the_last_pause_is_cut_to_the_limit() {
+async fn sp_02_the_last_delay_is_clamped_to_the_timeout() {
     let backoff = Backoff::exponential(64 * MILLI, 2 * SECOND, 2);
     let pauses = pauses(backoff, SECOND).await;
     assert!((3..=7).contains(&pauses.len()), "{pauses:?}");
@@ -82,7 +82,7 @@ async fn sp_02_the_last_pause_is_cut_to_the_limit() {
 
 /// What Redisson's spin lock does: it takes the same hash, and publishes nothing when it goes.
 #[tokio::test]
-async fn a_holder_that_announces_nothing_is_found_gone_within_a_pause() {
+async fn polling_detects_an_unpublished_release() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let wait = Wait::Poll(Backoff::default());
@@ -104,7 +104,7 @@ async fn a_holder_that_announces_nothing_is_found_gone_within_a_pause() {
 }
 
 #[tokio::test]
-async fn work_of_pollers_never_overlaps() {
+async fn polling_waiters_exclude_each_other() {
     let server = Server::start().await;
     let inside = Arc::new(AtomicBool::new(false));
     let mut workers = tokio::task::JoinSet::new();
@@ -129,7 +129,7 @@ async fn work_of_pollers_never_overlaps() {
 }
 
 #[tokio::test]
-async fn who_polls_wakes_who_listens() {
+async fn a_polling_holders_release_wakes_a_subscribed_waiter() {
     let server = Server::start().await;
     let one = Client::connect(&server.url()).await.unwrap();
     let two = Client::connect(&server.url()).await.unwrap();
@@ -152,7 +152,7 @@ async fn who_polls_wakes_who_listens() {
 /// On a way of 25 ms each way, a lock is freed just when its waiter's time ends. Whatever the
 /// waiter is told, it has the lock if and only if it has a guard.
 #[tokio::test]
-async fn sp_01_a_lock_that_is_got_at_the_last_moment_is_had_or_given_back() {
+async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     for lane in [Lane::Requests, Lane::Replies] {

@@ -11,18 +11,18 @@ use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench, SOON, eventually, ms, work};
 
 everywhere! {
-    every_call_after_the_close_says_closed,
-    a_close_sends_what_was_queued_and_joins,
-    a_second_close_gives_the_same_report,
-    a_close_ends_every_wait,
-    calls_that_race_with_a_close_end,
-    a_releasing_close_tells_the_loss_and_frees,
-    a_hold_outlives_a_close_until_its_lease_ends,
-    a_dropped_client_sends_what_was_queued,
+    every_call_after_close_returns_closed,
+    close_flushes_queued_releases,
+    a_second_close_returns_the_same_report,
+    close_aborts_every_wait,
+    calls_that_race_with_close_return_without_panicking,
+    close_and_release_marks_holds_lost_and_unlocks,
+    a_hold_outlives_close_until_its_lease_expires,
+    dropping_a_client_flushes_queued_releases,
     a_guard_outlives_its_client,
 }
 
-fn every_call_after_the_close_says_closed(bench: &Bench) {
+fn every_call_after_close_returns_closed(bench: &Bench) {
     let client = bench.client();
     let mutex = client.mutex("m");
     let fixed = mutex.clone().fixed_lease(SOON);
@@ -58,7 +58,7 @@ fn every_call_after_the_close_says_closed(bench: &Bench) {
     }
 }
 
-fn a_close_sends_what_was_queued_and_joins(bench: &Bench) {
+fn close_flushes_queued_releases(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     for number in 0..20 {
         drop(a.mutex(&format!("m{number}")).lock().unwrap());
@@ -68,7 +68,7 @@ fn a_close_sends_what_was_queued_and_joins(bench: &Bench) {
     assert!(b.list("*").unwrap().is_empty());
 }
 
-fn a_second_close_gives_the_same_report(bench: &Bench) {
+fn a_second_close_returns_the_same_report(bench: &Bench) {
     let client = bench.client();
     let _guard = client.mutex("m").lock().unwrap();
     let again = client.clone();
@@ -82,7 +82,7 @@ fn a_second_close_gives_the_same_report(bench: &Bench) {
     assert_eq!(again.close_and_release(), report, "it was closed otherwise");
 }
 
-fn a_close_ends_every_wait(bench: &Bench) {
+fn close_aborts_every_wait(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let _held = a.mutex("m").lock().unwrap();
     let waits = ["lock", "bounded"].map(|how| {
@@ -102,7 +102,7 @@ fn a_close_ends_every_wait(bench: &Bench) {
 }
 
 /// A timer whose runtime ends before it would panic.
-fn calls_that_race_with_a_close_end(bench: &Bench) {
+fn calls_that_race_with_close_return_without_panicking(bench: &Bench) {
     for round in 0..10 {
         // The lock of the round before may not have ended yet.
         let name = format!("busy{round}");
@@ -144,7 +144,7 @@ fn calls_that_race_with_a_close_end(bench: &Bench) {
     }
 }
 
-fn a_releasing_close_tells_the_loss_and_frees(bench: &Bench) {
+fn close_and_release_marks_holds_lost_and_unlocks(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     let lease = guard.lease();
@@ -155,7 +155,7 @@ fn a_releasing_close_tells_the_loss_and_frees(bench: &Bench) {
     b.mutex("m").try_lock().unwrap().unwrap().release().unwrap();
 }
 
-fn a_hold_outlives_a_close_until_its_lease_ends(bench: &Bench) {
+fn a_hold_outlives_close_until_its_lease_expires(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").ttl(TTL).lock().unwrap();
     let lease = guard.lease();
@@ -171,7 +171,7 @@ fn a_hold_outlives_a_close_until_its_lease_ends(bench: &Bench) {
     drop(guard);
 }
 
-fn a_dropped_client_sends_what_was_queued(bench: &Bench) {
+fn dropping_a_client_flushes_queued_releases(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     drop(guard);

@@ -10,9 +10,9 @@ use crate::timing::busy_timeout;
 everywhere! {
     a_thread_waits_for_a_permit,
     a_thread_waits_for_a_latch,
-    an_interrupted_wait_takes_no_permit,
-    what_was_given_back_before_the_close_counts,
-    threads_count_together,
+    an_interrupted_wait_acquires_no_permit,
+    permits_released_before_close_are_available,
+    counter_updates_from_several_threads_add_up,
 }
 
 fn a_thread_waits_for_a_permit(bench: &Bench) {
@@ -39,7 +39,7 @@ fn a_thread_waits_for_a_latch(bench: &Bench) {
     assert!(waiting.soon());
 }
 
-fn an_interrupted_wait_takes_no_permit(bench: &Bench) {
+fn an_interrupted_wait_acquires_no_permit(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     a.latch("l").try_set(1).unwrap();
     let interrupt = Interrupt::new();
@@ -55,14 +55,14 @@ fn an_interrupted_wait_takes_no_permit(bench: &Bench) {
     assert!(a.semaphore("s").try_acquire_many_for(2, SOON).unwrap());
 }
 
-fn what_was_given_back_before_the_close_counts(bench: &Bench) {
+fn permits_released_before_close_are_available(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     a.semaphore("s").release_many(3).unwrap();
     assert_eq!(a.close().unreleased, 0);
     assert_eq!(b.semaphore("s").drain_permits().unwrap(), 3);
 }
 
-fn threads_count_together(bench: &Bench) {
+fn counter_updates_from_several_threads_add_up(bench: &Bench) {
     let client = bench.client();
     let threads: Vec<_> = (0..4)
         .map(|_| {

@@ -12,25 +12,25 @@ use crate::timing::{LEASE, busy_timeout};
 
 everywhere! {
     two_clients_exclude_each_other,
-    many_threads_of_one_client_go_one_by_one,
-    a_bounded_try_gives_up_in_its_time,
+    threads_of_one_client_exclude_each_other,
+    try_lock_for_times_out,
     a_waiter_is_woken_by_a_release,
-    a_polling_waiter_gets_the_lock,
-    a_guard_dropped_on_another_thread_frees,
+    a_polling_waiter_acquires_the_lock,
+    dropping_a_guard_on_another_thread_releases_the_lock,
     a_renewed_lease_outlives_its_ttl,
-    a_fixed_lease_ends_and_is_extended,
-    a_lost_hold_is_told,
-    work_under_the_lock_gives_its_result,
-    work_whose_hold_was_lost_says_lost,
-    work_that_panics_gives_the_lock_back,
-    a_hold_that_was_entered_again_ends_with_its_last_guard,
-    a_forgotten_hold_stays,
-    a_lease_tells_when_it_is_about_to_end,
-    queries_tell_who_holds,
-    a_broken_lock_wakes_a_waiter,
+    an_extended_fixed_lease_expires_later,
+    a_lost_hold_is_reported,
+    with_returns_the_result_of_the_closure,
+    with_returns_lost_if_the_hold_is_lost,
+    with_releases_the_lock_if_the_closure_panics,
+    a_reentered_hold_is_released_with_its_last_guard,
+    a_forgotten_hold_stays_locked,
+    ends_within_returns_before_the_lease_expires,
+    queries_report_the_holder,
+    force_unlock_wakes_a_waiter,
     bad_input_is_a_config_error,
-    only_a_local_store_has_files in leasehold_test::isolated,
-    threads_take_a_fair_lock_one_by_one,
+    only_the_local_store_has_hold_files in leasehold_test::isolated,
+    a_fair_lock_excludes_other_threads,
 }
 
 fn two_clients_exclude_each_other(bench: &Bench) {
@@ -43,7 +43,7 @@ fn two_clients_exclude_each_other(bench: &Bench) {
     next.release().unwrap();
 }
 
-fn threads_take_a_fair_lock_one_by_one(bench: &Bench) {
+fn a_fair_lock_excludes_other_threads(bench: &Bench) {
     let clients = [bench.client(), bench.client()];
     let (inside, entered) = (AtomicU32::new(0), AtomicU32::new(0));
     thread::scope(|scope| {
@@ -64,7 +64,7 @@ fn threads_take_a_fair_lock_one_by_one(bench: &Bench) {
     assert_eq!(entered.into_inner(), 30);
 }
 
-fn many_threads_of_one_client_go_one_by_one(bench: &Bench) {
+fn threads_of_one_client_exclude_each_other(bench: &Bench) {
     let client = bench.client();
     let (inside, entered) = (AtomicU32::new(0), AtomicU32::new(0));
     thread::scope(|scope| {
@@ -83,7 +83,7 @@ fn many_threads_of_one_client_go_one_by_one(bench: &Bench) {
     assert_eq!(entered.into_inner(), 40);
 }
 
-fn a_bounded_try_gives_up_in_its_time(bench: &Bench) {
+fn try_lock_for_times_out(bench: &Bench) {
     let client = bench.client();
     let _guard = client.mutex("m").lock().unwrap();
     let wait = busy_timeout(bench.kind);
@@ -103,7 +103,7 @@ fn a_waiter_is_woken_by_a_release(bench: &Bench) {
     waiting.soon().release().unwrap();
 }
 
-fn a_polling_waiter_gets_the_lock(bench: &Bench) {
+fn a_polling_waiter_acquires_the_lock(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     let mutex = b.mutex("m").wait(Wait::Poll(Backoff::default()));
@@ -112,7 +112,7 @@ fn a_polling_waiter_gets_the_lock(bench: &Bench) {
     waiting.soon().release().unwrap();
 }
 
-fn a_guard_dropped_on_another_thread_frees(bench: &Bench) {
+fn dropping_a_guard_on_another_thread_releases_the_lock(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     work(move || drop(guard)).soon();
@@ -128,7 +128,7 @@ fn a_renewed_lease_outlives_its_ttl(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn a_fixed_lease_ends_and_is_extended(bench: &Bench) {
+fn an_extended_fixed_lease_expires_later(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").fixed_lease(LEASE).lock().unwrap();
     guard.extend(2 * LEASE).unwrap();
@@ -137,7 +137,7 @@ fn a_fixed_lease_ends_and_is_extended(bench: &Bench) {
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
 }
 
-fn a_lost_hold_is_told(bench: &Bench) {
+fn a_lost_hold_is_reported(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").ttl(TTL).lock().unwrap();
     let lease = guard.lease();
@@ -150,7 +150,7 @@ fn a_lost_hold_is_told(bench: &Bench) {
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
 }
 
-fn work_under_the_lock_gives_its_result(bench: &Bench) {
+fn with_returns_the_result_of_the_closure(bench: &Bench) {
     let client = bench.client();
     let mutex = client.mutex("m");
     let (done, lease) = mutex
@@ -166,7 +166,7 @@ fn work_under_the_lock_gives_its_result(bench: &Bench) {
     assert!(!mutex.is_locked().unwrap());
 }
 
-fn work_whose_hold_was_lost_says_lost(bench: &Bench) {
+fn with_returns_lost_if_the_hold_is_lost(bench: &Bench) {
     let client = bench.client();
     let done = client.mutex("m").ttl(TTL).with(|lease| {
         bench.remove("m");
@@ -175,7 +175,7 @@ fn work_whose_hold_was_lost_says_lost(bench: &Bench) {
     assert!(matches!(done, Err(Error::Lost(_))));
 }
 
-fn work_that_panics_gives_the_lock_back(bench: &Bench) {
+fn with_releases_the_lock_if_the_closure_panics(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let mutex = a.mutex("m");
     let failing = thread::spawn(move || {
@@ -186,7 +186,7 @@ fn work_that_panics_gives_the_lock_back(bench: &Bench) {
     next.expect("it was given back").release().unwrap();
 }
 
-fn a_hold_that_was_entered_again_ends_with_its_last_guard(bench: &Bench) {
+fn a_reentered_hold_is_released_with_its_last_guard(bench: &Bench) {
     let client = bench.client();
     let outer = client.mutex("m").lock().unwrap();
     let inner = outer.reenter();
@@ -197,14 +197,14 @@ fn a_hold_that_was_entered_again_ends_with_its_last_guard(bench: &Bench) {
     assert!(!client.mutex("m").is_locked().unwrap());
 }
 
-fn a_forgotten_hold_stays(bench: &Bench) {
+fn a_forgotten_hold_stays_locked(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let hold = a.mutex("m").lock().unwrap().forget();
     a.close();
     assert_eq!(b.mutex("m").hold_count(&hold).unwrap(), 1);
 }
 
-fn a_lease_tells_when_it_is_about_to_end(bench: &Bench) {
+fn ends_within_returns_before_the_lease_expires(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").fixed_lease(TTL).lock().unwrap();
     let lease = guard.lease();
@@ -213,7 +213,7 @@ fn a_lease_tells_when_it_is_about_to_end(bench: &Bench) {
     assert!(guard.lost_for(SOON));
 }
 
-fn queries_tell_who_holds(bench: &Bench) {
+fn queries_report_the_holder(bench: &Bench) {
     let client = bench.client();
     let mutex = client.mutex("m");
     assert!(mutex.status().unwrap().is_none() && mutex.remaining().unwrap().is_none());
@@ -232,7 +232,7 @@ fn queries_tell_who_holds(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn a_broken_lock_wakes_a_waiter(bench: &Bench) {
+fn force_unlock_wakes_a_waiter(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     let mutex = b.mutex("m");
@@ -261,7 +261,7 @@ fn bad_input_is_a_config_error(bench: &Bench) {
     }
 }
 
-fn only_a_local_store_has_files(bench: &Bench) {
+fn only_the_local_store_has_hold_files(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").lock().unwrap();
     let file = guard.hold_file().unwrap();

@@ -44,7 +44,7 @@ fn runtime() -> Runtime {
 }
 
 #[test]
-fn every_call_panics_and_blames_its_caller() {
+fn every_call_panics_at_the_callers_location() {
     // The panic hook is process-wide.
     isolated(check_panic_locations);
 }
@@ -105,7 +105,7 @@ fn check_panic_locations() {
 }
 
 #[test]
-fn a_release_that_panics_gives_back_all_the_same() {
+fn a_release_that_panics_still_releases() {
     in_time("a release in asynchronous code", || {
         let client = Client::memory();
         let guard = client.mutex("m").lock().unwrap();
@@ -146,7 +146,7 @@ fn a_call_on_the_blocking_pool_works(bench: &Bench) {
 
 /// A client may be made anywhere; threads and tasks contend on one store.
 #[test]
-fn a_memory_client_is_made_in_async_code_and_shares_its_store() {
+fn a_memory_client_can_be_built_in_async_code_and_shares_its_store() {
     in_time("a shared memory", || {
         let runtime = runtime();
         let memory = Memory::new();

@@ -8,18 +8,18 @@ use crate::blocking::support::{BRIEF, Bench, SOON, eventually, now, work};
 use crate::timing::{LEASE, busy_timeout};
 
 everywhere! {
-    ac_05_a_plain_lock_is_not_ended_by_an_interrupt,
-    ac_05_an_interruptible_wait_is_ended_and_holds_nothing,
-    ac_06_a_wait_for_several_locks_ends_with_all_or_with_an_error,
-    an_interrupted_waiter_behind_another_leaves_the_line,
-    a_bounded_wait_is_interrupted_too,
-    an_interrupt_before_the_wait_ends_it_at_once,
-    an_interrupt_that_was_cleared_ends_nothing,
-    one_interrupt_ends_many_waits,
-    an_interruptible_lock_with_a_lease_ends_with_it,
+    ac_05_a_plain_lock_ignores_an_interrupt,
+    ac_05_an_interrupted_wait_fails_and_holds_nothing,
+    ac_06_a_multi_lock_wait_acquires_all_locks_or_fails,
+    an_interrupted_waiter_does_not_block_the_next,
+    a_timed_wait_can_be_interrupted,
+    a_pending_interrupt_aborts_the_wait_immediately,
+    a_cleared_interrupt_has_no_effect,
+    one_interrupt_aborts_many_waits,
+    an_interruptible_lock_honors_its_fixed_lease,
 }
 
-fn ac_05_a_plain_lock_is_not_ended_by_an_interrupt(bench: &Bench) {
+fn ac_05_a_plain_lock_ignores_an_interrupt(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -35,7 +35,7 @@ fn ac_05_a_plain_lock_is_not_ended_by_an_interrupt(bench: &Bench) {
     held.release().unwrap();
 }
 
-fn ac_05_an_interruptible_wait_is_ended_and_holds_nothing(bench: &Bench) {
+fn ac_05_an_interrupted_wait_fails_and_holds_nothing(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = a.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -52,7 +52,7 @@ fn ac_05_an_interruptible_wait_is_ended_and_holds_nothing(bench: &Bench) {
     next.release().unwrap();
 }
 
-fn ac_06_a_wait_for_several_locks_ends_with_all_or_with_an_error(bench: &Bench) {
+fn ac_06_a_multi_lock_wait_acquires_all_locks_or_fails(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let names = ["m1", "m2", "m3"];
     let busy = a.mutex("m2").lock().unwrap();
@@ -75,7 +75,7 @@ fn ac_06_a_wait_for_several_locks_ends_with_all_or_with_an_error(bench: &Bench) 
     guard.release().unwrap();
 }
 
-fn an_interrupted_waiter_behind_another_leaves_the_line(bench: &Bench) {
+fn an_interrupted_waiter_does_not_block_the_next(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -91,7 +91,7 @@ fn an_interrupted_waiter_behind_another_leaves_the_line(bench: &Bench) {
     second.soon().unwrap().release().unwrap();
 }
 
-fn a_bounded_wait_is_interrupted_too(bench: &Bench) {
+fn a_timed_wait_can_be_interrupted(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -106,7 +106,7 @@ fn a_bounded_wait_is_interrupted_too(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn an_interrupt_before_the_wait_ends_it_at_once(bench: &Bench) {
+fn a_pending_interrupt_aborts_the_wait_immediately(bench: &Bench) {
     let client = bench.client();
     let interrupt = Interrupt::new();
     interrupt.interrupt();
@@ -116,7 +116,7 @@ fn an_interrupt_before_the_wait_ends_it_at_once(bench: &Bench) {
     assert!(!mutex.is_locked().unwrap(), "nothing was asked for");
 }
 
-fn an_interrupt_that_was_cleared_ends_nothing(bench: &Bench) {
+fn a_cleared_interrupt_has_no_effect(bench: &Bench) {
     let client = bench.client();
     let interrupt = Interrupt::new();
     interrupt.interrupt();
@@ -127,7 +127,7 @@ fn an_interrupt_that_was_cleared_ends_nothing(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn one_interrupt_ends_many_waits(bench: &Bench) {
+fn one_interrupt_aborts_many_waits(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
@@ -145,7 +145,7 @@ fn one_interrupt_ends_many_waits(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn an_interruptible_lock_with_a_lease_ends_with_it(bench: &Bench) {
+fn an_interruptible_lock_honors_its_fixed_lease(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let leased = a.mutex("m").fixed_lease(LEASE);
     let guard = leased.lock_interruptibly(&Interrupt::new()).unwrap();

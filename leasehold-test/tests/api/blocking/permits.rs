@@ -12,9 +12,9 @@ use crate::timing::busy_timeout;
 
 everywhere! {
     threads_share_permits_and_never_exceed_them,
-    a_bounded_wait_for_a_permit_ends_in_its_time,
-    a_wait_for_a_permit_is_interrupted_and_holds_nothing,
-    several_permits_pass_between_clients,
+    try_acquire_for_times_out,
+    an_interrupted_acquire_holds_no_permit,
+    a_multi_permit_hold_can_be_adopted_by_another_client,
 }
 
 fn threads_share_permits_and_never_exceed_them(bench: &Bench) {
@@ -39,7 +39,7 @@ fn threads_share_permits_and_never_exceed_them(bench: &Bench) {
     assert_eq!(semaphore.available_permits().unwrap(), 2);
 }
 
-fn a_bounded_wait_for_a_permit_ends_in_its_time(bench: &Bench) {
+fn try_acquire_for_times_out(bench: &Bench) {
     let semaphore = bench.client().permit_semaphore("s");
     semaphore.set_permits(1).unwrap();
     let permit = semaphore.acquire().unwrap();
@@ -58,7 +58,7 @@ fn a_bounded_wait_for_a_permit_ends_in_its_time(bench: &Bench) {
         .unwrap();
 }
 
-fn a_wait_for_a_permit_is_interrupted_and_holds_nothing(bench: &Bench) {
+fn an_interrupted_acquire_holds_no_permit(bench: &Bench) {
     let semaphore = bench.client().permit_semaphore("s");
     let interrupt = Interrupt::new();
     let (waiting, asked) = (semaphore.clone(), interrupt.clone());
@@ -72,7 +72,7 @@ fn a_wait_for_a_permit_is_interrupted_and_holds_nothing(bench: &Bench) {
     });
 }
 
-fn several_permits_pass_between_clients(bench: &Bench) {
+fn a_multi_permit_hold_can_be_adopted_by_another_client(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let (a, b) = (a.permit_semaphore("s"), b.permit_semaphore("s"));
     a.set_permits(3).unwrap();

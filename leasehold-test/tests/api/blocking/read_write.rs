@@ -10,13 +10,13 @@ use crate::blocking::everywhere;
 use crate::blocking::support::{BRIEF, Bench};
 
 everywhere! {
-    threads_read_together_and_write_alone,
-    a_downgrade_lets_waiting_threads_read,
-    an_interrupt_ends_the_wait_on_either_side,
-    a_thread_that_reads_does_not_wait_for_itself,
+    readers_share_the_lock_and_a_writer_is_exclusive,
+    a_downgrade_admits_waiting_readers,
+    an_interrupt_aborts_read_and_write_waits,
+    a_reading_thread_cannot_upgrade_to_write,
 }
 
-fn threads_read_together_and_write_alone(bench: &Bench) {
+fn readers_share_the_lock_and_a_writer_is_exclusive(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let together = Barrier::new(4);
     thread::scope(|scope| {
@@ -35,7 +35,7 @@ fn threads_read_together_and_write_alone(bench: &Bench) {
     assert_eq!(b.rw_lock("m").status().unwrap(), None);
 }
 
-fn a_downgrade_lets_waiting_threads_read(bench: &Bench) {
+fn a_downgrade_admits_waiting_readers(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let writer = a.rw_lock("m").write().unwrap();
     thread::scope(|scope| {
@@ -48,7 +48,7 @@ fn a_downgrade_lets_waiting_threads_read(bench: &Bench) {
     });
 }
 
-fn an_interrupt_ends_the_wait_on_either_side(bench: &Bench) {
+fn an_interrupt_aborts_read_and_write_waits(bench: &Bench) {
     let client = bench.client();
     let (lock, interrupt) = (client.rw_lock("m"), Interrupt::new());
     let writer = lock.write().unwrap();
@@ -65,7 +65,7 @@ fn an_interrupt_ends_the_wait_on_either_side(bench: &Bench) {
     assert!(!lock.is_write_locked().unwrap() && !lock.is_read_locked().unwrap());
 }
 
-fn a_thread_that_reads_does_not_wait_for_itself(bench: &Bench) {
+fn a_reading_thread_cannot_upgrade_to_write(bench: &Bench) {
     let client = bench.client();
     let lock = client.rw_lock("m").owner(&client.thread_owner());
     let reader = lock.read().unwrap();

@@ -9,9 +9,9 @@ use crate::blocking::support::{BRIEF, Bench, SOON, eventually, work};
 use crate::timing::busy_timeout;
 
 everywhere! {
-    threads_take_locks_of_every_kind_and_client_together,
-    a_bounded_wait_for_several_locks_is_interrupted,
-    a_thread_that_has_several_locks_hears_that_one_is_lost,
+    a_multi_lock_spans_lock_kinds_and_clients,
+    a_timed_multi_lock_wait_can_be_interrupted,
+    losing_one_member_loses_the_multi_lock,
 }
 
 const NAMES: [&str; 4] = ["{t}:m", "{t}:f", "{t}:r", "{t}:w"];
@@ -30,7 +30,7 @@ fn held(client: &Client) -> usize {
     client.list("{t}:*").unwrap().len()
 }
 
-fn threads_take_locks_of_every_kind_and_client_together(bench: &Bench) {
+fn a_multi_lock_spans_lock_kinds_and_clients(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = locks(&a, &b).lock().unwrap();
     assert_eq!((guard.holds().len(), held(&a)), (4, 4));
@@ -43,7 +43,7 @@ fn threads_take_locks_of_every_kind_and_client_together(bench: &Bench) {
     assert_eq!(held(&a), 0);
 }
 
-fn a_bounded_wait_for_several_locks_is_interrupted(bench: &Bench) {
+fn a_timed_multi_lock_wait_can_be_interrupted(bench: &Bench) {
     let client = bench.client();
     let busy = client.rw_lock(NAMES[2]).write().unwrap();
     let (locks, interrupt) = (locks(&client, &client), Interrupt::new());
@@ -58,7 +58,7 @@ fn a_bounded_wait_for_several_locks_is_interrupted(bench: &Bench) {
     busy.release().unwrap();
 }
 
-fn a_thread_that_has_several_locks_hears_that_one_is_lost(bench: &Bench) {
+fn losing_one_member_loses_the_multi_lock(bench: &Bench) {
     let (a, b) = (bench.client(), bench.client());
     let guard = locks(&a, &b).ttl(TTL).lock().unwrap();
     bench.remove(NAMES[3]);

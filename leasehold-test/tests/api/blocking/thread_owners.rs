@@ -7,12 +7,12 @@ use crate::blocking::everywhere;
 use crate::blocking::support::{Bench, work};
 
 everywhere! {
-    a_thread_that_says_so_enters_again_and_no_other_does,
-    a_thread_is_another_owner_for_another_client,
-    a_token_and_a_hold_pass_through,
+    only_the_owning_thread_can_reenter,
+    thread_owners_are_specific_to_their_client,
+    fencing_tokens_and_adoption_work_in_the_blocking_api,
 }
 
-fn a_thread_that_says_so_enters_again_and_no_other_does(bench: &Bench) {
+fn only_the_owning_thread_can_reenter(bench: &Bench) {
     let client = bench.client();
     let mine = |client: &Client| client.mutex("m").owner(&client.thread_owner());
     let outer = mine(&client).lock().unwrap();
@@ -44,7 +44,7 @@ fn a_thread_that_says_so_enters_again_and_no_other_does(bench: &Bench) {
     assert!(!client.mutex("m").is_locked().unwrap());
 }
 
-fn a_thread_is_another_owner_for_another_client(bench: &Bench) {
+fn thread_owners_are_specific_to_their_client(bench: &Bench) {
     let (one, two) = (bench.client(), bench.client());
     assert_eq!(one.thread_owner(), one.thread_owner());
     assert_ne!(one.thread_owner(), two.thread_owner());
@@ -52,7 +52,7 @@ fn a_thread_is_another_owner_for_another_client(bench: &Bench) {
     assert!(matches!(foreign, Err(Error::Config(_))), "{foreign:?}");
 }
 
-fn a_token_and_a_hold_pass_through(bench: &Bench) {
+fn fencing_tokens_and_adoption_work_in_the_blocking_api(bench: &Bench) {
     let client = bench.client();
     let mutex = client.mutex("m").fenced();
     let first = mutex.lock().unwrap();

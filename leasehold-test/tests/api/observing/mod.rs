@@ -154,7 +154,7 @@ async fn everything(heard: &Heard) {
 }
 
 #[tokio::test]
-async fn what_is_told_and_measured_is_what_the_manual_lists() {
+async fn spans_events_and_metrics_match_the_manual() {
     isolated_async(async {
         let (heard, ()) = Heard::of(everything).await;
         assert_eq!(heard.told.spans(), page::told("## Spans"));
@@ -201,7 +201,7 @@ async fn what_is_told_and_measured_is_what_the_manual_lists() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn measurements_follow_a_hold_from_its_wait_to_its_end() {
+async fn metrics_track_a_hold_from_wait_to_end() {
     isolated_async(async {
         let (heard, ()) = Heard::of(async |heard: &Heard| {
             let memory = Memory::new();
@@ -292,7 +292,7 @@ async fn an_uncontended_lock_does_not_wait() {
 
 /// Each under its own name, also when the one that was waited for is another than the first.
 #[tokio::test(start_paused = true)]
-async fn every_hold_of_several_is_told() {
+async fn every_multi_lock_member_emits_its_own_events() {
     isolated_async(async {
         let (heard, holds) = Heard::of(async |_: &Heard| {
             let client = Client::memory();
@@ -320,7 +320,7 @@ async fn every_hold_of_several_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_that_is_dropped_while_others_are_in_frees_nothing() {
+async fn dropping_an_inner_guard_emits_no_released_event() {
     isolated_async(async {
         let (heard, ()) = Heard::of(async |_: &Heard| {
             let client = Client::memory();
@@ -342,7 +342,7 @@ async fn an_entry_that_is_dropped_while_others_are_in_frees_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_takes_a_lock_is_small_although_it_is_observed() {
+async fn the_instrumented_lock_future_is_small() {
     let client = Client::memory();
     let mutex = client.mutex("m");
     let size = size_of_val(&mutex.lock());

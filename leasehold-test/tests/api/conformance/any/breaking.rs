@@ -8,7 +8,7 @@ use super::looking::{A, A_WRITES, B, C, FIRST, SECOND, strangers};
 /// A moment in the year 2100, in ms.
 const FAR: &str = "4102444800000";
 
-pub(super) async fn a_mutex_of_either_format_is_broken(kind: Kind) {
+pub(super) async fn force_unlock_removes_a_mutex_of_either_format(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for wire in [Wire::Redisson, Wire::Plain] {
@@ -29,7 +29,7 @@ pub(super) async fn a_mutex_of_either_format_is_broken(kind: Kind) {
     assert_eq!(leasehold::testing::stats(&two).woken_by_timer, 0);
 }
 
-pub(super) async fn a_name_that_no_lock_can_have_is_refused(kind: Kind) {
+pub(super) async fn an_invalid_name_is_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for name in ["", "a}b", "{}x"] {
@@ -42,7 +42,7 @@ pub(super) async fn a_name_that_no_lock_can_have_is_refused(kind: Kind) {
     }
 }
 
-pub(super) async fn each_kind_is_broken_and_leaves_nothing(kind: Kind) {
+pub(super) async fn force_unlock_removes_every_kind_of_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for state in [
@@ -74,7 +74,7 @@ pub(super) async fn each_kind_is_broken_and_leaves_nothing(kind: Kind) {
     assert_eq!(client.status("y").await.unwrap(), None);
 }
 
-pub(super) async fn what_is_no_lock_is_left_alone(kind: Kind) {
+pub(super) async fn force_unlock_leaves_non_lock_keys_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mut names = strangers(&store).await;
@@ -92,7 +92,7 @@ pub(super) async fn what_is_no_lock_is_left_alone(kind: Kind) {
     }
 }
 
-pub(super) async fn the_permits_of_a_semaphore_are_taken_back(kind: Kind) {
+pub(super) async fn force_unlock_reclaims_the_permits_of_a_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     store.plant("x", "3").await;

@@ -17,7 +17,7 @@ const SHOWN: &str = "7369787465656e2062797465732c2031";
 /// Later than any moment, as Redisson writes it.
 const NEVER: &str = "922337203685477";
 
-pub(super) async fn a_mutex_is_found_with_its_holder(kind: Kind) {
+pub(super) async fn status_reports_a_mutex_and_its_holder(kind: Kind) {
     let store = Backend::start(kind).await;
     let one = store.build(Client::builder().label("nightly")).await;
     let two = store.client().await;
@@ -43,7 +43,7 @@ pub(super) async fn a_mutex_is_found_with_its_holder(kind: Kind) {
     }
 }
 
-pub(super) async fn a_handle_tells_who_has_permits_and_who_waits(kind: Kind) {
+pub(super) async fn handles_report_permit_holders_and_fair_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let uploads = one.permit_semaphore("uploads");
@@ -97,7 +97,7 @@ fn holders(status: &Status) -> Vec<String> {
     shown.collect()
 }
 
-pub(super) async fn each_kind_is_told_by_its_state(kind: Kind) {
+pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for command in [
@@ -186,7 +186,7 @@ pub(super) async fn strangers(store: &Backend) -> Vec<&'static str> {
     [&hashes[..], &["list", "sorted", "text", "token"]].concat()
 }
 
-pub(super) async fn what_is_no_lock_is_refused(kind: Kind) {
+pub(super) async fn status_rejects_non_lock_keys(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for name in strangers(&store).await {
@@ -199,7 +199,7 @@ pub(super) async fn what_is_no_lock_is_refused(kind: Kind) {
     assert_eq!(client.list("*").await.unwrap(), []);
 }
 
-pub(super) async fn of_very_many_some_are_told_and_all_are_counted(kind: Kind) {
+pub(super) async fn status_truncates_large_locks_but_reports_full_counts(kind: Kind) {
     const MANY: u64 = 5_000;
     let store = Backend::start(kind).await;
     let client = store.client().await;
@@ -225,7 +225,7 @@ pub(super) async fn of_very_many_some_are_told_and_all_are_counted(kind: Kind) {
     assert!(client.force_unlock("read").await.unwrap());
 }
 
-pub(super) async fn a_list_has_every_kind_that_is_held(kind: Kind) {
+pub(super) async fn list_includes_every_kind_of_held_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for command in [

@@ -12,11 +12,11 @@ macro_rules! everywhere {
 }
 
 everywhere! {
-    looking::a_mutex_is_found_with_its_holder,
+    looking::status_reports_a_mutex_and_its_holder,
     looking::a_free_name_has_no_status,
-    looking::a_handle_tells_who_has_permits_and_who_waits,
-    breaking::a_mutex_of_either_format_is_broken,
-    breaking::a_name_that_no_lock_can_have_is_refused,
+    looking::handles_report_permit_holders_and_fair_waiters,
+    breaking::force_unlock_removes_a_mutex_of_either_format,
+    breaking::an_invalid_name_is_rejected,
 }
 
 /// Where somebody else can write, as Redisson would.
@@ -31,12 +31,12 @@ mod foreign {
     }
 
     where_others_write! {
-        looking::each_kind_is_told_by_its_state,
-        looking::what_is_no_lock_is_refused,
-        looking::of_very_many_some_are_told_and_all_are_counted,
-        looking::a_list_has_every_kind_that_is_held,
-        breaking::each_kind_is_broken_and_leaves_nothing,
-        breaking::what_is_no_lock_is_left_alone,
-        breaking::the_permits_of_a_semaphore_are_taken_back,
+        looking::status_detects_the_kind_from_the_stored_keys,
+        looking::status_rejects_non_lock_keys,
+        looking::status_truncates_large_locks_but_reports_full_counts,
+        looking::list_includes_every_kind_of_held_lock,
+        breaking::force_unlock_removes_every_kind_of_lock,
+        breaking::force_unlock_leaves_non_lock_keys_unchanged,
+        breaking::force_unlock_reclaims_the_permits_of_a_semaphore,
     }
 }

@@ -7,7 +7,7 @@ use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 use tokio::task::JoinSet;
 
-pub(super) async fn a_fraction_that_is_not_there_is_zero(kind: Kind) {
+pub(super) async fn a_missing_float_is_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     assert_eq!(counter.load().await.unwrap(), 0.0);
@@ -19,7 +19,7 @@ pub(super) async fn a_fraction_that_is_not_there_is_zero(kind: Kind) {
     assert!(!counter.delete_if(..).await.unwrap());
 }
 
-pub(super) async fn fractions_add_up_the_same_on_every_store(kind: Kind) {
+pub(super) async fn float_addition_matches_f64_arithmetic(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     let mut sum = 0.0;
@@ -32,7 +32,7 @@ pub(super) async fn fractions_add_up_the_same_on_every_store(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 0.0);
 }
 
-pub(super) async fn a_fraction_is_exchanged_if_it_is_the_one_expected(kind: Kind) {
+pub(super) async fn conditional_float_updates_compare_exactly(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     counter.store(0.1 + 0.2).await.unwrap();
@@ -52,7 +52,7 @@ pub(super) async fn a_fraction_is_exchanged_if_it_is_the_one_expected(kind: Kind
     }
 }
 
-pub(super) async fn zero_is_neither_above_nor_below_itself(kind: Kind) {
+pub(super) async fn exclusive_bounds_at_zero_exclude_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     let above = |number| (Bound::Excluded(number), Bound::Unbounded);
@@ -65,7 +65,7 @@ pub(super) async fn zero_is_neither_above_nor_below_itself(kind: Kind) {
     assert!(counter.delete_if(0.0..=0.0).await.unwrap(), "it is there");
 }
 
-pub(super) async fn what_is_no_finite_number_is_refused(kind: Kind) {
+pub(super) async fn non_finite_arguments_are_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     for bad in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
@@ -86,7 +86,7 @@ pub(super) async fn an_infinite_sum_is_an_error_and_changes_nothing(kind: Kind) 
     assert_eq!(counter.load().await.unwrap(), f64::MAX);
 }
 
-pub(super) async fn no_fraction_of_many_clients_is_lost(kind: Kind) {
+pub(super) async fn concurrent_float_updates_are_not_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut tasks = JoinSet::new();
     for _ in 0..4 {
@@ -102,7 +102,7 @@ pub(super) async fn no_fraction_of_many_clients_is_lost(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 25.0);
 }
 
-pub(super) async fn a_key_that_holds_no_fraction_is_refused_and_left_alone(kind: Kind) {
+pub(super) async fn a_non_float_value_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     for text in ["abc", "inf", "nan", " 7", "", "0x10", "1e"] {
@@ -121,7 +121,7 @@ pub(super) async fn a_key_that_holds_no_fraction_is_refused_and_left_alone(kind:
     }
 }
 
-pub(super) async fn an_exponent_of_others_is_read(kind: Kind) {
+pub(super) async fn scientific_notation_from_other_clients_is_parsed(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     store.plant("f", "1.0E10").await;

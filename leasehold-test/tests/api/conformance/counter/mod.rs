@@ -12,35 +12,35 @@ macro_rules! everywhere {
 }
 
 everywhere! {
-    whole::a_number_that_is_not_there_is_zero,
-    whole::a_number_is_added_to_and_taken_from,
-    whole::a_number_is_exchanged_if_it_is_the_one_expected,
-    whole::a_number_is_set_if_it_lies_within_a_range,
-    whole::a_number_is_deleted_if_it_lies_within_a_range,
-    whole::the_greater_or_lesser_number_stays,
+    whole::a_missing_integer_is_zero,
+    whole::fetch_add_and_fetch_sub_return_the_previous_value,
+    whole::compare_exchange_requires_the_expected_value,
+    whole::store_if_requires_a_value_in_range,
+    whole::delete_if_requires_a_value_in_range,
+    whole::fetch_max_and_fetch_min_keep_the_extreme_value,
     whole::an_overflow_is_an_error_and_changes_nothing,
-    whole::the_largest_numbers_are_told_apart,
-    whole::no_change_of_many_clients_is_lost,
-    float::a_fraction_that_is_not_there_is_zero,
-    float::fractions_add_up_the_same_on_every_store,
-    float::a_fraction_is_exchanged_if_it_is_the_one_expected,
-    float::zero_is_neither_above_nor_below_itself,
-    float::what_is_no_finite_number_is_refused,
+    whole::large_integers_compare_exactly,
+    whole::concurrent_integer_updates_are_not_lost,
+    float::a_missing_float_is_zero,
+    float::float_addition_matches_f64_arithmetic,
+    float::conditional_float_updates_compare_exactly,
+    float::exclusive_bounds_at_zero_exclude_zero,
+    float::non_finite_arguments_are_rejected,
     float::an_infinite_sum_is_an_error_and_changes_nothing,
-    float::no_fraction_of_many_clients_is_lost,
+    float::concurrent_float_updates_are_not_lost,
 }
 
 /// Where somebody else can write under a counter's name.
 mod foreign {
     use super::{float, whole};
     on!(memory Memory;
-        whole::a_key_that_holds_no_number_is_refused_and_left_alone,
-        float::a_key_that_holds_no_fraction_is_refused_and_left_alone,
-        float::an_exponent_of_others_is_read,
+        whole::a_non_integer_value_is_rejected_and_left_unchanged,
+        float::a_non_float_value_is_rejected_and_left_unchanged,
+        float::scientific_notation_from_other_clients_is_parsed,
     );
     on!(redis Redis;
-        whole::a_key_that_holds_no_number_is_refused_and_left_alone,
-        float::a_key_that_holds_no_fraction_is_refused_and_left_alone,
-        float::an_exponent_of_others_is_read,
+        whole::a_non_integer_value_is_rejected_and_left_unchanged,
+        float::a_non_float_value_is_rejected_and_left_unchanged,
+        float::scientific_notation_from_other_clients_is_parsed,
     );
 }

@@ -6,7 +6,7 @@ use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 use tokio::task::JoinSet;
 
-pub(super) async fn a_number_that_is_not_there_is_zero(kind: Kind) {
+pub(super) async fn a_missing_integer_is_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     assert_eq!(counter.load().await.unwrap(), 0);
@@ -19,7 +19,7 @@ pub(super) async fn a_number_that_is_not_there_is_zero(kind: Kind) {
     assert_eq!(counter.swap(7).await.unwrap(), 6);
 }
 
-pub(super) async fn a_number_is_added_to_and_taken_from(kind: Kind) {
+pub(super) async fn fetch_add_and_fetch_sub_return_the_previous_value(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     assert_eq!(counter.fetch_add(12).await.unwrap(), 0);
@@ -29,7 +29,7 @@ pub(super) async fn a_number_is_added_to_and_taken_from(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 3);
 }
 
-pub(super) async fn a_number_is_exchanged_if_it_is_the_one_expected(kind: Kind) {
+pub(super) async fn compare_exchange_requires_the_expected_value(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     counter.store(-1).await.unwrap();
@@ -38,7 +38,7 @@ pub(super) async fn a_number_is_exchanged_if_it_is_the_one_expected(kind: Kind) 
     assert_eq!(counter.load().await.unwrap(), 2);
 }
 
-pub(super) async fn a_number_is_set_if_it_lies_within_a_range(kind: Kind) {
+pub(super) async fn store_if_requires_a_value_in_range(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     // None counts as 0.
@@ -52,7 +52,7 @@ pub(super) async fn a_number_is_set_if_it_lies_within_a_range(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 1);
 }
 
-pub(super) async fn a_number_is_deleted_if_it_lies_within_a_range(kind: Kind) {
+pub(super) async fn delete_if_requires_a_value_in_range(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     counter.store(10).await.unwrap();
@@ -62,7 +62,7 @@ pub(super) async fn a_number_is_deleted_if_it_lies_within_a_range(kind: Kind) {
     assert_eq!(counter.load().await.unwrap(), 0);
 }
 
-pub(super) async fn the_greater_or_lesser_number_stays(kind: Kind) {
+pub(super) async fn fetch_max_and_fetch_min_keep_the_extreme_value(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     assert_eq!(counter.fetch_max(-3).await.unwrap(), 0);
@@ -87,7 +87,7 @@ pub(super) async fn an_overflow_is_an_error_and_changes_nothing(kind: Kind) {
     assert!(matches!(error, Error::Config(_)), "{error:?}");
 }
 
-pub(super) async fn the_largest_numbers_are_told_apart(kind: Kind) {
+pub(super) async fn large_integers_compare_exactly(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     // As numbers of the server's scripts, each of these is equal to its neighbours.
@@ -116,7 +116,7 @@ pub(super) async fn the_largest_numbers_are_told_apart(kind: Kind) {
     }
 }
 
-pub(super) async fn no_change_of_many_clients_is_lost(kind: Kind) {
+pub(super) async fn concurrent_integer_updates_are_not_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut tasks = JoinSet::new();
     for _ in 0..4 {
@@ -138,7 +138,7 @@ pub(super) async fn no_change_of_many_clients_is_lost(kind: Kind) {
     assert_eq!(client.counter("b").load().await.unwrap(), 100);
 }
 
-pub(super) async fn a_key_that_holds_no_number_is_refused_and_left_alone(kind: Kind) {
+pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     for text in ["abc", "1.5", " 7", "", "0x10", "007", "9223372036854775808"] {

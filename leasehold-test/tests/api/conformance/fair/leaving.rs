@@ -13,7 +13,7 @@ use crate::timing::{at_once, busy_timeout, settles};
 /// As short as a place can be kept on a busy machine.
 const PLACE: Duration = Duration::from_secs(2);
 
-pub(super) async fn who_gives_up_leaves_nothing(kind: Kind) {
+pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
@@ -30,10 +30,10 @@ pub(super) async fn who_gives_up_leaves_nothing(kind: Kind) {
     nothing_is_left(&store, &two).await;
 }
 
-pub(super) async fn a_dropped_waiter_leaves_nothing_and_hands_on_its_turn(kind: Kind) {
+pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let mut random = Random::seeded("a_dropped_waiter_leaves_nothing_and_hands_on_its_turn");
+    let mut random = Random::seeded("a_dropped_waiter_is_dequeued_and_the_next_acquires");
     // An abandoned queue entry would outlast the hang guard.
     let place = 30 * HANG;
     for _ in 0..10 {
@@ -52,7 +52,7 @@ pub(super) async fn a_dropped_waiter_leaves_nothing_and_hands_on_its_turn(kind: 
     }
 }
 
-pub(super) async fn a_waiter_that_nobody_polls_loses_its_place(kind: Kind) {
+pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
@@ -80,7 +80,7 @@ pub(super) async fn a_waiter_that_nobody_polls_loses_its_place(kind: Kind) {
     nothing_is_left(&store, &two).await;
 }
 
-pub(super) async fn a_living_waiter_keeps_its_place_however_long_it_waits(kind: Kind) {
+pub(super) async fn a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
@@ -98,7 +98,7 @@ pub(super) async fn a_living_waiter_keeps_its_place_however_long_it_waits(kind: 
     assert_eq!(stats(&two).woken_by_message, 1);
 }
 
-pub(super) async fn a_close_gives_up_the_places_of_its_client(kind: Kind) {
+pub(super) async fn close_dequeues_the_clients_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
@@ -114,7 +114,7 @@ pub(super) async fn a_close_gives_up_the_places_of_its_client(kind: Kind) {
     nothing_is_left(&store, &one).await;
 }
 
-pub(super) async fn a_place_that_cannot_be_kept_is_refused(kind: Kind) {
+pub(super) async fn an_invalid_waiter_ttl_is_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = || client.fair_mutex("m");

@@ -50,16 +50,16 @@ macro_rules! everywhere {
 }
 
 everywhere! {
-    order::waiters_of_several_clients_go_in_the_order_of_their_coming,
-    order::a_release_wakes_only_the_next,
-    order::an_owner_enters_again_while_others_wait,
-    order::a_broken_lock_goes_to_the_first_who_waits,
-    order::a_fenced_lock_is_as_fair_and_its_tokens_rise,
-    order::a_lease_that_ends_gives_the_lock_to_the_first,
-    leaving::who_gives_up_leaves_nothing,
-    leaving::a_dropped_waiter_leaves_nothing_and_hands_on_its_turn,
-    leaving::a_waiter_that_nobody_polls_loses_its_place,
-    leaving::a_living_waiter_keeps_its_place_however_long_it_waits,
-    leaving::a_close_gives_up_the_places_of_its_client,
-    leaving::a_place_that_cannot_be_kept_is_refused,
+    order::waiters_of_several_clients_acquire_in_fifo_order,
+    order::a_release_wakes_only_the_next_waiter,
+    order::an_owner_reenters_while_others_wait,
+    order::force_unlock_passes_the_lock_to_the_first_waiter,
+    order::a_fenced_lock_is_fair_and_its_tokens_increase,
+    order::lease_expiry_passes_the_lock_to_the_first_waiter,
+    leaving::a_timed_out_waiter_is_dequeued,
+    leaving::a_dropped_waiter_is_dequeued_and_the_next_acquires,
+    leaving::an_unpolled_waiter_loses_its_queue_position,
+    leaving::a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl,
+    leaving::close_dequeues_the_clients_waiters,
+    leaving::an_invalid_waiter_ttl_is_rejected,
 }

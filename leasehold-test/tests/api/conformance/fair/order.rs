@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use super::{nothing_is_left, settle, waiter};
 use crate::timing::{LEASE, assert_no_timer_wake, at_once};
 
-pub(super) async fn waiters_of_several_clients_go_in_the_order_of_their_coming(kind: Kind) {
+pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind) {
     const WAITERS: usize = 12;
     let store = Backend::start(kind).await;
     let clients = [
@@ -40,7 +40,7 @@ pub(super) async fn waiters_of_several_clients_go_in_the_order_of_their_coming(k
     }
 }
 
-pub(super) async fn a_release_wakes_only_the_next(kind: Kind) {
+pub(super) async fn a_release_wakes_only_the_next_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut guard = one.fair_mutex("m").lock().await.unwrap();
@@ -63,7 +63,7 @@ pub(super) async fn a_release_wakes_only_the_next(kind: Kind) {
     nothing_is_left(&store, &two).await;
 }
 
-pub(super) async fn an_owner_enters_again_while_others_wait(kind: Kind) {
+pub(super) async fn an_owner_reenters_while_others_wait(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let owner = one.owner();
@@ -82,7 +82,7 @@ pub(super) async fn an_owner_enters_again_while_others_wait(kind: Kind) {
     nothing_is_left(&store, &two).await;
 }
 
-pub(super) async fn a_broken_lock_goes_to_the_first_who_waits(kind: Kind) {
+pub(super) async fn force_unlock_passes_the_lock_to_the_first_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
@@ -101,7 +101,7 @@ pub(super) async fn a_broken_lock_goes_to_the_first_who_waits(kind: Kind) {
     nothing_is_left(&store, &one).await;
 }
 
-pub(super) async fn a_fenced_lock_is_as_fair_and_its_tokens_rise(kind: Kind) {
+pub(super) async fn a_fenced_lock_is_fair_and_its_tokens_increase(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").fenced().lock().await.unwrap();
@@ -117,7 +117,7 @@ pub(super) async fn a_fenced_lock_is_as_fair_and_its_tokens_rise(kind: Kind) {
     }
 }
 
-pub(super) async fn a_lease_that_ends_gives_the_lock_to_the_first(kind: Kind) {
+pub(super) async fn lease_expiry_passes_the_lock_to_the_first_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let left = one.fair_mutex("m").fixed_lease(LEASE);

@@ -11,7 +11,7 @@ pub(super) async fn a_latch_is_set_once(kind: Kind) {
     assert_eq!(two.latch("l").count().await.unwrap(), 1);
 }
 
-pub(super) async fn a_latch_counts_down_to_nothing_and_no_further(kind: Kind) {
+pub(super) async fn a_latch_counts_down_to_zero_and_no_further(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
     latch.try_set(2).await.unwrap();
@@ -25,7 +25,7 @@ pub(super) async fn a_latch_counts_down_to_nothing_and_no_further(kind: Kind) {
     assert_eq!(latch.count().await.unwrap(), 1);
 }
 
-pub(super) async fn a_latch_that_is_not_there_counts_zero(kind: Kind) {
+pub(super) async fn a_missing_latch_has_a_count_of_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
     assert_eq!(latch.count().await.unwrap(), 0);
@@ -34,7 +34,7 @@ pub(super) async fn a_latch_that_is_not_there_counts_zero(kind: Kind) {
     assert!(!latch.delete().await.unwrap());
 }
 
-pub(super) async fn a_deleted_latch_is_gone(kind: Kind) {
+pub(super) async fn delete_resets_a_latch_to_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
     latch.try_set(3).await.unwrap();
@@ -43,7 +43,7 @@ pub(super) async fn a_deleted_latch_is_gone(kind: Kind) {
     assert_eq!(latch.count().await.unwrap(), 0);
 }
 
-pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
+pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let latch = client.latch("l");
@@ -65,7 +65,7 @@ pub(super) async fn the_largest_count_is_exact(kind: Kind) {
     assert_eq!(latch.count().await.unwrap(), most - 1);
 }
 
-pub(super) async fn a_dropped_count_down_still_counts(kind: Kind) {
+pub(super) async fn a_dropped_count_down_still_decrements(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let latch = one.latch("l");
@@ -82,7 +82,7 @@ pub(super) async fn a_dropped_count_down_still_counts(kind: Kind) {
     assert_eq!(two.latch("l").count().await.unwrap(), 1);
 }
 
-pub(super) async fn a_key_that_holds_no_number_is_refused_and_left_alone(kind: Kind) {
+pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
     for text in ["abc", "1.5", " 7", "", "01", "9223372036854775808"] {

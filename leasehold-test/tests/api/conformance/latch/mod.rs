@@ -13,24 +13,24 @@ macro_rules! everywhere {
 
 everywhere! {
     counting::a_latch_is_set_once,
-    counting::a_latch_counts_down_to_nothing_and_no_further,
-    counting::a_latch_that_is_not_there_counts_zero,
-    counting::a_deleted_latch_is_gone,
-    counting::bad_input_is_refused_before_anything_is_sent,
+    counting::a_latch_counts_down_to_zero_and_no_further,
+    counting::a_missing_latch_has_a_count_of_zero,
+    counting::delete_resets_a_latch_to_zero,
+    counting::bad_input_is_rejected_before_any_request,
     counting::the_largest_count_is_exact,
-    counting::a_dropped_count_down_still_counts,
-    waiting::a_latch_that_was_never_set_keeps_nobody,
-    waiting::everybody_goes_on_at_zero,
-    waiting::many_wait_and_many_count_down,
-    waiting::deleting_a_latch_lets_everybody_go_on,
-    waiting::a_bounded_wait_sees_the_end_in_its_time,
-    waiting::a_bounded_wait_gives_up_in_its_time,
-    waiting::a_dropped_wait_leaves_nothing,
+    counting::a_dropped_count_down_still_decrements,
+    waiting::an_unset_latch_does_not_block,
+    waiting::all_waiters_wake_at_zero,
+    waiting::concurrent_count_downs_wake_all_waiters,
+    waiting::deleting_a_latch_wakes_all_waiters,
+    waiting::try_wait_for_succeeds_if_the_latch_opens_in_time,
+    waiting::try_wait_for_times_out,
+    waiting::a_dropped_wait_leaks_nothing,
 }
 
 /// Where somebody else can write under a latch's name.
 mod foreign {
     use super::counting;
-    on!(memory Memory; counting::a_key_that_holds_no_number_is_refused_and_left_alone);
-    on!(redis Redis; counting::a_key_that_holds_no_number_is_refused_and_left_alone);
+    on!(memory Memory; counting::a_non_integer_value_is_rejected_and_left_unchanged);
+    on!(redis Redis; counting::a_non_integer_value_is_rejected_and_left_unchanged);
 }

@@ -20,7 +20,7 @@ async fn waiters(client: &Client, count: usize) -> JoinSet<()> {
     waiters
 }
 
-pub(super) async fn a_latch_that_was_never_set_keeps_nobody(kind: Kind) {
+pub(super) async fn an_unset_latch_does_not_block(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     client.latch("l").wait().await.unwrap();
@@ -34,7 +34,7 @@ pub(super) async fn a_latch_that_was_never_set_keeps_nobody(kind: Kind) {
     assert_eq!(testing::stats(&client).left(), 0);
 }
 
-pub(super) async fn everybody_goes_on_at_zero(kind: Kind) {
+pub(super) async fn all_waiters_wake_at_zero(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let latch = one.latch("l");
@@ -52,7 +52,7 @@ pub(super) async fn everybody_goes_on_at_zero(kind: Kind) {
     assert_eq!((seen.left(), seen.woken_by_timer), (0, 0), "{seen:?}");
 }
 
-pub(super) async fn many_wait_and_many_count_down(kind: Kind) {
+pub(super) async fn concurrent_count_downs_wake_all_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let clients = [
         store.client().await,
@@ -74,7 +74,7 @@ pub(super) async fn many_wait_and_many_count_down(kind: Kind) {
     clients.iter().for_each(assert_no_timer_wake);
 }
 
-pub(super) async fn deleting_a_latch_lets_everybody_go_on(kind: Kind) {
+pub(super) async fn deleting_a_latch_wakes_all_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     one.latch("l").try_set(2).await.unwrap();
@@ -85,7 +85,7 @@ pub(super) async fn deleting_a_latch_lets_everybody_go_on(kind: Kind) {
     assert_no_timer_wake(&two);
 }
 
-pub(super) async fn a_bounded_wait_sees_the_end_in_its_time(kind: Kind) {
+pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     one.latch("l").try_set(1).await.unwrap();
@@ -98,7 +98,7 @@ pub(super) async fn a_bounded_wait_sees_the_end_in_its_time(kind: Kind) {
     assert_no_timer_wake(&two);
 }
 
-pub(super) async fn a_bounded_wait_gives_up_in_its_time(kind: Kind) {
+pub(super) async fn try_wait_for_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let latch = client.latch("l");
@@ -109,7 +109,7 @@ pub(super) async fn a_bounded_wait_gives_up_in_its_time(kind: Kind) {
     assert_eq!(latch.count().await.unwrap(), 1);
 }
 
-pub(super) async fn a_dropped_wait_leaves_nothing(kind: Kind) {
+pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let latch = client.latch("l");

@@ -74,9 +74,9 @@ async fn finish(mut tasks: JoinSet<()>) {
     }
 }
 
-pub(super) async fn opposite_orders_never_wait_for_each_other(kind: Kind) {
+pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
     let store = Backend::start(kind).await;
-    let mut random = Random::seeded("opposite_orders_never_wait_for_each_other");
+    let mut random = Random::seeded("opposite_lock_orders_do_not_deadlock");
     let inside = Inside::default();
     let (one, two) = store.clients().await;
     for ways in WAYS {
@@ -99,7 +99,7 @@ pub(super) async fn opposite_orders_never_wait_for_each_other(kind: Kind) {
     }
 }
 
-pub(super) async fn of_many_who_try_at_once_one_gets_all(kind: Kind) {
+pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for way in [0, 1, 2] {
@@ -121,7 +121,7 @@ pub(super) async fn of_many_who_try_at_once_one_gets_all(kind: Kind) {
 
 /// They keep each lock busy nearly all the time, so that all are hardly ever free at once. In one
 /// client, whose waiters go in order: between clients nobody is promised a single lock either.
-pub(super) async fn everybody_gets_in_among_others_who_take_single_locks(kind: Kind) {
+pub(super) async fn single_lock_contention_does_not_starve_a_multi_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("everybody_gets_in_among_others");
     for ways in WAYS {

@@ -13,7 +13,7 @@ fn is_lost(released: &leasehold::Result<()>) -> bool {
     matches!(released, Err(Error::Lost(_)))
 }
 
-pub(super) async fn one_that_is_removed_is_a_loss_of_all_and_frees_the_rest(kind: Kind) {
+pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for locks in ways(&one) {
@@ -33,7 +33,7 @@ pub(super) async fn one_that_is_removed_is_a_loss_of_all_and_frees_the_rest(kind
     }
 }
 
-pub(super) async fn a_release_frees_all_although_one_is_lost(kind: Kind) {
+pub(super) async fn release_unlocks_all_members_even_if_one_is_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for name in NAMES {
@@ -46,7 +46,7 @@ pub(super) async fn a_release_frees_all_although_one_is_lost(kind: Kind) {
     }
 }
 
-pub(super) async fn all_are_renewed(kind: Kind) {
+pub(super) async fn all_members_are_renewed(kind: Kind) {
     let renewed = async |way: usize| {
         let store = Backend::start(kind).await;
         let locks = ways(&store.client().await)[way].clone();
@@ -58,7 +58,7 @@ pub(super) async fn all_are_renewed(kind: Kind) {
     tokio::join!(renewed(0), renewed(1), renewed(2));
 }
 
-pub(super) async fn a_fixed_lease_ends_for_all(kind: Kind) {
+pub(super) async fn a_fixed_lease_expires_for_all_members(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for locks in ways(&one) {
@@ -80,7 +80,7 @@ pub(super) async fn a_fixed_lease_ends_for_all(kind: Kind) {
     }
 }
 
-pub(super) async fn work_ends_when_one_is_lost(kind: Kind) {
+pub(super) async fn with_cancels_its_closure_when_a_member_is_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for locks in ways(&client) {

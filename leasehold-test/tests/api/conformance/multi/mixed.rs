@@ -39,7 +39,7 @@ fn rivals(client: &Client) -> [MultiLock; 4] {
     ]
 }
 
-pub(super) async fn members_of_every_kind_are_taken_and_given_back(kind: Kind) {
+pub(super) async fn members_of_every_kind_are_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for other in [&one, &two] {
@@ -64,7 +64,7 @@ pub(super) async fn members_of_every_kind_are_taken_and_given_back(kind: Kind) {
     assert_eq!(stats(&one).left() + stats(&two).left(), 0);
 }
 
-pub(super) async fn one_busy_member_of_any_kind_keeps_all_free(kind: Kind) {
+pub(super) async fn a_busy_member_of_any_kind_leaves_the_others_unlocked(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let locks = MultiLock::of(members(&one, &one));
@@ -92,7 +92,7 @@ pub(super) async fn one_busy_member_of_any_kind_keeps_all_free(kind: Kind) {
     eventually("nothing is left", async || stats(&one).left() == 0).await;
 }
 
-pub(super) async fn a_waiter_gets_in_whichever_kind_was_busy(kind: Kind) {
+pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for rival in rivals(&two) {
@@ -111,7 +111,9 @@ pub(super) async fn a_waiter_gets_in_whichever_kind_was_busy(kind: Kind) {
     assert_eq!(stats(&one).left(), 0);
 }
 
-pub(super) async fn a_lost_member_of_any_kind_is_a_loss_of_all_and_frees_the_rest(kind: Kind) {
+pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_and_releases_the_rest(
+    kind: Kind,
+) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for name in NAMES {
@@ -128,7 +130,7 @@ pub(super) async fn a_lost_member_of_any_kind_is_a_loss_of_all_and_frees_the_res
     }
 }
 
-pub(super) async fn who_would_wait_for_itself_is_told(kind: Kind) {
+pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = |client: &Client| client.rw_lock("{t}:r");
@@ -181,7 +183,7 @@ fn some(clients: &[Client; 2], random: &mut Random) -> Vec<(usize, u64, Member)>
     chosen
 }
 
-pub(super) async fn opposite_orders_of_every_kind_never_wait_for_each_other(kind: Kind) {
+pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("opposite_orders_of_every_kind");
     let inside = Inside::default();

@@ -8,7 +8,7 @@ use leasehold_test::{Backend, Kind};
 
 use super::{NAMES, held, one_by_one};
 
-pub(super) async fn a_lock_that_is_given_twice_is_taken_once(kind: Kind) {
+pub(super) async fn a_duplicate_member_is_acquired_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let twice = ["{t}:a", "{t}:b", "{t}:a", "{t}:a"];
@@ -24,7 +24,7 @@ fn is_config<T>(result: &Result<T>) -> bool {
     matches!(result, Err(Error::Config(_)))
 }
 
-pub(super) async fn what_cannot_work_is_refused_before_anything_is_sent(kind: Kind) {
+pub(super) async fn invalid_members_are_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
     let mutex = || client.mutex("m");
@@ -51,7 +51,7 @@ pub(super) async fn what_cannot_work_is_refused_before_anything_is_sent(kind: Ki
     assert_eq!(stats(&client).left() + stats(&other).left(), 0);
 }
 
-pub(super) async fn an_owner_enters_what_it_holds(kind: Kind) {
+pub(super) async fn an_owner_reenters_a_member_that_it_holds(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let owner = client.owner();
@@ -70,7 +70,7 @@ pub(super) async fn an_owner_enters_what_it_holds(kind: Kind) {
     assert_eq!(held(&client).await, 0);
 }
 
-pub(super) async fn each_fenced_member_has_its_token(kind: Kind) {
+pub(super) async fn each_fenced_member_has_its_own_token(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let locks = one_by_one(&client, &NAMES);

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{NAMES, each, held, ways};
 use crate::timing::busy_timeout;
 
-pub(super) async fn all_are_taken_and_given_back(kind: Kind) {
+pub(super) async fn all_members_are_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for locks in ways(&one) {
@@ -29,7 +29,7 @@ pub(super) async fn all_are_taken_and_given_back(kind: Kind) {
     assert_eq!(stats(&one).left(), 0);
 }
 
-pub(super) async fn one_that_is_busy_keeps_all_free(kind: Kind) {
+pub(super) async fn a_busy_member_leaves_the_others_unlocked(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for busy in each(&one) {
@@ -43,7 +43,7 @@ pub(super) async fn one_that_is_busy_keeps_all_free(kind: Kind) {
     assert_eq!(stats(&two).left(), 0);
 }
 
-pub(super) async fn a_waiter_gets_in_when_the_last_is_free(kind: Kind) {
+pub(super) async fn a_waiter_acquires_when_the_last_member_is_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     // After a rollback the waiter backs off for up to 100 ms. A release by an unfair holder does
@@ -68,7 +68,7 @@ pub(super) async fn a_waiter_gets_in_when_the_last_is_free(kind: Kind) {
     assert_eq!(stats(&two).left(), 0);
 }
 
-pub(super) async fn a_polling_waiter_gets_in_without_listening(kind: Kind) {
+pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for locks in ways(&two) {
@@ -83,7 +83,7 @@ pub(super) async fn a_polling_waiter_gets_in_without_listening(kind: Kind) {
     }
 }
 
-pub(super) async fn a_bounded_wait_keeps_its_limit_and_leaves_nothing(kind: Kind) {
+pub(super) async fn try_lock_for_times_out_and_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _busy = one.mutex(NAMES[1]).lock().await.unwrap();
@@ -97,7 +97,7 @@ pub(super) async fn a_bounded_wait_keeps_its_limit_and_leaves_nothing(kind: Kind
     eventually("nothing is left", async || stats(&two).left() == 0).await;
 }
 
-pub(super) async fn a_dropped_wait_leaves_nothing(kind: Kind) {
+pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _busy = one.mutex(NAMES[2]).lock().await.unwrap();
@@ -111,7 +111,7 @@ pub(super) async fn a_dropped_wait_leaves_nothing(kind: Kind) {
     eventually("nothing is left", async || stats(&two).left() == 0).await;
 }
 
-pub(super) async fn a_dropped_guard_frees_all(kind: Kind) {
+pub(super) async fn dropping_the_guard_releases_all_members(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for locks in ways(&client) {
@@ -120,7 +120,7 @@ pub(super) async fn a_dropped_guard_frees_all(kind: Kind) {
     }
 }
 
-pub(super) async fn one_command_takes_all_of_a_slot(kind: Kind) {
+pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let Some(before) = store.scripts_run().await else {
@@ -135,7 +135,7 @@ pub(super) async fn one_command_takes_all_of_a_slot(kind: Kind) {
     assert_eq!(store.scripts_run().await, Some(before + 4));
 }
 
-pub(super) async fn locks_of_several_clients_are_taken_together(kind: Kind) {
+pub(super) async fn members_on_different_stores_are_acquired_together(kind: Kind) {
     let (here, there) = (Backend::start(kind).await, Backend::start(kind).await);
     let (one, two) = (here.client().await, there.client().await);
     let locks = |one: &Client, two: &Client| {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::timing::{LEASE, at_once};
 
-pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
+pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -37,7 +37,7 @@ pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn calls_after_the_close_say_closed(kind: Kind) {
+pub(super) async fn calls_after_close_return_closed(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m");
@@ -65,7 +65,7 @@ pub(super) async fn calls_after_the_close_say_closed(kind: Kind) {
     }
 }
 
-pub(super) async fn queued_releases_are_sent_by_the_close(kind: Kind) {
+pub(super) async fn close_flushes_queued_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for number in 0..10 {
@@ -77,7 +77,7 @@ pub(super) async fn queued_releases_are_sent_by_the_close(kind: Kind) {
     assert_eq!(two.list("*").await.unwrap(), []);
 }
 
-pub(super) async fn outstanding_holds_are_reported_and_left_alone(kind: Kind) {
+pub(super) async fn close_reports_outstanding_holds_without_releasing_them(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -98,7 +98,7 @@ pub(super) async fn outstanding_holds_are_reported_and_left_alone(kind: Kind) {
     .await;
 }
 
-pub(super) async fn a_releasing_close_tells_the_loss_and_frees_at_once(kind: Kind) {
+pub(super) async fn close_and_release_marks_holds_lost_and_unlocks_immediately(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut guards = vec![];
@@ -134,7 +134,7 @@ pub(super) async fn a_releasing_close_tells_the_loss_and_frees_at_once(kind: Kin
     guard.release().await.unwrap();
 }
 
-pub(super) async fn nothing_is_renewed_after_the_close(kind: Kind) {
+pub(super) async fn renewal_stops_after_close(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let ttl = LEASE;

@@ -42,7 +42,7 @@ fn bad_mutexes(client: &Client) -> Vec<Mutex> {
     bad
 }
 
-pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
+pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let before = store.scripts_run().await;
@@ -74,7 +74,7 @@ pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
     assert_eq!(client.list("*").await.unwrap(), []);
 }
 
-pub(super) async fn a_hundred_years_are_a_lease(kind: Kind) {
+pub(super) async fn a_lease_of_a_hundred_years_is_accepted(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let century = Duration::from_secs(100 * 365 * 24 * 3600);

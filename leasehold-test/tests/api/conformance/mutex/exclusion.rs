@@ -21,7 +21,7 @@ pub(super) async fn two_clients_exclude_each_other(kind: Kind) {
     guard.unwrap().release().await.unwrap();
 }
 
-pub(super) async fn two_takers_in_one_client_exclude_each_other(kind: Kind) {
+pub(super) async fn two_callers_of_one_client_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m");
@@ -32,7 +32,7 @@ pub(super) async fn two_takers_in_one_client_exclude_each_other(kind: Kind) {
     assert!(mutex.try_lock().await.unwrap().is_some());
 }
 
-pub(super) async fn work_under_the_lock_never_overlaps(kind: Kind) {
+pub(super) async fn critical_sections_never_overlap(kind: Kind) {
     const ROUNDS: u64 = 8;
     let store = Backend::start(kind).await;
     let (inside, total) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
@@ -59,7 +59,7 @@ pub(super) async fn work_under_the_lock_never_overlaps(kind: Kind) {
     assert_eq!(total.load(Ordering::SeqCst), 4 * ROUNDS);
 }
 
-pub(super) async fn a_hundred_clients_get_in_once_each(kind: Kind) {
+pub(super) async fn a_hundred_clients_each_acquire_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = tokio::task::JoinSet::new();
@@ -78,7 +78,7 @@ pub(super) async fn a_hundred_clients_get_in_once_each(kind: Kind) {
 }
 
 /// Some wait, and some have no time to.
-pub(super) async fn takers_of_many_names_in_a_hurry_or_not_all_get_on(kind: Kind) {
+pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("takers_of_many_names");
     let clients = [store.client().await, store.client().await];
@@ -114,7 +114,7 @@ pub(super) async fn takers_of_many_names_in_a_hurry_or_not_all_get_on(kind: Kind
     .await;
 }
 
-pub(super) async fn a_try_on_a_busy_lock_answers_none_at_once(kind: Kind) {
+pub(super) async fn try_lock_on_a_busy_lock_returns_none_immediately(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _guard = one.mutex("m").lock().await.unwrap();
@@ -124,7 +124,7 @@ pub(super) async fn a_try_on_a_busy_lock_answers_none_at_once(kind: Kind) {
     assert_eq!(leasehold::testing::stats(&two).listening, 0);
 }
 
-pub(super) async fn a_bounded_try_gives_up_in_its_time(kind: Kind) {
+pub(super) async fn try_lock_for_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _guard = one.mutex("m").lock().await.unwrap();
@@ -138,7 +138,7 @@ pub(super) async fn a_bounded_try_gives_up_in_its_time(kind: Kind) {
     tokio::join!(times_out(&one), times_out(&two));
 }
 
-pub(super) async fn a_bounded_try_gets_a_lock_that_is_freed_in_its_time(kind: Kind) {
+pub(super) async fn try_lock_for_acquires_a_lock_that_is_released_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -153,7 +153,7 @@ pub(super) async fn a_bounded_try_gets_a_lock_that_is_freed_in_its_time(kind: Ki
     assert!(got.unwrap().is_some());
 }
 
-pub(super) async fn a_bounded_try_of_no_time_is_one_try(kind: Kind) {
+pub(super) async fn try_lock_for_with_a_zero_timeout_tries_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").try_lock_for(Duration::ZERO).await.unwrap();
@@ -181,7 +181,7 @@ pub(super) async fn names_do_not_block_each_other(kind: Kind) {
     assert_eq!(client.list("*").await.unwrap(), []);
 }
 
-pub(super) async fn a_name_with_a_hash_tag_is_a_lock_like_any_other(kind: Kind) {
+pub(super) async fn names_with_hash_tags_work_like_other_names(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let names = [
@@ -211,7 +211,7 @@ pub(super) async fn a_name_with_a_hash_tag_is_a_lock_like_any_other(kind: Kind) 
     }
 }
 
-pub(super) async fn branches_of_one_task_are_two_owners(kind: Kind) {
+pub(super) async fn joined_futures_of_one_task_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m");

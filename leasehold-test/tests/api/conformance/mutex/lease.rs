@@ -13,7 +13,7 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-pub(super) async fn a_fixed_lease_ends_by_itself(kind: Kind) {
+pub(super) async fn a_fixed_lease_expires(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let begun = Instant::now();
@@ -30,7 +30,7 @@ pub(super) async fn a_fixed_lease_ends_by_itself(kind: Kind) {
     assert_eq!(two.mutex("m").hold_count(next.hold_id()).await.unwrap(), 1);
 }
 
-pub(super) async fn a_bounded_try_with_a_lease_ends_with_it(kind: Kind) {
+pub(super) async fn try_lock_for_honors_a_fixed_lease(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let begun = Instant::now();
@@ -60,7 +60,7 @@ pub(super) async fn a_fixed_lease_is_not_renewed(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn a_late_release_says_lost_and_spares_the_successor(kind: Kind) {
+pub(super) async fn a_late_release_returns_lost_and_does_not_affect_the_next_holder(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let late = one.mutex("m").fixed_lease(ms(200)).lock().await.unwrap();
@@ -98,7 +98,7 @@ pub(super) async fn a_renewed_lease_outlives_its_ttl(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn renewal_stops_at_the_longest_hold(kind: Kind) {
+pub(super) async fn renewal_stops_at_max_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let (ttl, max_hold) = (ms(1_500), ms(1_700));
@@ -112,7 +112,7 @@ pub(super) async fn renewal_stops_at_the_longest_hold(kind: Kind) {
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
 }
 
-pub(super) async fn an_extension_prolongs_and_never_shortens(kind: Kind) {
+pub(super) async fn extend_lengthens_a_lease_and_never_shortens_it(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m").fixed_lease(ms(5_000));
@@ -127,7 +127,7 @@ pub(super) async fn an_extension_prolongs_and_never_shortens(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn a_renewed_lease_is_not_extended_by_hand(kind: Kind) {
+pub(super) async fn extend_rejects_a_renewed_lease_and_a_zero_duration(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let guard = client.mutex("m").lock().await.unwrap();
@@ -138,7 +138,7 @@ pub(super) async fn a_renewed_lease_is_not_extended_by_hand(kind: Kind) {
     assert!(matches!(refused, Err(Error::Config(_))));
 }
 
-pub(super) async fn an_extension_after_the_loss_says_lost(kind: Kind) {
+pub(super) async fn extend_after_a_loss_returns_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let guard = client.mutex("m").fixed_lease(ms(60_000)).lock().await;
@@ -153,7 +153,7 @@ pub(super) async fn an_extension_after_the_loss_says_lost(kind: Kind) {
     assert!(matches!(short.extend(ms(1_000)).await, Err(Error::Lost(_))));
 }
 
-pub(super) async fn a_forgotten_hold_lives_by_its_ttl(kind: Kind) {
+pub(super) async fn a_forgotten_hold_expires_after_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let begun = Instant::now();
@@ -192,7 +192,7 @@ pub(super) async fn the_last_guard_of_a_hold_releases_it(kind: Kind) {
     assert!(!mutex.is_locked().await.unwrap());
 }
 
-pub(super) async fn a_deep_re_entry_ends_with_its_last_guard(kind: Kind) {
+pub(super) async fn a_deeply_reentered_hold_is_released_with_its_last_guard(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut guards = vec![one.mutex("m").lock().await.unwrap()];
@@ -209,7 +209,7 @@ pub(super) async fn a_deep_re_entry_ends_with_its_last_guard(kind: Kind) {
     assert!(two.mutex("m").try_lock().await.unwrap().is_some());
 }
 
-pub(super) async fn nothing_is_renewed_after_a_release(kind: Kind) {
+pub(super) async fn renewal_stops_after_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mut rounds = tokio::task::JoinSet::new();
@@ -235,7 +235,7 @@ pub(super) async fn nothing_is_renewed_after_a_release(kind: Kind) {
     }
 }
 
-pub(super) async fn a_lease_tells_when_it_is_about_to_end(kind: Kind) {
+pub(super) async fn ends_within_returns_before_the_lease_expires(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let begun = Instant::now();

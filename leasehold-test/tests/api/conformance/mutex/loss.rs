@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::timing::assert_held;
 
-pub(super) async fn a_removed_lock_is_lost_within_a_third_of_its_ttl(kind: Kind) {
+pub(super) async fn a_deleted_lock_is_lost_within_a_third_of_its_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let guard = client.mutex("m").ttl(TTL).lock().await.unwrap();
@@ -22,7 +22,7 @@ pub(super) async fn a_removed_lock_is_lost_within_a_third_of_its_ttl(kind: Kind)
     assert_lost_at_renewal(guard.release().await);
 }
 
-pub(super) async fn a_loss_is_latched(kind: Kind) {
+pub(super) async fn a_loss_is_final(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let guard = client.mutex("m").ttl(TTL).lock().await.unwrap();
@@ -45,7 +45,7 @@ pub(super) async fn a_loss_is_latched(kind: Kind) {
     next.release().await.unwrap();
 }
 
-pub(super) async fn a_loss_ends_the_work_under_it(kind: Kind) {
+pub(super) async fn a_loss_cancels_with_and_while_held(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m").ttl(TTL);
@@ -67,7 +67,7 @@ pub(super) async fn a_loss_ends_the_work_under_it(kind: Kind) {
     assert!(matches!(late, Err(Error::Lost(_))));
 }
 
-pub(super) async fn work_that_ends_in_time_gives_its_result(kind: Kind) {
+pub(super) async fn with_and_while_held_return_the_result_if_the_lock_stays_held(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m");
@@ -83,7 +83,7 @@ pub(super) async fn work_that_ends_in_time_gives_its_result(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn renewal_never_brings_a_removed_lock_back(kind: Kind) {
+pub(super) async fn renewal_never_recreates_a_deleted_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mut removed = vec![];
@@ -124,7 +124,7 @@ pub(super) async fn one_lost_lock_does_not_stop_the_renewal_of_others(kind: Kind
     }
 }
 
-pub(super) async fn the_same_name_locks_again_after_a_loss(kind: Kind) {
+pub(super) async fn a_lock_can_be_reacquired_after_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m").ttl(TTL);
@@ -140,7 +140,7 @@ pub(super) async fn the_same_name_locks_again_after_a_loss(kind: Kind) {
     next.release().await.unwrap();
 }
 
-pub(super) async fn breaking_a_lock_frees_it_and_wakes_a_waiter(kind: Kind) {
+pub(super) async fn force_unlock_frees_the_lock_and_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let broken = one.mutex("m").ttl(TTL).lock().await.unwrap();
@@ -163,7 +163,7 @@ pub(super) async fn breaking_a_lock_frees_it_and_wakes_a_waiter(kind: Kind) {
     next.release().await.unwrap();
 }
 
-pub(super) async fn breaking_a_free_lock_says_that_it_was_free(kind: Kind) {
+pub(super) async fn force_unlock_on_a_free_lock_returns_false(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m");

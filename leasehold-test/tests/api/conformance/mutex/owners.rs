@@ -28,7 +28,7 @@ async fn entered(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
     guards
 }
 
-pub(super) async fn an_owner_enters_again_and_the_store_counts(kind: Kind) {
+pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (owner, seen) = (one.owner(), two.mutex("m"));
@@ -62,7 +62,7 @@ pub(super) async fn an_owner_enters_again_and_the_store_counts(kind: Kind) {
     assert_eq!((stats(&one).owners, stats(&one).owed), (0, 0));
 }
 
-pub(super) async fn every_first_entry_has_a_hold_of_its_own(kind: Kind) {
+pub(super) async fn each_outermost_acquisition_has_a_new_hold_id(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -101,7 +101,7 @@ pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
     next.release().await.unwrap();
 }
 
-pub(super) async fn tasks_of_one_owner_enter_together(kind: Kind) {
+pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
     let owner = client.owner();
@@ -141,7 +141,7 @@ pub(super) async fn tasks_of_one_owner_enter_together(kind: Kind) {
     }
 }
 
-pub(super) async fn a_free_lock_that_an_owner_takes_while_it_waits_lets_the_waiter_in(kind: Kind) {
+pub(super) async fn an_owners_waiter_reenters_when_the_owner_acquires_elsewhere(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -172,7 +172,7 @@ pub(super) async fn a_free_lock_that_an_owner_takes_while_it_waits_lets_the_wait
     assert!(!mutex.is_locked().await.unwrap());
 }
 
-pub(super) async fn a_thousand_entries_are_counted_at_every_step(kind: Kind) {
+pub(super) async fn the_hold_count_is_exact_through_a_thousand_reentries(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
     let (owner, seen) = (client.owner(), other.mutex("m"));
@@ -193,7 +193,7 @@ pub(super) async fn a_thousand_entries_are_counted_at_every_step(kind: Kind) {
     assert!(seen.try_lock().await.unwrap().is_some());
 }
 
-pub(super) async fn guards_may_go_in_any_order(kind: Kind) {
+pub(super) async fn guards_can_be_dropped_in_any_order(kind: Kind) {
     isolated_async(async {
         let store = Backend::start(kind).await;
         let client = store.client().await;
@@ -218,7 +218,7 @@ pub(super) async fn guards_may_go_in_any_order(kind: Kind) {
     .await;
 }
 
-pub(super) async fn a_hold_lost_in_the_middle_is_lost_for_every_entry(kind: Kind) {
+pub(super) async fn a_lost_hold_is_lost_for_every_reentrant_guard(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let owner = client.owner();
@@ -248,7 +248,7 @@ pub(super) async fn a_hold_lost_in_the_middle_is_lost_for_every_entry(kind: Kind
     assert!(!mutex.is_locked().await.unwrap());
 }
 
-pub(super) async fn a_step_down_finds_the_loss(kind: Kind) {
+pub(super) async fn releasing_an_inner_guard_detects_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client
@@ -263,10 +263,10 @@ pub(super) async fn a_step_down_finds_the_loss(kind: Kind) {
     assert_eq!(guards[0].lease().state(), LeaseState::Lost);
 }
 
-pub(super) async fn random_entries_leave_nothing(kind: Kind) {
+pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
-    let mut random = Random::seeded("random_entries_leave_nothing");
+    let mut random = Random::seeded("random_reentries_leak_nothing");
     let (owner, inside) = (client.owner(), Arc::new(AtomicU64::new(0)));
     let mutex = client.mutex("m").owner(&owner);
     let mut tasks = vec![];
@@ -345,7 +345,7 @@ async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
     inside.fetch_sub(guards.len() as u64, Ordering::SeqCst);
 }
 
-pub(super) async fn no_entry_shortens_the_lease(kind: Kind) {
+pub(super) async fn reentry_never_shortens_the_lease(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let owner = client.owner();
@@ -383,7 +383,7 @@ pub(super) async fn no_entry_shortens_the_lease(kind: Kind) {
     drop((outer, renewed));
 }
 
-pub(super) async fn what_cannot_work_with_an_owner_is_refused(kind: Kind) {
+pub(super) async fn invalid_uses_of_an_owner_are_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let foreign = two.owner();
@@ -405,7 +405,7 @@ pub(super) async fn what_cannot_work_with_an_owner_is_refused(kind: Kind) {
     assert!(!one.mutex("m").is_locked().await.unwrap());
 }
 
-pub(super) async fn a_forgotten_entry_is_forgotten_by_all(kind: Kind) {
+pub(super) async fn forgetting_one_guard_forgets_the_whole_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let owner = client.owner();
@@ -423,7 +423,7 @@ pub(super) async fn a_forgotten_entry_is_forgotten_by_all(kind: Kind) {
     mutex.lock().await.unwrap().release().await.unwrap();
 }
 
-pub(super) async fn a_releasing_close_frees_what_was_entered_often(kind: Kind) {
+pub(super) async fn close_and_release_unlocks_reentered_holds(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut guards = vec![];
@@ -442,7 +442,7 @@ pub(super) async fn a_releasing_close_frees_what_was_entered_often(kind: Kind) {
     }
 }
 
-pub(super) async fn a_closed_client_lets_nobody_in_again(kind: Kind) {
+pub(super) async fn a_closed_client_rejects_reentry(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mutex = client.mutex("m").owner(&client.owner());
@@ -474,7 +474,7 @@ async fn foreign(client: &Client, name: &str) -> leasehold::HoldId {
     hold
 }
 
-pub(super) async fn an_adopted_hold_is_renewed_and_released_here(kind: Kind) {
+pub(super) async fn an_adopted_hold_is_renewed_and_released_by_the_adopter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let hold = one.mutex("m").ttl(TTL).lock().await.unwrap().forget();
@@ -496,7 +496,7 @@ pub(super) async fn an_adopted_hold_is_renewed_and_released_here(kind: Kind) {
     assert!(!one.mutex("m").is_locked().await.unwrap());
 }
 
-pub(super) async fn a_java_threads_holds_are_adopted_whole(kind: Kind) {
+pub(super) async fn a_java_threads_hold_is_adopted_with_its_full_count(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     // The same field under two names, as one thread has it.
@@ -518,7 +518,7 @@ pub(super) async fn a_java_threads_holds_are_adopted_whole(kind: Kind) {
     assert_lost_at_renewal(n.release().await);
 }
 
-pub(super) async fn a_fixed_adopter_takes_what_is_left(kind: Kind) {
+pub(super) async fn adopting_with_a_fixed_lease_keeps_the_remaining_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let hold = foreign(&one, "m").await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::{Client, Error};
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, limit};
 
-pub(super) async fn a_status_tells_hold_count_and_time_left(kind: Kind) {
+pub(super) async fn status_reports_the_hold_count_and_remaining_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -39,7 +39,7 @@ pub(super) async fn a_free_lock_has_no_status(kind: Kind) {
     other.release().await.unwrap();
 }
 
-pub(super) async fn a_list_has_the_names_that_match(kind: Kind) {
+pub(super) async fn list_returns_the_names_that_match_the_pattern(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let mut guards = vec![];
@@ -65,7 +65,7 @@ pub(super) async fn a_list_has_the_names_that_match(kind: Kind) {
     assert_eq!(two.list("*").await.unwrap(), []);
 }
 
-pub(super) async fn a_key_of_another_type_is_refused_and_left_alone(kind: Kind) {
+pub(super) async fn a_key_of_another_type_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     store.plant("m", "somebody's text").await;
@@ -92,7 +92,7 @@ async fn left_alone(store: &Backend, client: &Client) {
     assert_eq!((seen.listening, seen.lines, seen.owed), (0, 0, 0));
 }
 
-pub(super) async fn a_list_passes_over_other_keys(kind: Kind) {
+pub(super) async fn list_skips_non_lock_keys(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     store.plant("a", "text").await;
@@ -103,7 +103,7 @@ pub(super) async fn a_list_passes_over_other_keys(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn a_key_that_became_another_type_is_a_loss(kind: Kind) {
+pub(super) async fn a_key_overwritten_with_another_type_is_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let odd = client.mutex("odd").ttl(TTL).lock().await.unwrap();

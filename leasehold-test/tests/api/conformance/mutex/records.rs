@@ -20,7 +20,7 @@ fn is_this_process(holder: &Holder, label: Option<&str>) {
     assert!(since > ago, "{since:?}");
 }
 
-pub(super) async fn a_holder_is_known_by_host_process_and_label(kind: Kind) {
+pub(super) async fn a_holder_is_identified_by_host_process_and_label(kind: Kind) {
     let store = Backend::start(kind).await;
     let named = store.build(Client::builder().label("night ly")).await;
     let other = store.client().await;
@@ -65,7 +65,7 @@ pub(super) async fn a_hold_that_outlives_its_client_keeps_its_record(kind: Kind)
     two.mutex("m").force_unlock().await.unwrap();
 }
 
-pub(super) async fn a_prefix_is_put_in_front_once_and_never_shown(kind: Kind) {
+pub(super) async fn a_prefix_is_applied_once_and_hidden_from_results(kind: Kind) {
     let store = Backend::start(kind).await;
     let shop = store.build(Client::builder().prefix("shop:")).await;
     let all = store.client().await;
@@ -108,7 +108,7 @@ pub(super) async fn a_prefix_is_put_in_front_once_and_never_shown(kind: Kind) {
     other.release().await.unwrap();
 }
 
-pub(super) async fn a_prefix_is_no_pattern_and_may_be_a_hash_tag(kind: Kind) {
+pub(super) async fn a_prefix_is_matched_literally_and_may_be_a_hash_tag(kind: Kind) {
     let store = Backend::start(kind).await;
     let star = store.build(Client::builder().prefix("a*?:")).await;
     let tag = store.build(Client::builder().prefix("{app}:")).await;

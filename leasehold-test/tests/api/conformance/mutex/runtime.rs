@@ -32,14 +32,14 @@ fn takes_over(runtime: &Runtime, client: &Client) {
     runtime.block_on(next.unwrap().unwrap().release()).unwrap();
 }
 
-pub(super) fn a_guard_dropped_on_a_plain_thread_frees(kind: Kind) {
+pub(super) fn dropping_a_guard_on_a_plain_thread_releases_the_lock(kind: Kind) {
     let runtime = runtime();
     let (_store, two, guard) = held(&runtime, kind);
     std::thread::spawn(move || drop(guard)).join().unwrap();
     takes_over(&runtime, &two);
 }
 
-pub(super) fn a_guard_dropped_while_unwinding_frees(kind: Kind) {
+pub(super) fn dropping_a_guard_while_unwinding_releases_the_lock(kind: Kind) {
     let runtime = runtime();
     let (_store, two, guard) = held(&runtime, kind);
     let panicked = catch_unwind(AssertUnwindSafe(move || {
@@ -58,7 +58,7 @@ pub(super) fn a_guard_dropped_while_unwinding_frees(kind: Kind) {
     takes_over(&runtime, &two);
 }
 
-pub(super) fn a_guard_dropped_after_its_runtime_is_harmless(kind: Kind) {
+pub(super) fn dropping_a_guard_after_runtime_shutdown_is_harmless(kind: Kind) {
     let first = runtime();
     let store = first.block_on(Backend::start(kind));
     let client = first.block_on(store.client());
@@ -75,7 +75,7 @@ pub(super) fn a_guard_dropped_after_its_runtime_is_harmless(kind: Kind) {
     drop(lease);
 }
 
-pub(super) fn a_client_of_an_ended_runtime_says_closed(kind: Kind) {
+pub(super) fn a_client_returns_closed_after_runtime_shutdown(kind: Kind) {
     let first = runtime();
     let (_store, client, guard) = held(&first, kind);
     drop(first);
@@ -102,7 +102,7 @@ pub(super) fn a_client_of_an_ended_runtime_says_closed(kind: Kind) {
     });
 }
 
-pub(super) async fn a_blocked_thread_makes_holds_uncertain_and_then_lost(kind: Kind) {
+pub(super) async fn a_blocked_runtime_makes_holds_uncertain_and_then_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let ttl = Duration::from_millis(3_000);

@@ -69,7 +69,7 @@ pub(super) async fn a_waiter_of_the_same_client_is_woken_by_a_release(kind: Kind
     nothing_is_left(&client);
 }
 
-pub(super) async fn a_dropped_guard_frees_and_wakes(kind: Kind) {
+pub(super) async fn dropping_a_guard_releases_the_lock_and_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -85,7 +85,7 @@ pub(super) async fn a_dropped_guard_frees_and_wakes(kind: Kind) {
     drop(guard);
 }
 
-pub(super) async fn the_end_of_a_lease_wakes_a_waiter(kind: Kind) {
+pub(super) async fn lease_expiry_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lease = Duration::from_millis(400);
@@ -99,7 +99,7 @@ pub(super) async fn the_end_of_a_lease_wakes_a_waiter(kind: Kind) {
     guard.release().await.unwrap();
 }
 
-pub(super) async fn an_uncontended_lock_never_listens(kind: Kind) {
+pub(super) async fn an_uncontended_lock_never_subscribes(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let before = store.scripts_run().await;
@@ -114,7 +114,7 @@ pub(super) async fn an_uncontended_lock_never_listens(kind: Kind) {
     nothing_is_left(&client);
 }
 
-pub(super) async fn waiters_of_one_client_go_in_order_on_one_subscription(kind: Kind) {
+pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscription(kind: Kind) {
     const WAITERS: usize = 50;
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
@@ -146,7 +146,7 @@ pub(super) async fn waiters_of_one_client_go_in_order_on_one_subscription(kind: 
     nothing_is_left(&two);
 }
 
-pub(super) async fn a_polling_waiter_gets_the_lock_without_listening(kind: Kind) {
+pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -162,7 +162,7 @@ pub(super) async fn a_polling_waiter_gets_the_lock_without_listening(kind: Kind)
     nothing_is_left(&two);
 }
 
-pub(super) async fn a_waiter_that_gave_up_does_not_hurt_the_next(kind: Kind) {
+pub(super) async fn a_timed_out_waiter_does_not_affect_the_next(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -179,7 +179,7 @@ pub(super) async fn a_waiter_that_gave_up_does_not_hurt_the_next(kind: Kind) {
     nothing_is_left(&two);
 }
 
-pub(super) async fn a_waiter_that_left_hands_on_its_turn(kind: Kind) {
+pub(super) async fn a_cancelled_waiter_passes_its_wakeup_to_the_next(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -203,7 +203,7 @@ pub(super) async fn a_waiter_that_left_hands_on_its_turn(kind: Kind) {
     assert!(!one.mutex("m").is_locked().await.unwrap());
 }
 
-pub(super) async fn a_try_passes_the_waiters_by(kind: Kind) {
+pub(super) async fn try_lock_does_not_queue_behind_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
@@ -215,10 +215,10 @@ pub(super) async fn a_try_passes_the_waiters_by(kind: Kind) {
     waiter.await.unwrap().release().await.unwrap();
 }
 
-pub(super) async fn a_dropped_lock_future_leaves_nothing(kind: Kind) {
+pub(super) async fn a_dropped_lock_future_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let mut random = Random::seeded("a_dropped_lock_future_leaves_nothing");
+    let mut random = Random::seeded("a_dropped_lock_future_leaks_nothing");
     for round in 0..20 {
         // Every other round the lock is busy, so that a waiter is dropped.
         let guard = match round % 2 {

@@ -15,7 +15,7 @@ async fn counts(client: &Client) -> (i64, u64, i64) {
     )
 }
 
-pub(super) async fn a_semaphore_that_nobody_set_up_has_no_permits(kind: Kind) {
+pub(super) async fn an_uninitialized_semaphore_has_no_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     assert_eq!(counts(&client).await, (0, 0, 0));
@@ -23,7 +23,7 @@ pub(super) async fn a_semaphore_that_nobody_set_up_has_no_permits(kind: Kind) {
     assert!(!of(&client).delete().await.unwrap());
 }
 
-pub(super) async fn the_number_is_set_once(kind: Kind) {
+pub(super) async fn try_set_permits_succeeds_only_once(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
     assert!(!of(&two).try_set_permits(9).await.unwrap());
     let held = of(&one).acquire_many(2).await.unwrap();
@@ -33,7 +33,7 @@ pub(super) async fn the_number_is_set_once(kind: Kind) {
     held.release().await.unwrap();
 }
 
-pub(super) async fn the_number_can_be_changed_while_permits_are_out(kind: Kind) {
+pub(super) async fn the_total_can_change_while_permits_are_held(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 10).await;
     let three = of(&one).acquire_many(3).await.unwrap();
     for (all, available) in [(15, 12), (15, 12), (5, 2), (3, 0), (2, -1)] {
@@ -46,7 +46,7 @@ pub(super) async fn the_number_can_be_changed_while_permits_are_out(kind: Kind) 
     assert_eq!(counts(&one).await, (2, 0, 2));
 }
 
-pub(super) async fn permits_can_be_added_and_taken_away(kind: Kind) {
+pub(super) async fn permits_can_be_added_and_removed(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 10).await;
     for (more, available) in [(5, 15), (-10, 5), (-10, -5)] {
         of(&two).add_permits(more).await.unwrap();
@@ -54,7 +54,7 @@ pub(super) async fn permits_can_be_added_and_taken_away(kind: Kind) {
     }
 }
 
-pub(super) async fn a_deleted_semaphore_takes_no_permit_back(kind: Kind) {
+pub(super) async fn releasing_a_permit_of_a_deleted_semaphore_returns_lost(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 3).await;
     let (x, y) = (of(&one).acquire().await, of(&one).acquire().await);
     assert!(of(&two).delete().await.unwrap());
@@ -68,7 +68,7 @@ pub(super) async fn a_deleted_semaphore_takes_no_permit_back(kind: Kind) {
     assert_eq!(counts(&two).await, (3, 0, 3));
 }
 
-pub(super) async fn semaphores_and_locks_of_other_names_do_not_mix(kind: Kind) {
+pub(super) async fn names_are_independent_and_kinds_cannot_share_one(kind: Kind) {
     let (_store, one, _two) = semaphore(kind, 1).await;
     let other = one.permit_semaphore("other");
     assert!(other.try_set_permits(1).await.unwrap());

@@ -11,7 +11,7 @@ use crate::timing::LEASE;
 
 const MILLI: Duration = Duration::from_millis(1);
 
-pub(super) async fn a_fixed_lease_ends_and_the_permit_comes_back(kind: Kind) {
+pub(super) async fn an_expired_permit_becomes_available(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
     let held = of(&one).fixed_lease(LEASE).acquire().await.unwrap();
     let kept = of(&one).acquire().await.unwrap();
@@ -27,7 +27,7 @@ pub(super) async fn a_fixed_lease_ends_and_the_permit_comes_back(kind: Kind) {
     kept.release().await.unwrap();
 }
 
-pub(super) async fn a_late_release_says_lost_and_gives_nothing_back_twice(kind: Kind) {
+pub(super) async fn a_late_release_returns_lost_and_adds_no_permit(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 1).await;
     let late = of(&one).fixed_lease(300 * MILLI).acquire().await.unwrap();
     let next = of(&two).acquire().await.unwrap();
@@ -54,7 +54,7 @@ pub(super) async fn a_renewed_permit_outlives_its_ttl(kind: Kind) {
     two_more.release().await.unwrap();
 }
 
-pub(super) async fn an_extension_prolongs_one_permit_alone(kind: Kind) {
+pub(super) async fn extend_affects_only_its_own_permit(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
     let short = of(&one).fixed_lease(LEASE);
     let (kept, left) = (
@@ -73,7 +73,7 @@ pub(super) async fn an_extension_prolongs_one_permit_alone(kind: Kind) {
     assert_eq!(of(&two).available_permits().await.unwrap(), 2);
 }
 
-pub(super) async fn several_permits_of_one_hold_end_together(kind: Kind) {
+pub(super) async fn permits_of_one_hold_expire_together(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 10).await;
     let short = of(&one).fixed_lease(300 * MILLI);
     let six = short.acquire_many(6).await.unwrap();

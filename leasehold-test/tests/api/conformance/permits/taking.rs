@@ -9,7 +9,7 @@ use leasehold_test::{Backend, Kind, Random, eventually};
 
 use super::{of, semaphore};
 
-pub(super) async fn as_many_as_there_are_are_given_out(kind: Kind) {
+pub(super) async fn no_more_permits_are_granted_than_exist(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
     let first = of(&one).acquire().await.unwrap();
     assert_eq!(first.hold_id().as_str().len(), 32);
@@ -24,7 +24,7 @@ pub(super) async fn as_many_as_there_are_are_given_out(kind: Kind) {
     assert_eq!(of(&one).available_permits().await.unwrap(), 2);
 }
 
-pub(super) async fn many_permits_are_taken_and_given_back_together(kind: Kind) {
+pub(super) async fn several_permits_are_acquired_and_released_atomically(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 5).await;
     let three = of(&one).acquire_many(3).await.unwrap();
     assert_eq!(of(&two).available_permits().await.unwrap(), 2);
@@ -69,19 +69,19 @@ async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
     assert_eq!(u64::try_from(left).unwrap(), permits);
 }
 
-pub(super) async fn work_under_permits_never_exceeds_their_number(kind: Kind) {
+pub(super) async fn concurrent_holders_never_exceed_the_permit_count(kind: Kind) {
     crowd(kind, 3, &[1]).await;
 }
 
-pub(super) async fn work_under_one_permit_never_overlaps(kind: Kind) {
+pub(super) async fn a_single_permit_provides_mutual_exclusion(kind: Kind) {
     crowd(kind, 1, &[1]).await;
 }
 
-pub(super) async fn work_under_several_permits_at_once_never_exceeds_their_number(kind: Kind) {
+pub(super) async fn concurrent_multi_permit_holders_never_exceed_the_permit_count(kind: Kind) {
     crowd(kind, 3, &[1, 2, 3]).await;
 }
 
-pub(super) async fn a_dropped_permit_comes_back(kind: Kind) {
+pub(super) async fn dropping_a_permit_releases_it(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 1).await;
     drop(of(&one).acquire().await.unwrap());
     let permit = of(&two).acquire().await.unwrap();
@@ -89,9 +89,9 @@ pub(super) async fn a_dropped_permit_comes_back(kind: Kind) {
     assert_eq!(of(&one).available_permits().await.unwrap(), 1);
 }
 
-pub(super) async fn a_dropped_acquire_leaves_nothing(kind: Kind) {
+pub(super) async fn a_dropped_acquire_leaks_nothing(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 3).await;
-    let mut random = Random::seeded("a_dropped_acquire_leaves_nothing");
+    let mut random = Random::seeded("a_dropped_acquire_leaks_nothing");
     for _ in 0..40 {
         let patience = Duration::from_micros(random.between(0, 1500));
         let _ = tokio::time::timeout(patience, of(&one).acquire_many(2)).await;
@@ -102,7 +102,7 @@ pub(super) async fn a_dropped_acquire_leaves_nothing(kind: Kind) {
     eventually("nothing is left", left).await;
 }
 
-pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
+pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let before = store.scripts_run().await;
@@ -119,7 +119,7 @@ pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
     assert_eq!(store.scripts_run().await, before);
 }
 
-pub(super) async fn a_permit_is_passed_to_another_process_by_its_id(kind: Kind) {
+pub(super) async fn a_permit_can_be_adopted_by_its_id(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 4).await;
     let hold = of(&one).acquire_many(3).await.unwrap().forget();
     let text = hold.to_string();
@@ -131,7 +131,7 @@ pub(super) async fn a_permit_is_passed_to_another_process_by_its_id(kind: Kind) 
     assert_eq!(of(&one).available_permits().await.unwrap(), 4);
 }
 
-pub(super) async fn what_is_no_permit_is_not_adopted(kind: Kind) {
+pub(super) async fn adopt_rejects_an_id_that_is_not_a_held_permit(kind: Kind) {
     let (_store, one, _two) = semaphore(kind, 2).await;
     let unknown = "71b96ce827464f0c9d6e0d7c1f3a5b11";
     for semaphore in [of(&one), of(&one).fixed_lease(Duration::from_secs(9))] {

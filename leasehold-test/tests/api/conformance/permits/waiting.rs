@@ -37,7 +37,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     }
 }
 
-pub(super) async fn a_waiter_gets_a_permit_when_a_lease_ends(kind: Kind) {
+pub(super) async fn a_waiter_acquires_a_permit_when_a_lease_expires(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
     let _long = of(&one).acquire().await.unwrap();
     let begun = Instant::now();
@@ -48,7 +48,7 @@ pub(super) async fn a_waiter_gets_a_permit_when_a_lease_ends(kind: Kind) {
     next.release().await.unwrap();
 }
 
-pub(super) async fn a_bounded_wait_ends_in_its_time(kind: Kind) {
+pub(super) async fn try_acquire_for_times_out(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 1).await;
     let held = of(&one).acquire().await.unwrap();
     let (begun, wait) = (Instant::now(), busy_timeout(kind));
@@ -59,7 +59,7 @@ pub(super) async fn a_bounded_wait_ends_in_its_time(kind: Kind) {
     held.release().await.unwrap();
 }
 
-pub(super) async fn a_bounded_wait_gets_a_permit_that_is_released_in_its_time(kind: Kind) {
+pub(super) async fn try_acquire_for_acquires_a_permit_that_is_released_in_time(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 1).await;
     let held = of(&one).acquire().await.unwrap();
     let semaphore = of(&two);
@@ -70,7 +70,7 @@ pub(super) async fn a_bounded_wait_gets_a_permit_that_is_released_in_its_time(ki
     got.unwrap().unwrap().release().await.unwrap();
 }
 
-pub(super) async fn who_waits_for_the_number_is_woken_when_it_is_set(kind: Kind) {
+pub(super) async fn setting_or_adding_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let first = waiter(&one, 1).await;
@@ -88,7 +88,7 @@ pub(super) async fn who_waits_for_the_number_is_woken_when_it_is_set(kind: Kind)
     }
 }
 
-pub(super) async fn one_release_of_many_lets_many_in(kind: Kind) {
+pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 3).await;
     for wants in [&[1, 1, 1][..], &[2, 1], &[1, 2], &[3]] {
         let held = of(&one).acquire_many(3).await.unwrap();
@@ -113,7 +113,7 @@ pub(super) async fn one_release_of_many_lets_many_in(kind: Kind) {
     }
 }
 
-pub(super) async fn who_wants_one_passes_by_who_wants_many(kind: Kind) {
+pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 3).await;
     let (x, y) = (of(&one).acquire().await, of(&one).acquire().await);
     let short = of(&one).fixed_lease(2 * SECOND);
@@ -133,7 +133,7 @@ pub(super) async fn who_wants_one_passes_by_who_wants_many(kind: Kind) {
     assert!(z.release().await.is_err());
 }
 
-pub(super) async fn an_uncontended_permit_never_listens(kind: Kind) {
+pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
     let (store, one, _two) = semaphore(kind, 2).await;
     let before = store.scripts_run().await;
     let permit = of(&one).acquire().await.unwrap();

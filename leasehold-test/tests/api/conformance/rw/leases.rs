@@ -15,7 +15,7 @@ async fn lasts(lock: &RwLock, begun: Instant, longest: Duration) {
     assert!(about.contains(&left), "{left:?} is not about {longest:?}");
 }
 
-pub(super) async fn no_lease_cuts_another_short(kind: Kind) {
+pub(super) async fn a_short_read_lease_does_not_shorten_a_longer_one(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let long = one.rw_lock("m").fixed_lease(SECOND * 20);
@@ -34,7 +34,7 @@ pub(super) async fn no_lease_cuts_another_short(kind: Kind) {
     assert_eq!(long.status().await.unwrap(), None);
 }
 
-pub(super) async fn the_longest_that_stays_decides_how_long_the_lock_lasts(kind: Kind) {
+pub(super) async fn the_lock_expires_with_its_longest_remaining_lease(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m");
@@ -81,7 +81,7 @@ pub(super) async fn renewed_readers_outlive_their_ttl(kind: Kind) {
         .unwrap();
 }
 
-pub(super) async fn a_reader_goes_without_harm_to_its_own_write_hold(kind: Kind) {
+pub(super) async fn releasing_a_read_hold_does_not_affect_the_owners_write_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
@@ -95,7 +95,7 @@ pub(super) async fn a_reader_goes_without_harm_to_its_own_write_hold(kind: Kind)
     assert_eq!(lock.status().await.unwrap(), None);
 }
 
-pub(super) async fn after_a_downgrade_the_readers_lease_counts(kind: Kind) {
+pub(super) async fn the_read_lease_applies_after_a_downgrade(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
@@ -113,7 +113,7 @@ pub(super) async fn after_a_downgrade_the_readers_lease_counts(kind: Kind) {
     assert!(begun.elapsed() < limit(kind, SECOND));
 }
 
-pub(super) async fn a_broken_lock_is_lost_on_both_sides(kind: Kind) {
+pub(super) async fn force_unlock_is_a_loss_for_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").ttl(TTL);
@@ -128,7 +128,7 @@ pub(super) async fn a_broken_lock_is_lost_on_both_sides(kind: Kind) {
     assert!(!two.rw_lock("m").force_unlock().await.unwrap());
 }
 
-pub(super) async fn nobody_reads_on_after_a_writer_that_came_between(kind: Kind) {
+pub(super) async fn a_downgrade_fails_after_an_intervening_writer(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for entered_twice in [false, true] {
@@ -143,7 +143,7 @@ pub(super) async fn nobody_reads_on_after_a_writer_that_came_between(kind: Kind)
     }
 }
 
-pub(super) async fn a_late_release_says_lost_on_both_sides(kind: Kind) {
+pub(super) async fn a_late_read_or_write_release_returns_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let short = one.rw_lock("m").fixed_lease(SECOND / 5);

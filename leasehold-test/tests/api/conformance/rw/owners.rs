@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use crate::timing::{at_once, busy_timeout};
 
-pub(super) async fn an_owner_reads_where_it_writes(kind: Kind) {
+pub(super) async fn an_owner_can_read_while_it_writes(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (owner, other) = (one.owner(), two.rw_lock("m"));
@@ -24,7 +24,7 @@ pub(super) async fn an_owner_reads_where_it_writes(kind: Kind) {
     assert_eq!(stats(&one).left(), 0);
 }
 
-pub(super) async fn an_owner_that_comes_to_write_lets_its_waiting_readers_in(kind: Kind) {
+pub(super) async fn an_owner_that_acquires_the_write_lock_admits_its_waiting_readers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
@@ -44,7 +44,7 @@ pub(super) async fn an_owner_that_comes_to_write_lets_its_waiting_readers_in(kin
     writer.release().await.unwrap();
 }
 
-pub(super) async fn an_owner_that_reads_is_not_let_in_to_write(kind: Kind) {
+pub(super) async fn a_reading_owner_cannot_upgrade_to_write(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let owner = client.owner();
@@ -67,7 +67,7 @@ pub(super) async fn an_owner_that_reads_is_not_let_in_to_write(kind: Kind) {
     reader.release().await.unwrap();
 }
 
-pub(super) async fn entries_of_a_reader_are_counted_and_leave_nothing(kind: Kind) {
+pub(super) async fn read_reentries_are_counted_and_leak_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let owner = one.owner();
@@ -95,7 +95,7 @@ pub(super) async fn entries_of_a_reader_are_counted_and_leave_nothing(kind: Kind
     }
 }
 
-pub(super) async fn a_read_hold_outlives_the_write_hold_that_let_it_in(kind: Kind) {
+pub(super) async fn a_read_hold_outlives_the_owners_write_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner()).ttl(TTL);
@@ -116,7 +116,7 @@ pub(super) async fn a_read_hold_outlives_the_write_hold_that_let_it_in(kind: Kin
         .unwrap();
 }
 
-pub(super) async fn an_owners_downgrade_leaves_it_a_reader(kind: Kind) {
+pub(super) async fn a_downgrade_gives_the_owner_a_reentrant_read_hold(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let owner = one.owner();

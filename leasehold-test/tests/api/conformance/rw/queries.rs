@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::Error;
 use leasehold_test::{Backend, Kind};
 
-pub(super) async fn each_side_tells_who_has_it(kind: Kind) {
+pub(super) async fn queries_report_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
@@ -36,7 +36,7 @@ pub(super) async fn each_side_tells_who_has_it(kind: Kind) {
     assert_eq!(sides().await, (false, false));
 }
 
-pub(super) async fn a_free_lock_says_so(kind: Kind) {
+pub(super) async fn a_free_lock_has_no_status(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let lock = client.rw_lock("m");
@@ -46,7 +46,7 @@ pub(super) async fn a_free_lock_says_so(kind: Kind) {
     assert!(!lock.force_unlock().await.unwrap());
 }
 
-pub(super) async fn holds_are_adopted_on_their_own_side(kind: Kind) {
+pub(super) async fn a_hold_can_be_adopted_only_in_its_own_mode(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (mine, lock) = (one.rw_lock("m"), two.rw_lock("m"));
@@ -84,7 +84,7 @@ pub(super) async fn holds_are_adopted_on_their_own_side(kind: Kind) {
     assert_eq!(mine.status().await.unwrap(), None);
 }
 
-pub(super) async fn a_fenced_writer_has_a_token_and_a_reader_none(kind: Kind) {
+pub(super) async fn only_fenced_writers_get_a_token(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let lock = client.rw_lock("m").fenced();
@@ -100,7 +100,7 @@ pub(super) async fn a_fenced_writer_has_a_token_and_a_reader_none(kind: Kind) {
     }
 }
 
-pub(super) async fn settings_that_cannot_work_are_refused(kind: Kind) {
+pub(super) async fn invalid_settings_are_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m");

@@ -9,7 +9,7 @@ use leasehold_test::{Backend, Kind, Random};
 
 use crate::timing::busy_timeout;
 
-pub(super) async fn readers_share_and_keep_writers_out(kind: Kind) {
+pub(super) async fn readers_share_the_lock_and_exclude_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (one, two) = (one.rw_lock("m"), two.rw_lock("m"));
@@ -27,7 +27,7 @@ pub(super) async fn readers_share_and_keep_writers_out(kind: Kind) {
     assert_eq!(one.status().await.unwrap(), None);
 }
 
-pub(super) async fn a_writer_keeps_everybody_out(kind: Kind) {
+pub(super) async fn a_writer_excludes_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (one, two) = (one.rw_lock("m"), two.rw_lock("m"));
@@ -66,10 +66,10 @@ impl Resource {
     }
 }
 
-pub(super) async fn readers_and_writers_at_random_never_overlap(kind: Kind) {
+pub(super) async fn random_readers_and_writers_never_overlap(kind: Kind) {
     let store = Backend::start(kind).await;
     let resource = Arc::new(Resource::default());
-    let mut random = Random::seeded("readers_and_writers_at_random_never_overlap");
+    let mut random = Random::seeded("random_readers_and_writers_never_overlap");
     let clients = [store.client().await, store.client().await];
     let mut tasks = vec![];
     for task in 0..12 {
@@ -101,7 +101,7 @@ pub(super) async fn readers_and_writers_at_random_never_overlap(kind: Kind) {
     assert_eq!(clients[0].rw_lock("m").status().await.unwrap(), None);
 }
 
-pub(super) async fn a_reader_that_went_opens_nothing(kind: Kind) {
+pub(super) async fn a_former_reader_does_not_weaken_the_next_write_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (one, two) = (one.rw_lock("m"), two.rw_lock("m"));
@@ -124,7 +124,7 @@ pub(super) async fn a_reader_that_went_opens_nothing(kind: Kind) {
     }
 }
 
-pub(super) async fn a_mutex_and_a_read_write_lock_refuse_each_others_key(kind: Kind) {
+pub(super) async fn a_mutex_and_a_read_write_lock_reject_each_others_key(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let refused = |error: Error| assert!(matches!(error, Error::Protocol(_)), "{error:?}");

@@ -44,7 +44,7 @@ pub(super) async fn a_writer_is_woken_by_the_last_reader(kind: Kind) {
     woken_by_messages_alone(&two);
 }
 
-pub(super) async fn all_who_want_to_read_come_in_together(kind: Kind) {
+pub(super) async fn all_waiting_readers_acquire_together(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let writer = one.rw_lock("m").write().await.unwrap();
@@ -61,7 +61,7 @@ pub(super) async fn all_who_want_to_read_come_in_together(kind: Kind) {
     woken_by_messages_alone(&two);
 }
 
-pub(super) async fn a_downgrade_lets_the_waiting_readers_in(kind: Kind) {
+pub(super) async fn a_downgrade_admits_waiting_readers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let writer = one.rw_lock("m").write().await.unwrap();
@@ -78,7 +78,7 @@ pub(super) async fn a_downgrade_lets_the_waiting_readers_in(kind: Kind) {
     woken_by_messages_alone(&two);
 }
 
-pub(super) async fn writers_of_one_client_go_one_by_one(kind: Kind) {
+pub(super) async fn writers_of_one_client_share_a_queue_and_acquire_in_turn(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let reader = one.rw_lock("m").read().await.unwrap();
@@ -97,7 +97,7 @@ pub(super) async fn writers_of_one_client_go_one_by_one(kind: Kind) {
     woken_by_messages_alone(&two);
 }
 
-pub(super) async fn a_writer_learns_that_the_longest_reader_left(kind: Kind) {
+pub(super) async fn a_waiting_writer_notices_when_the_longest_reader_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m");
@@ -114,7 +114,7 @@ pub(super) async fn a_writer_learns_that_the_longest_reader_left(kind: Kind) {
     assert!(begun.elapsed() < limit(kind, lease));
 }
 
-pub(super) async fn whoever_gives_up_leaves_nothing(kind: Kind) {
+pub(super) async fn cancelled_waiters_leak_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (mine, lock) = (one.rw_lock("m"), two.rw_lock("m"));

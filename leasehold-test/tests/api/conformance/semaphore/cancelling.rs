@@ -7,7 +7,7 @@ use leasehold_test::{Backend, Kind, Random, eventually};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-pub(super) async fn a_dropped_wait_takes_nothing(kind: Kind) {
+pub(super) async fn a_dropped_wait_acquires_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let semaphore = two.semaphore("s");
@@ -19,7 +19,7 @@ pub(super) async fn a_dropped_wait_takes_nothing(kind: Kind) {
     assert!(one.semaphore("s").try_acquire().await.unwrap());
 }
 
-pub(super) async fn a_dropped_release_still_counts(kind: Kind) {
+pub(super) async fn a_dropped_release_still_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for _ in 0..10 {
@@ -37,12 +37,12 @@ pub(super) async fn a_dropped_release_still_counts(kind: Kind) {
     assert_eq!(free, 10);
 }
 
-pub(super) async fn permits_are_never_more_nor_less_under_random_cancelling(kind: Kind) {
+pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
     const PERMITS: u32 = 3;
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(PERMITS).await.unwrap();
-    let mut random = Random::seeded("permits_are_never_more_nor_less_under_random_cancelling");
+    let mut random = Random::seeded("random_cancellation_preserves_the_permit_count");
     let (mut workers, mut clients) = (JoinSet::new(), vec![]);
     for _ in 0..3 {
         let client = store.client().await;

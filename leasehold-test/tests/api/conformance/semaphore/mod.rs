@@ -14,38 +14,38 @@ macro_rules! everywhere {
 
 everywhere! {
     permits::permits_are_set_once,
-    permits::a_semaphore_with_a_ttl_ends,
-    permits::permits_may_come_from_releases_alone,
-    permits::a_release_makes_a_permit_from_nothing,
-    permits::counts_follow_what_is_taken_and_given_back,
-    permits::added_permits_are_free_at_once,
-    permits::permits_taken_away_are_owed,
-    permits::what_is_drained_is_taken,
-    permits::a_release_may_depend_on_the_semaphore,
-    permits::a_deleted_semaphore_may_be_set_anew,
-    permits::bad_input_is_refused_before_anything_is_sent,
-    permits::a_whole_int_of_permits_is_taken_and_given_back,
+    permits::a_semaphore_with_a_ttl_expires,
+    permits::released_permits_can_be_acquired_without_initialization,
+    permits::a_release_initializes_a_missing_semaphore,
+    permits::available_permits_tracks_acquires_and_releases,
+    permits::added_permits_are_available_immediately,
+    permits::removing_permits_can_make_the_count_negative,
+    permits::drain_permits_acquires_all_available_permits,
+    permits::release_if_exists_requires_an_existing_semaphore,
+    permits::a_deleted_semaphore_can_be_initialized_again,
+    permits::bad_input_is_rejected_before_any_request,
+    permits::i32_max_permits_can_be_acquired_and_released,
     permits::names_do_not_share_permits,
     waiting::a_waiter_is_woken_by_a_release,
-    waiting::a_waiter_for_several_goes_on_when_there_are_enough,
-    waiting::a_waiter_goes_on_when_permits_are_added,
-    waiting::a_waiter_goes_on_when_permits_are_set,
-    waiting::a_bounded_try_gives_up_in_its_time,
-    waiting::a_bounded_try_gets_what_is_given_back_in_its_time,
-    waiting::one_release_of_many_lets_as_many_go_on,
-    waiting::who_wants_less_does_not_wait_for_who_wants_more,
-    waiting::one_permit_is_mutual_exclusion,
-    waiting::all_or_one_of_the_permits_exclude_each_other,
-    waiting::an_uncontended_acquire_never_listens,
-    waiting::waiters_end_when_their_client_is_closed,
-    cancelling::a_dropped_wait_takes_nothing,
-    cancelling::a_dropped_release_still_counts,
-    cancelling::permits_are_never_more_nor_less_under_random_cancelling,
+    waiting::a_waiter_for_several_permits_acquires_once_enough_are_available,
+    waiting::adding_permits_wakes_a_waiter,
+    waiting::setting_permits_wakes_a_waiter,
+    waiting::try_acquire_for_times_out,
+    waiting::try_acquire_for_acquires_permits_that_are_released_in_time,
+    waiting::releasing_several_permits_wakes_several_waiters,
+    waiting::a_waiter_for_one_permit_overtakes_a_waiter_for_several,
+    waiting::a_single_permit_provides_mutual_exclusion,
+    waiting::acquiring_all_permits_excludes_single_permit_holders,
+    waiting::an_uncontended_acquire_never_subscribes,
+    waiting::close_aborts_the_clients_waiters,
+    cancelling::a_dropped_wait_acquires_nothing,
+    cancelling::a_dropped_release_still_releases,
+    cancelling::random_cancellation_preserves_the_permit_count,
 }
 
 /// Where somebody else can write under a semaphore's name.
 mod foreign {
     use super::permits;
-    on!(memory Memory; permits::a_key_that_holds_no_number_is_refused_and_left_alone);
-    on!(redis Redis; permits::a_key_that_holds_no_number_is_refused_and_left_alone);
+    on!(memory Memory; permits::a_non_integer_value_is_rejected_and_left_unchanged);
+    on!(redis Redis; permits::a_non_integer_value_is_rejected_and_left_unchanged);
 }

@@ -28,7 +28,7 @@ pub(super) async fn permits_are_set_once(kind: Kind) {
     assert_eq!(free(&semaphore).await, 0);
 }
 
-pub(super) async fn a_semaphore_with_a_ttl_ends(kind: Kind) {
+pub(super) async fn a_semaphore_with_a_ttl_expires(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     assert!(semaphore.try_set_permits_with_ttl(3, LEASE).await.unwrap());
@@ -37,7 +37,7 @@ pub(super) async fn a_semaphore_with_a_ttl_ends(kind: Kind) {
     assert!(semaphore.try_set_permits(1).await.unwrap());
 }
 
-pub(super) async fn permits_may_come_from_releases_alone(kind: Kind) {
+pub(super) async fn released_permits_can_be_acquired_without_initialization(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.release().await.unwrap();
@@ -46,7 +46,7 @@ pub(super) async fn permits_may_come_from_releases_alone(kind: Kind) {
     assert_eq!(free(&semaphore).await, 0);
 }
 
-pub(super) async fn a_release_makes_a_permit_from_nothing(kind: Kind) {
+pub(super) async fn a_release_initializes_a_missing_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.release().await.unwrap();
@@ -54,7 +54,7 @@ pub(super) async fn a_release_makes_a_permit_from_nothing(kind: Kind) {
     assert!(!semaphore.try_set_permits(5).await.unwrap());
 }
 
-pub(super) async fn counts_follow_what_is_taken_and_given_back(kind: Kind) {
+pub(super) async fn available_permits_tracks_acquires_and_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(10).await.unwrap();
@@ -68,7 +68,7 @@ pub(super) async fn counts_follow_what_is_taken_and_given_back(kind: Kind) {
     assert_eq!(free(&semaphore).await, 10);
 }
 
-pub(super) async fn added_permits_are_free_at_once(kind: Kind) {
+pub(super) async fn added_permits_are_available_immediately(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(10).await.unwrap();
@@ -80,7 +80,7 @@ pub(super) async fn added_permits_are_free_at_once(kind: Kind) {
     assert_eq!(free(&semaphore).await, 9);
 }
 
-pub(super) async fn permits_taken_away_are_owed(kind: Kind) {
+pub(super) async fn removing_permits_can_make_the_count_negative(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(10).await.unwrap();
@@ -94,7 +94,7 @@ pub(super) async fn permits_taken_away_are_owed(kind: Kind) {
     assert_eq!(free(&semaphore).await, 0);
 }
 
-pub(super) async fn what_is_drained_is_taken(kind: Kind) {
+pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     assert_eq!(semaphore.drain_permits().await.unwrap(), 0);
@@ -106,7 +106,7 @@ pub(super) async fn what_is_drained_is_taken(kind: Kind) {
     assert!(!semaphore.try_acquire().await.unwrap());
 }
 
-pub(super) async fn a_release_may_depend_on_the_semaphore(kind: Kind) {
+pub(super) async fn release_if_exists_requires_an_existing_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     assert!(!semaphore.release_if_exists(1).await.unwrap());
@@ -115,7 +115,7 @@ pub(super) async fn a_release_may_depend_on_the_semaphore(kind: Kind) {
     assert_eq!(free(&semaphore).await, 1);
 }
 
-pub(super) async fn a_deleted_semaphore_may_be_set_anew(kind: Kind) {
+pub(super) async fn a_deleted_semaphore_can_be_initialized_again(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     assert!(!semaphore.delete().await.unwrap());
@@ -126,7 +126,7 @@ pub(super) async fn a_deleted_semaphore_may_be_set_anew(kind: Kind) {
     assert_eq!(free(&semaphore).await, 4);
 }
 
-pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
+pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
@@ -155,7 +155,7 @@ pub(super) async fn bad_input_is_refused_before_anything_is_sent(kind: Kind) {
     assert_eq!(free(&semaphore).await, 0);
 }
 
-pub(super) async fn a_whole_int_of_permits_is_taken_and_given_back(kind: Kind) {
+pub(super) async fn i32_max_permits_can_be_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(MOST).await.unwrap();
@@ -178,7 +178,7 @@ pub(super) async fn names_do_not_share_permits(kind: Kind) {
     assert!(!one.try_acquire().await.unwrap());
 }
 
-pub(super) async fn a_key_that_holds_no_number_is_refused_and_left_alone(kind: Kind) {
+pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");

@@ -50,7 +50,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     nothing_is_left(&two);
 }
 
-pub(super) async fn a_waiter_for_several_goes_on_when_there_are_enough(kind: Kind) {
+pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_available(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
@@ -64,7 +64,7 @@ pub(super) async fn a_waiter_for_several_goes_on_when_there_are_enough(kind: Kin
     assert_eq!(semaphore.available_permits().await.unwrap(), 0);
 }
 
-pub(super) async fn a_waiter_goes_on_when_permits_are_added(kind: Kind) {
+pub(super) async fn adding_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
@@ -79,7 +79,7 @@ pub(super) async fn a_waiter_goes_on_when_permits_are_added(kind: Kind) {
     notified(kind, &two, waiting).await;
 }
 
-pub(super) async fn a_waiter_goes_on_when_permits_are_set(kind: Kind) {
+pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let waiting = waiter(&two, 1).await;
@@ -87,7 +87,7 @@ pub(super) async fn a_waiter_goes_on_when_permits_are_set(kind: Kind) {
     notified(kind, &two, waiting).await;
 }
 
-pub(super) async fn a_bounded_try_gives_up_in_its_time(kind: Kind) {
+pub(super) async fn try_acquire_for_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
@@ -98,7 +98,7 @@ pub(super) async fn a_bounded_try_gives_up_in_its_time(kind: Kind) {
     nothing_is_left(&client);
 }
 
-pub(super) async fn a_bounded_try_gets_what_is_given_back_in_its_time(kind: Kind) {
+pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
@@ -113,7 +113,7 @@ pub(super) async fn a_bounded_try_gets_what_is_given_back_in_its_time(kind: Kind
     assert_no_timer_wake(&two);
 }
 
-pub(super) async fn one_release_of_many_lets_as_many_go_on(kind: Kind) {
+pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
@@ -133,7 +133,7 @@ pub(super) async fn one_release_of_many_lets_as_many_go_on(kind: Kind) {
     nothing_is_left(&two);
 }
 
-pub(super) async fn who_wants_less_does_not_wait_for_who_wants_more(kind: Kind) {
+pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let more = waiter(&two, 3).await;
@@ -173,11 +173,11 @@ async fn exclusive(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
     assert_eq!(free, i64::from(permits));
 }
 
-pub(super) async fn one_permit_is_mutual_exclusion(kind: Kind) {
+pub(super) async fn a_single_permit_provides_mutual_exclusion(kind: Kind) {
     exclusive(&Backend::start(kind).await, 1, |_| 1).await;
 }
 
-pub(super) async fn all_or_one_of_the_permits_exclude_each_other(kind: Kind) {
+pub(super) async fn acquiring_all_permits_excludes_single_permit_holders(kind: Kind) {
     let most = i32::MAX.unsigned_abs();
     let takes = |turn| {
         if turn % 2 == 0 {
@@ -189,7 +189,7 @@ pub(super) async fn all_or_one_of_the_permits_exclude_each_other(kind: Kind) {
     exclusive(&Backend::start(kind).await, most, takes).await;
 }
 
-pub(super) async fn an_uncontended_acquire_never_listens(kind: Kind) {
+pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
@@ -200,7 +200,7 @@ pub(super) async fn an_uncontended_acquire_never_listens(kind: Kind) {
     nothing_is_left(&client);
 }
 
-pub(super) async fn waiters_end_when_their_client_is_closed(kind: Kind) {
+pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
