@@ -1,5 +1,5 @@
-//! The engine's loops where two things meet: a close and a call, a limit and a line, a waiter that
-//! polls behind one that listens.
+//! Races in the engine: a close against a call, a timeout against the wait queue, and a polling
+//! waiter behind a subscribed one.
 
 use std::pin::Pin;
 use std::task::{Context, Waker};
@@ -16,7 +16,7 @@ use crate::timing::{LEASE, REPLY_TIMEOUT, busy_timeout};
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A client that gives a silent server up early.
+/// Connects a client with short timeouts.
 async fn hasty(server: &Server) -> Client {
     let builder = Client::builder()
         .connect_timeout(REPLY_TIMEOUT)
@@ -39,7 +39,7 @@ async fn a_polling_waiter_behind_a_subscribed_one_keeps_polling() {
     waiting.spawn(async move { polling.lock().await.unwrap() });
     sleep(SECOND).await;
     held.release().await.unwrap();
-    // Now and then the one that asks by itself is the first.
+    // Either waiter may acquire first.
     let first = waiting.join_next().await.unwrap().unwrap();
     sleep(SECOND).await;
     let released = Instant::now();
@@ -62,13 +62,13 @@ async fn polls_without_a_subscription_count_as_timer_wakes() {
     assert!((8..=10).contains(&looks), "{looks}");
 }
 
-/// Starts to close the client, as another thread might at this moment.
+/// Polls `close` once, as if another thread had just started closing the client.
 fn begin_close(client: Client) -> Pin<Box<dyn Future<Output = CloseReport> + Send>> {
     let mut closing: Pin<Box<dyn Future<Output = _> + Send>> = Box::pin(client.close());
     let begun = closing
         .as_mut()
         .poll(&mut Context::from_waker(Waker::noop()));
-    assert!(begun.is_pending(), "a request is out: {begun:?}");
+    assert!(begun.is_pending(), "a request is in flight: {begun:?}");
     closing
 }
 
@@ -161,7 +161,7 @@ async fn an_unanswered_force_unlock_is_not_retried() {
     let answer = timeout(HANG, mutex.force_unlock()).await;
     let answer = answer.expect("the client does not retry");
     server.resume();
-    // A second one might break the lock of whoever came next.
+    // A retry could remove the next holder's lock.
     assert!(
         answer.as_ref().is_err_and(Error::outcome_is_unknown),
         "{answer:?}"
@@ -180,7 +180,7 @@ async fn a_pending_release_is_retried_for_the_extended_lease() {
     let guard = client.mutex("m").fixed_lease(LEASE).lock().await;
     let guard = guard.unwrap();
     guard.extend(60 * SECOND).await.unwrap();
-    // Nothing can be sent for a while that is longer than the first lease.
+    // Keep the server unreachable for longer than the original lease.
     server
         .query::<u64>(&["CLIENT", "KILL", "TYPE", "normal"])
         .await;
@@ -207,11 +207,11 @@ async fn an_unanswered_extend_leaves_the_hold_uncertain_until_the_server_replies
     assert_eq!(guard.lease().state(), LeaseState::Uncertain);
     assert!(
         guard.lease().remaining() < lease,
-        "an extension without an answer was relied upon"
+        "the client relied on an unconfirmed extension"
     );
     server.resume();
     let certain = async || guard.lease().state() == LeaseState::Held;
-    eventually("the hold is certain again", certain).await;
+    eventually("the hold is confirmed", certain).await;
     guard.release().await.unwrap();
 }
 
@@ -227,7 +227,7 @@ async fn a_slow_poller_does_not_block_other_waiters() {
     sleep(SECOND).await;
     held.release().await.unwrap();
     let got = two.mutex("m").try_lock_for(20 * SECOND).await.unwrap();
-    assert!(got.is_some(), "the lock was free all the while");
+    assert!(got.is_some(), "the lock was free the whole time");
     poller.abort();
 }
 
@@ -238,7 +238,7 @@ async fn a_waiter_uses_its_own_outage_timeout_behind_a_longer_one() {
     let held = client.mutex("m").lock().await.unwrap();
     let patient = client.mutex("m").outage(60 * SECOND);
     let first = tokio::spawn(async move { patient.lock().await });
-    eventually("the first one waits", async || {
+    eventually("the first waiter subscribes", async || {
         stats(&client).listening == 1
     })
     .await;
@@ -246,7 +246,7 @@ async fn a_waiter_uses_its_own_outage_timeout_behind_a_longer_one() {
     let second = tokio::spawn(async move { hasty.lock().await });
     server.kill();
     let begun = Instant::now();
-    let answer = within("the second one", second).await.unwrap();
+    let answer = within("the second waiter", second).await.unwrap();
     assert!(answer.unwrap_err().is_retryable());
     assert!(begun.elapsed() < HANG, "{:?}", begun.elapsed());
     first.abort();

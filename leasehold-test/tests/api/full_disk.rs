@@ -1,5 +1,5 @@
-//! A disk without room: the kernel refuses to make any file longer than a limit. The limit is the
-//! whole process's, so this test is alone in it.
+//! A full disk, simulated with `RLIMIT_FSIZE`. The limit is process-wide, so the test runs
+//! isolated.
 
 use leasehold::{Client, Error};
 use leasehold_test::{eventually, isolated_async};
@@ -8,10 +8,10 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::timing::REPLY_TIMEOUT;
 
-/// The signal that ends a process at the limit, unless somebody listens to it.
+/// `SIGXFSZ`, which terminates a process that exceeds the limit unless it is handled.
 const XFSZ: i32 = 25;
 
-/// Leaves this much room in each file; all that may be had, if none is said.
+/// Limits the size of every file to `bytes`. `None` restores the hard limit.
 fn room(bytes: Option<u64>) {
     let (_, most) = getrlimit(Resource::RLIMIT_FSIZE).unwrap();
     setrlimit(Resource::RLIMIT_FSIZE, bytes.unwrap_or(most), most).unwrap();
@@ -30,11 +30,11 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         let mut guards = vec![];
         room(Some(4_096));
         let refused = loop {
-            assert!(guards.len() < 1_000, "nothing is refused");
-            // All in one file.
+            assert!(guards.len() < 1_000, "the limit was never reached");
+            // The hash tag puts every lock in one file.
             let mutex = client.mutex(&format!("{{x}}{}", guards.len()));
             match mutex.try_lock().await {
-                Ok(guard) => guards.push(guard.expect("nobody else wants it")),
+                Ok(guard) => guards.push(guard.expect("the lock is uncontended")),
                 Err(refused) => break refused,
             }
         };
@@ -42,8 +42,12 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         assert!(!refused.outcome_is_unknown(), "{refused:?}");
         assert!(guards.len() > 3, "{}", guards.len());
         assert_eq!(other.list("*").await.unwrap().len(), guards.len());
-        assert_eq!(holds().count(), guards.len(), "the refused one left a file");
-        // A release may need room, too: then it is made up for.
+        assert_eq!(
+            holds().count(),
+            guards.len(),
+            "the failed acquire left a file"
+        );
+        // A release may need disk space too. If it fails, the reaper retries it.
         let released = guards.pop().unwrap().release().await;
         let passes = released
             .as_ref()
@@ -51,7 +55,7 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         assert!(passes, "{released:?}");
         room(None);
         let freed = async || other.list("*").await.unwrap().len() == guards.len();
-        eventually("it is released", freed).await;
+        eventually("the lock is released", freed).await;
         let next = client.mutex("{x}next").try_lock().await.unwrap();
         guards.extend(next);
         for guard in guards {

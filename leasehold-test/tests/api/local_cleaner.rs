@@ -1,4 +1,4 @@
-//! The local store in a directory that a cleaner of temporary files visits.
+//! The local store in a directory that a temporary-file cleaner such as systemd-tmpfiles manages.
 
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -70,7 +70,7 @@ async fn a_holder_recreates_its_removed_hold_file() {
     let guard = client.mutex("m").ttl(TTL).lock().await.unwrap();
     fs::remove_dir_all(dir.join("holds")).unwrap();
     let path = dir.join("holds").join(guard.hold_id().as_str());
-    eventually("the hold file is back", async || path.exists()).await;
+    eventually("the hold file is recreated", async || path.exists()).await;
     assert!(is_locked(&path));
     let other = store.client().await;
     assert!(other.mutex("m").try_lock().await.unwrap().is_none());

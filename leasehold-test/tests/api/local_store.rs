@@ -48,7 +48,7 @@ fn hold_files(dir: &Path) -> usize {
     fs::read_dir(dir.join("holds")).unwrap().count()
 }
 
-/// Waits until a waiter of this client listens, so that it is asleep or about to be.
+/// Waits until a waiter of `client` has subscribed, so it is parked or about to park.
 async fn listening(client: &Client) {
     eventually("the waiter subscribes", async || {
         testing::stats(client).listening > 0
@@ -96,8 +96,8 @@ async fn a_release_wakes_the_waiter_of_another_client() {
     assert_eq!(stats.woken_by_gap, 0);
 }
 
-/// Somebody else gets what is said to the waiters, as if it were lost. What they wait for does not
-/// vanish from the store, as a mutex does.
+/// The test intercepts the waiters' notifications. It uses a semaphore and a read-write lock
+/// because, unlike a mutex, their keys still exist after the release.
 #[tokio::test]
 async fn a_missed_notification_is_recovered_by_polling() {
     let dir = directory();
@@ -125,7 +125,7 @@ async fn a_missed_notification_is_recovered_by_polling() {
     assert!(testing::stats(&b).woken_by_gap >= 2);
 }
 
-/// Takes the places of all sockets in the directory.
+/// Replaces every socket under `dir` with one that this test owns.
 fn intercept(dir: &Path) -> Vec<UnixDatagram> {
     let mut taken = vec![];
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
@@ -235,7 +235,7 @@ async fn a_fixed_lease_expires_while_its_holder_is_alive() {
     assert!(b.mutex("name").is_locked().await.unwrap());
 }
 
-/// A process that does nothing for a long time, and has inherited the hold file.
+/// Spawns a sleeping process that inherits the hold file.
 ///
 /// Tests that depend on which processes have a hold file open run isolated. Otherwise a child of
 /// another test could inherit the descriptor.
@@ -310,8 +310,8 @@ async fn list_includes_a_lock_that_a_live_process_keeps_past_its_ttl() {
         let found = a.list("*").await.unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
-        assert_eq!(found.len(), 1, "the process that has it lives");
-        assert_eq!(a.list("*").await.unwrap(), [], "it died");
+        assert_eq!(found.len(), 1, "the holder is alive");
+        assert_eq!(a.list("*").await.unwrap(), [], "the holder has exited");
     })
     .await;
 }
@@ -354,7 +354,7 @@ async fn tokens_keep_increasing_across_a_reboot() {
     let _hold = guard.forget();
     let file = lock_files(dir.path()).remove(0);
     let held = fs::read(&file).unwrap();
-    // Far ahead of the clock, so that only what was kept can bring the next one.
+    // Move the token far ahead of the clock, so the next one must derive from the stored value.
     let ahead = before.get().to_string().replacen('1', "8", 1);
     let held = of_another_boot(held, (&before.to_string(), &ahead));
     fs::write(&file, held).unwrap();
@@ -364,7 +364,7 @@ async fn tokens_keep_increasing_across_a_reboot() {
         ahead.parse::<u64>().unwrap() + 1
     );
     guard.release().await.unwrap();
-    assert_eq!(a.list("*").await.unwrap(), [], "a token is no lock");
+    assert_eq!(a.list("*").await.unwrap(), [], "a token key is not listed");
 }
 
 #[tokio::test]
@@ -380,8 +380,8 @@ async fn counters_survive_a_reboot() {
     }
 }
 
-/// The same state, written by a machine that booted another time. Of a file's two descriptors,
-/// the first one is the newest after one write.
+/// Changes the boot ID in a lock file and replaces `from` with `to` in its payload. The file must
+/// have been written once, so that the first of its two descriptors is the newest.
 fn of_another_boot(mut bytes: Vec<u8>, (was, is): (&str, &str)) -> Vec<u8> {
     let number = |bytes: &[u8], at: usize| {
         let four: [u8; 4] = bytes[at..at + 4].try_into().unwrap();
@@ -431,14 +431,14 @@ async fn a_request_dropped_while_the_file_is_locked_never_executes() {
     assert_eq!(
         testing::stats(&a).owed,
         0,
-        "nothing was sent, so nothing is owed"
+        "no request was sent, so no release is pending"
     );
     drop(file);
     assert!(!mutex.is_locked().await.unwrap());
     assert_eq!(hold_files(dir.path()), 0);
 }
 
-/// The worker of this runtime does nothing else while this test does not await.
+/// The runtime is single-threaded, so no other task runs while this test spins.
 #[tokio::test]
 async fn a_blocked_runtime_does_not_keep_a_lock_file_locked() {
     let dir = directory();

@@ -67,7 +67,7 @@ async fn fenced_names_leave_a_bounded_number_of_files_and_their_tokens_increase(
     let files = sizes(client.directory().unwrap(), "job").len();
     assert!(files < 256, "{files} files");
     for (index, last) in tokens.into_iter().enumerate().step_by(10) {
-        // The stored value keeps tokens rising if the clock steps back.
+        // The stored value keeps tokens increasing if the clock steps back.
         let stored = client.counter(&format!("redisson_lock_token:{{job{index}}}"));
         assert!(stored.load().await.unwrap().unsigned_abs() >= last);
         assert!(next_token(&client, &format!("job{index}")).await > last);

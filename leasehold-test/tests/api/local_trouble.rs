@@ -1,4 +1,4 @@
-//! The local store where its files are damaged, and where its directory is not this user's alone.
+//! The local store with corrupt files, and with directories that other users own or can access.
 
 use std::fs;
 use std::io::Write;
@@ -13,9 +13,9 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
-/// Two descriptors stand at the head of a lock file, one behind the other.
+/// The size of each of the two consecutive descriptors at the start of a lock file.
 const DESCRIPTOR: usize = 32;
-/// Users that no system has.
+/// UIDs that are unlikely to exist on the host.
 const STRANGERS: [u32; 2] = [64_001, 64_002];
 
 fn directory() -> TempDir {
@@ -39,7 +39,7 @@ async fn refused(dir: &Path) -> String {
     }
 }
 
-/// The file of the locks with the tag `x`.
+/// Returns the lock file for the hash tag `x`.
 fn lock_file(dir: &Path) -> PathBuf {
     let mut names = fs::read_dir(dir)
         .unwrap()
@@ -53,7 +53,7 @@ fn lock_file(dir: &Path) -> PathBuf {
     names.find(ours).unwrap()
 }
 
-/// Where the newest descriptor begins, and the state that it points to.
+/// Returns the offsets of the newest descriptor and of the state that it points to.
 fn newest(file: &[u8]) -> (usize, usize) {
     let number = |at: usize| usize::from_le_bytes(file[at..at + 8].try_into().unwrap());
     let [first, second] = [0, DESCRIPTOR].map(|at| (number(at + 8), at));
@@ -68,16 +68,18 @@ fn flip(file: &mut [u8], at: usize) {
 type Damage = fn(&mut Vec<u8>);
 
 const TOLD: [(&str, Damage); 7] = [
-    ("another's", |file| *file = b"somebody's notes".to_vec()),
+    ("foreign content", |file| {
+        *file = b"not a lock file!".to_vec()
+    }),
     ("zeros", |file| file.fill(0)),
-    ("a head cut short", |file| file.truncate(DESCRIPTOR + 8)),
-    ("no state", |file| file.truncate(2 * DESCRIPTOR)),
-    ("a state cut short", |file| file.truncate(file.len() - 1)),
-    ("another state", |file| {
+    ("truncated header", |file| file.truncate(DESCRIPTOR + 8)),
+    ("missing state", |file| file.truncate(2 * DESCRIPTOR)),
+    ("truncated state", |file| file.truncate(file.len() - 1)),
+    ("corrupt state", |file| {
         let (_, state) = newest(file);
         flip(file, state + 8);
     }),
-    ("no checksum", |file| {
+    ("corrupt checksums", |file| {
         flip(file, DESCRIPTOR - 1);
         flip(file, 2 * DESCRIPTOR - 1);
     }),
@@ -109,8 +111,8 @@ async fn a_corrupt_file_is_reported_and_left_unchanged() {
     }
 }
 
-/// It cannot be told from a write that was cut off. So the last write is gone, and whoever counts
-/// on it learns that at the next renewal.
+/// A corrupt descriptor is indistinguishable from a torn write, so the store discards the last
+/// write. The affected holder detects the loss at its next renewal.
 #[tokio::test]
 async fn a_corrupt_descriptor_loses_the_last_write_and_the_holder_is_notified() {
     let dir = directory();
@@ -128,7 +130,7 @@ async fn a_corrupt_descriptor_loses_the_last_write_and_the_holder_is_notified() 
         .unwrap();
     file.unlock().unwrap();
     let told = timeout(HANG, second.lost()).await;
-    assert!(told.is_ok(), "the next renewal finds it");
+    assert!(told.is_ok(), "the next renewal detects the loss");
     assert_ne!(first.lease().state(), LeaseState::Lost);
     first.release().await.unwrap();
     assert_lost_at_renewal(second.release().await);
@@ -155,7 +157,7 @@ async fn an_untrusted_directory_is_rejected() {
 #[tokio::test]
 async fn a_directory_of_another_user_is_rejected() {
     let dir = directory();
-    // Who may give nothing away finds one that is root's.
+    // Without permission to `chown`, use a directory that root owns.
     let given = chown(dir.path(), Some(STRANGERS[0]), None).is_ok();
     let theirs = if given { dir.path() } else { Path::new("/") };
     let told = refused(theirs).await;
@@ -163,7 +165,8 @@ async fn a_directory_of_another_user_is_rejected() {
     assert!(!theirs.join("holds").exists());
 }
 
-/// How to start a process as each of two users; just as oneself for who may be no other.
+/// Returns each test user's UID and the command prefix that runs a process as that user. Without
+/// root, the only user is the current one.
 fn users() -> Vec<(u32, Vec<String>)> {
     let me = fs::metadata("/proc/self").unwrap().uid();
     if me != 0 {
@@ -183,7 +186,7 @@ fn users() -> Vec<(u32, Vec<String>)> {
 async fn each_user_has_separate_locks() {
     // A child of another test could inherit the copy while it is open for writing (`ETXTBSY`).
     isolated_async(async {
-        // Where everybody may run it.
+        // Copy the binary to a directory that every user can access.
         let bin = TempDir::new().unwrap();
         fs::set_permissions(bin.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let taker = bin.path().join("taker");
@@ -197,7 +200,7 @@ async fn each_user_has_separate_locks() {
                 .chain(starter.iter().map(String::as_str));
             let starter: Vec<_> = starter.collect();
             let mut one = Taker::spawn_by(&starter, taker, "local:", &name, &[]);
-            // Although the one before has the lock of that name.
+            // This succeeds even though the previous user holds a lock with the same name.
             one.held().await;
             takers.push((user, one));
         }
@@ -217,7 +220,7 @@ async fn each_user_has_separate_locks() {
     .await;
 }
 
-/// Shows that a user who names the directory of another is sent away.
+/// Asserts that a process cannot use another user's directory.
 fn enter_as_another(taker: &str, dir: &str) {
     let mut other = Command::new("setpriv");
     other.args(["--reuid=64003", "--regid=64003", "--clear-groups", taker]);

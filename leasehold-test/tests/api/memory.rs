@@ -1,4 +1,4 @@
-//! Hours of leases in no time: the mutex on the memory store, under a paused clock.
+//! Long leases and exact timing, on the memory store with a paused clock.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ async fn a_five_minute_waiter_is_notified_once() {
     let mutex = two.mutex("m");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     sleep(300 * SECOND).await;
-    // The lease is renewed, so each look at its end finds a new end: one look per lease.
+    // The waiter retries whenever the lease would expire and finds it renewed: once per lease.
     let looks = stats(&two).woken_by_timer;
     assert!((9..=16).contains(&looks), "{looks}");
     let released = Instant::now();
@@ -80,7 +80,7 @@ async fn a_fixed_lease_expires_to_the_millisecond() {
 async fn a_hold_is_lost_immediately_after_a_clock_jump() {
     let (one, two) = two_clients();
     let guard = one.mutex("m").lock().await.unwrap();
-    // As after a suspend: no task ran, and the lease is over.
+    // Simulate a suspend: the lease expires without any task running.
     advance(31 * SECOND).await;
     assert_eq!(guard.lease().state(), LeaseState::Lost);
     let next = two.mutex("m").try_lock().await.unwrap().unwrap();
@@ -207,7 +207,7 @@ async fn invalid_urls_and_timeouts_are_rejected() {
     }
 }
 
-/// Each has some of the locks in hand when it meets the others, who began with another.
+/// The tasks start with different members, so each holds some locks when it meets a busy one.
 #[tokio::test(start_paused = true)]
 async fn contending_multi_locks_have_little_overhead() {
     const WORK: Duration = Duration::from_millis(10);
@@ -230,7 +230,7 @@ async fn contending_multi_locks_have_little_overhead() {
         });
     }
     tasks.join_all().await;
-    // Hardly more than if one did all the work.
+    // At most 25% slower than running all critical sections back to back.
     let took = begun.elapsed();
     assert!(took < 12 * 20 * WORK * 5 / 4, "{took:?}");
 }

@@ -1,4 +1,4 @@
-//! Named owners whose steps get no answer, and holds that pass between processes.
+//! Reentrant acquisitions whose requests get no reply, and adoption across processes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use crate::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const SHORT: Duration = Duration::from_millis(200);
 
-/// A client that soon gives up on an answer.
+/// Connects a client with a short response timeout.
 async fn impatient(server: &Server, response_timeout: Duration) -> Client {
     let builder = Client::builder()
         .response_timeout(response_timeout)
@@ -33,7 +33,7 @@ async fn entered(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
     guards
 }
 
-/// The count as the server has it.
+/// Returns the hold count on the server.
 async fn count(server: &Server) -> u64 {
     let counts: Vec<u64> = server.query(&["HVALS", "m"]).await;
     assert!(counts.len() <= 1, "two holds: {counts:?}");
@@ -46,7 +46,7 @@ async fn counts(server: &Server, expected: u64) {
 }
 
 async fn paid(client: &Client) {
-    eventually("nothing is owed", async || stats(client).owed == 0).await;
+    eventually("no release is pending", async || stats(client).owed == 0).await;
 }
 
 #[tokio::test]
@@ -75,10 +75,10 @@ async fn a_reentry_retried_on_new_connections_increments_once() {
     let mut guards = entered(&mutex, 2).await;
     server.pause();
     let step = tokio::spawn(async move { mutex.lock().await });
-    // Several silences: the connection is replaced, and the step sent anew.
+    // Several response timeouts elapse, so the client reconnects and resends the request.
     sleep(REPLY_TIMEOUT * 4).await;
     server.resume();
-    guards.push(within("the step", step).await.unwrap().unwrap());
+    guards.push(within("the re-entry", step).await.unwrap().unwrap());
     assert_eq!(count(&server).await, 3);
     for left in [2, 1] {
         guards.pop().unwrap().release().await.unwrap();
@@ -99,7 +99,7 @@ async fn a_cancelled_reentry_is_rolled_back() {
     server.pause();
     assert!(
         timeout(SHORT, mutex.lock()).await.is_err(),
-        "nobody answers"
+        "the server is paused"
     );
     server.resume();
     paid(&client).await;
@@ -168,7 +168,7 @@ async fn an_acquire_behind_the_owners_in_flight_acquire_reenters() {
     sleep(SHORT).await;
     server.resume();
     let (one, two) = within("both", both).await.unwrap();
-    let (one, two) = (one.unwrap(), two.unwrap().expect("it holds"));
+    let (one, two) = (one.unwrap(), two.unwrap().expect("the owner re-enters"));
     assert_eq!(one.hold_id(), two.hold_id());
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 2);
     drop((one, two));
@@ -181,7 +181,7 @@ async fn random_outages_leak_no_hold_count() {
     let server = Server::start().await;
     let client = impatient(&server, SHORT / 2).await;
     let mutex = client.mutex("m").owner(&client.owner());
-    let mut random = Random::seeded("outages_at_random_moments");
+    let mut random = Random::seeded("random_outages");
     let done = Arc::new(AtomicBool::new(false));
     let mut tasks = vec![];
     for _ in 0..4 {
@@ -234,7 +234,7 @@ async fn the_stale_key_of_a_lost_hold_does_not_block_its_owner() {
     server.query::<u64>(&["PEXPIRE", "m", "3600000"]).await;
     within("the loss", lost[0].lost()).await;
     let fresh = timeout(HANG, mutex.lock()).await;
-    let fresh = fresh.expect("the rest is released").unwrap();
+    let fresh = fresh.expect("the stale key is released").unwrap();
     assert_ne!(fresh.hold_id(), lost[0].hold_id());
     drop(lost);
     paid(&client).await;
@@ -329,7 +329,7 @@ async fn an_adopted_local_hold_stays_bound_to_its_process() {
     taker.kill().await;
     timeout(HANG, guard.lost())
         .await
-        .expect("it ended with its process");
+        .expect("the hold is lost when its process exits");
     assert!(client.mutex("m").try_lock().await.unwrap().is_some());
     assert_lost_at_renewal(guard.release().await);
 }

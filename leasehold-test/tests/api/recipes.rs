@@ -1,6 +1,6 @@
-//! The recipes of the manual's page on fencing, on a database and on an object store.
+//! The SQL and object store recipes from the manual's `fencing` page.
 //!
-//! That for Redis is in `fencing.rs`.
+//! The Redis recipe is tested in the `redis` suite.
 
 use leasehold::Client;
 use object_store::memory::InMemory;
@@ -9,7 +9,7 @@ use object_store::{Attribute, Attributes, Error, GetOptions, ObjectStore, Object
 use object_store::{PutMode, PutOptions, UpdateVersion};
 use rusqlite::{Connection, named_params};
 
-/// The SQL of the manual, block by block.
+/// Returns the manual's SQL blocks.
 fn recipes() -> Vec<&'static str> {
     let manual = include_str!("../../../leasehold/src/manual/fencing.md");
     let blocks = manual.split("```sql\n").skip(1);
@@ -18,7 +18,7 @@ fn recipes() -> Vec<&'static str> {
         .collect()
 }
 
-/// The tokens of two holders, of which the second overtook the first.
+/// Returns the tokens of two successive holders: the stale one, then the current one.
 async fn tokens() -> (i64, i64) {
     let mutex = Client::memory().mutex("orders:42").fenced();
     let mut tokens = vec![];
@@ -46,14 +46,14 @@ async fn a_row_rejects_an_update_with_a_stale_token() {
     };
     assert_eq!(write(stale, "begun"), 1);
     assert_eq!(write(fresh, "paid"), 1);
-    assert_eq!(write(stale, "late"), 0, "it was overtaken");
-    assert_eq!(write(fresh, "sent"), 1, "the same holder may go on");
+    assert_eq!(write(stale, "late"), 0, "the token is stale");
+    assert_eq!(write(fresh, "sent"), 1, "a token can be reused");
     let states = "SELECT group_concat(state) FROM orders ORDER BY id";
     let states: String = database.query_row(states, [], |row| row.get(0)).unwrap();
     assert_eq!(states, "sent,new");
 }
 
-/// Runs the second recipe as a program would: statement by statement, with a look in between.
+/// Runs the second recipe statement by statement, and rolls back if the fence rejects the token.
 fn insert(database: &Connection, token: i64, amount: i64) -> bool {
     let statements: Vec<_> = recipes()[1].split_inclusive(";\n").collect();
     let [begin, fence, insert, commit] = statements[..] else {
@@ -84,14 +84,14 @@ async fn a_table_rejects_an_insert_with_a_stale_token() {
         .unwrap();
     assert!(insert(&database, stale, 1));
     assert!(insert(&database, fresh, 2));
-    assert!(!insert(&database, stale, 4), "it was overtaken");
-    assert!(insert(&database, fresh, 8), "the same holder may go on");
+    assert!(!insert(&database, stale, 4), "the token is stale");
+    assert!(insert(&database, fresh, 8), "a token can be reused");
     let sum = "SELECT sum(amount) FROM payments";
     let sum: i64 = database.query_row(sum, [], |row| row.get(0)).unwrap();
     assert_eq!(sum, 1 + 2 + 8);
 }
 
-/// Steps 1 and 2: what the next write has to name, unless the holder was overtaken.
+/// Steps 1 and 2: returns the precondition for the next write, or `None` if `token` is stale.
 async fn look(store: &InMemory, path: &Path, token: i64) -> Option<PutMode> {
     let head = GetOptions::new().with_head(true);
     let found = match store.get_opts(path, head).await {
@@ -107,7 +107,7 @@ async fn look(store: &InMemory, path: &Path, token: i64) -> Option<PutMode> {
     (!overtaken).then_some(PutMode::Update(version))
 }
 
-/// Steps 3 and 4: whether nobody wrote since the look.
+/// Steps 3 and 4: writes the object. Returns `false` if it changed since the precondition was read.
 async fn put(store: &InMemory, path: &Path, mode: PutMode, token: i64, text: &str) -> bool {
     let fence = (Attribute::Metadata("fence".into()), token.to_string());
     let mut options = PutOptions::from(mode);
@@ -124,17 +124,17 @@ async fn put(store: &InMemory, path: &Path, mode: PutMode, token: i64, text: &st
 async fn an_object_rejects_a_write_with_a_stale_token() {
     let (stale, fresh) = tokens().await;
     let (store, path) = (InMemory::new(), Path::from("orders/42"));
-    // Both look before there is an object; the one that was overtaken writes last.
+    // Both holders check before the object exists, and the stale holder writes last.
     let early = look(&store, &path, stale).await.unwrap();
     let first = look(&store, &path, fresh).await.unwrap();
     assert!(put(&store, &path, first, fresh, "paid").await);
     assert!(
         !put(&store, &path, early, stale, "late").await,
-        "it must look again"
+        "the stale holder must check again"
     );
     assert!(
         look(&store, &path, stale).await.is_none(),
-        "it was overtaken"
+        "the token is stale"
     );
     let next = look(&store, &path, fresh).await.unwrap();
     assert!(put(&store, &path, next.clone(), fresh, "sent").await);

@@ -1,4 +1,4 @@
-//! The records of clients: how they come, live on and go, and that no lock depends on them.
+//! Client records: creation, refresh and expiry. Locks work without them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 const SECOND: Duration = Duration::from_secs(1);
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 
-/// The only record of a server.
+/// Returns the key of the server's only record, if there is one.
 async fn record(server: &Server) -> Option<String> {
     let keys: Vec<String> = server.query(&["KEYS", "leasehold:client:*"]).await;
     assert!(keys.len() < 2, "{keys:?}");
@@ -27,7 +27,7 @@ async fn a_record_is_refreshed_only_while_a_lock_is_held() {
     let memory = Memory::new();
     let client = Client::builder().memory(&memory);
     let mutex = client.mutex("m");
-    assert_eq!(records(&client).unwrap(), 1, "written at once");
+    assert_eq!(records(&client).unwrap(), 1, "written on connect");
     sleep(61 * SECOND).await;
     assert_eq!(
         records(&client).unwrap(),
@@ -38,19 +38,15 @@ async fn a_record_is_refreshed_only_while_a_lock_is_held() {
         mutex.lock().await.unwrap().release().await.unwrap();
         tokio::task::yield_now().await;
     }
-    assert_eq!(
-        records(&client).unwrap(),
-        0,
-        "nor does one that holds but shortly"
-    );
+    assert_eq!(records(&client).unwrap(), 0, "short holds write nothing");
     let guard = mutex.lock().await.unwrap();
     for _ in 0..100 {
         sleep(3 * SECOND).await;
-        assert_eq!(records(&client).unwrap(), 1, "a holder is known");
+        assert_eq!(records(&client).unwrap(), 1, "a holder has a record");
     }
     guard.release().await.unwrap();
     sleep(61 * SECOND).await;
-    assert_eq!(records(&client).unwrap(), 0, "after that it runs out");
+    assert_eq!(records(&client).unwrap(), 0, "the record expires");
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,10 +57,10 @@ async fn a_record_is_refreshed_for_a_forgotten_hold() {
     let _hold = mutex.lock().await.unwrap().forget();
     for _ in 0..59 {
         sleep(10 * SECOND).await;
-        assert_eq!(records(&client).unwrap(), 1, "a holder is known");
+        assert_eq!(records(&client).unwrap(), 1, "a holder has a record");
     }
     sleep(90 * SECOND).await;
-    assert_eq!(records(&client).unwrap(), 0, "after that it runs out");
+    assert_eq!(records(&client).unwrap(), 0, "the record expires");
 }
 
 #[tokio::test]
@@ -101,12 +97,12 @@ async fn a_record_lasts_as_long_as_the_longest_lease() {
     let mutex = client.mutex("m").fixed_lease(600 * SECOND);
     let guard = mutex.lock().await.unwrap();
     let key = record(&server).await.unwrap();
-    eventually("the record lasts", async || {
+    eventually("the record covers the lease", async || {
         pttl(&server, &key).await > 500_000
     })
     .await;
     guard.extend(3_000 * SECOND).await.unwrap();
-    eventually("the record lasts longer", async || {
+    eventually("the record covers the extension", async || {
         pttl(&server, &key).await > 2_900_000
     })
     .await;
@@ -120,7 +116,10 @@ async fn a_record_is_rewritten_on_reconnect_with_the_same_start_time() {
     let key = record(&server).await.unwrap();
     let since: String = server.query(&["HGET", &key, "since"]).await;
     server.restart().await;
-    eventually("it is back", async || record(&server).await.is_some()).await;
+    eventually("the record is rewritten", async || {
+        record(&server).await.is_some()
+    })
+    .await;
     let again: String = server.query(&["HGET", &key, "since"]).await;
     assert_eq!(since, again);
     client.close().await;
@@ -139,9 +138,12 @@ async fn the_record_of_a_killed_process_expires() {
     taker.kill().await;
     let left = pttl(&server, &key).await;
     assert!(left > 0 && left <= 60_000, "{left}");
-    // Nobody lets it live on: older by all that is left, it is gone.
+    // The record is no longer refreshed, so shorten its TTL instead of waiting for it.
     server.query::<()>(&["PEXPIRE", &key, "1"]).await;
-    eventually("it is gone", async || pttl(&server, &key).await == -2).await;
+    eventually("the record expires", async || {
+        pttl(&server, &key).await == -2
+    })
+    .await;
     let holder = client.mutex("m").holders().await.unwrap().remove(0);
     assert_eq!((holder.host, holder.pid, holder.since), (None, None, None));
 }
@@ -165,16 +167,16 @@ async fn without_record_permission_locks_work_and_the_write_is_not_retried() {
         let digits = rest.and_then(|rest| rest.split(',').next());
         digits.map_or(0, |digits| digits.parse::<u64>().unwrap())
     };
-    eventually("the record was refused twice", async || {
+    eventually("the record write is rejected twice", async || {
         rejected().await == 2
     })
     .await;
     let holder = mutex.holders().await.unwrap().remove(0);
     assert_eq!(&holder.hold, guard.hold_id());
     assert_eq!((holder.host, holder.pid, holder.label), (None, None, None));
-    assert_eq!(rejected().await, 3, "reading it was refused");
+    assert_eq!(rejected().await, 3, "the record read was rejected");
     sleep(2 * SECOND).await;
-    assert_eq!(rejected().await, 3, "it is not written again and again");
+    assert_eq!(rejected().await, 3, "the write is not retried");
     assert_eq!(record(&server).await, None);
     guard.release().await.unwrap();
     client.close().await;
@@ -194,7 +196,7 @@ async fn missing_or_malformed_records_leave_holder_details_empty() {
         (seen.hold.as_str(), seen.count, seen.pid),
         (field.as_str(), 2, None)
     );
-    // Neither a key of another type nor fields that make no sense fail the question.
+    // Neither a key of another type nor malformed fields fail the query.
     server.query::<()>(&["SET", &key, "text"]).await;
     assert_eq!(mutex.holders().await.unwrap(), [seen]);
     server.query::<()>(&["DEL", &key]).await;
@@ -217,9 +219,12 @@ async fn a_released_long_lease_causes_no_further_record_writes() {
     sleep(2 * SECOND).await;
     let job = client.mutex("job").fixed_lease(3_600 * SECOND);
     drop(job.lock().await.unwrap());
-    eventually("the job is over", async || !job.is_locked().await.unwrap()).await;
+    eventually("the lock is released", async || {
+        !job.is_locked().await.unwrap()
+    })
+    .await;
     let before = server.calls("evalsha").await;
     sleep(SECOND).await;
     let calls = server.calls("evalsha").await - before;
-    assert!(calls < 5, "{calls} calls in a second of rest");
+    assert!(calls < 5, "{calls} calls in an idle second");
 }

@@ -1,4 +1,4 @@
-//! Which settings go together: every pair is tried, and the manual has those that are refused.
+//! Tries every pair of settings and checks the rejected pairs against the manual.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use leasehold::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The settings that every kind has that is held under a lease.
+/// The settings that every leased lock kind has.
 macro_rules! common {
     ($lock:ty; $($more:expr),* $(,)?) => {
         vec![
@@ -25,7 +25,7 @@ macro_rules! common {
 
 type Settings<L> = Vec<(&'static str, fn(L, &Client) -> L)>;
 
-/// The pairs of which the lock is refused.
+/// Returns the pairs of settings that the lock rejects.
 async fn refused<L: Clone>(
     lock: impl Fn(&Client) -> L,
     settings: Settings<L>,
@@ -43,7 +43,7 @@ async fn refused<L: Clone>(
             }
         }
     }
-    // What is said first makes no difference, but for two that say the same.
+    // A pair is rejected in both orders or in neither.
     for [one, two] in &refused {
         assert!(refused.contains(&[two, one]), "{one}, {two}");
     }
@@ -129,19 +129,19 @@ async fn invalid_uses_of_owners_and_holds_are_rejected() {
     let owner = client.owner();
     let mutex = client.mutex("m");
     assert!(is_refused(&other.mutex("m").owner(&owner).lock().await));
-    // What belongs to a first entry.
+    // Settings that the outermost acquisition determines.
     let first = mutex.clone().owner(&owner).lock().await.unwrap();
     let fenced = mutex.clone().owner(&owner).fenced().lock().await;
     assert!(is_refused(&fenced));
     assert!(is_refused(&first.extend(SECOND).await));
     first.release().await.unwrap();
-    // What another client holds, and what this one does.
+    // Adopting with an owner, with fencing, or in the client that already has the hold.
     let held = other.mutex("m").lock().await.unwrap();
     let hold = || held.hold_id().clone();
     assert!(is_refused(&mutex.clone().owner(&owner).adopt(hold()).await));
     assert!(is_refused(&mutex.clone().fenced().adopt(hold()).await));
     assert!(is_refused(&other.mutex("m").adopt(hold()).await));
-    // Who would wait for itself.
+    // Self-deadlocks.
     let lock = client.rw_lock("rw").owner(&owner);
     let _reads = lock.read().await.unwrap();
     assert!(is_refused(&lock.write().await));

@@ -1,4 +1,4 @@
-//! Waiters that ask again and again, as Redisson's spin lock.
+//! Waiters that poll with a backoff, like Redisson's spin lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex as StdMutex};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-/// A hold as a Java client writes it.
+/// A hold ID in the format of a Java client.
 const JAVA: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:42";
 
 fn two_clients() -> (Client, Client) {
@@ -21,7 +21,7 @@ fn two_clients() -> (Client, Client) {
     (client(), client())
 }
 
-/// Writes down when a client on the memory store asks.
+/// Records the time of each request that `client` sends to the memory store.
 fn record(client: &Client, asked: &Arc<StdMutex<Vec<Instant>>>) {
     let (again, times) = (client.clone(), Arc::clone(asked));
     let note = move || {
@@ -31,7 +31,7 @@ fn record(client: &Client, asked: &Arc<StdMutex<Vec<Instant>>>) {
     testing::meanwhile(client, note).unwrap();
 }
 
-/// The pauses between the tries of a waiter for as long as `wait`.
+/// Returns the delays between the attempts of a waiter that times out after `wait`.
 async fn pauses(backoff: Backoff, wait: Duration) -> Vec<Duration> {
     let (one, two) = two_clients();
     let held = one.mutex("m").lock().await.unwrap();
@@ -80,7 +80,7 @@ async fn sp_02_the_last_delay_is_clamped_to_the_timeout() {
     assert!((3..=7).contains(&pauses.len()), "{pauses:?}");
 }
 
-/// What Redisson's spin lock does: it takes the same hash, and publishes nothing when it goes.
+/// Redisson's spin lock uses the same hash but publishes nothing when it releases.
 #[tokio::test]
 async fn polling_detects_an_unpublished_release() {
     let server = Server::start().await;
@@ -91,7 +91,7 @@ async fn polling_detects_an_unpublished_release() {
         server.query::<u64>(&["PEXPIRE", "m", "30000"]).await;
         let mutex = client.mutex("m").wait(wait.clone());
         let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        eventually("it waits", async || stats(&client).lines == 1).await;
+        eventually("the waiter is waiting", async || stats(&client).lines == 1).await;
         sleep(300 * MILLI).await;
         assert!(!waiter.is_finished());
         assert_eq!(stats(&client).listening, 0);
@@ -115,7 +115,10 @@ async fn polling_waiters_exclude_each_other() {
         workers.spawn(async move {
             for _ in 0..10 {
                 let guard = mutex.lock().await.unwrap();
-                assert!(!inside.swap(true, Ordering::SeqCst), "two at a time");
+                assert!(
+                    !inside.swap(true, Ordering::SeqCst),
+                    "two concurrent holders"
+                );
                 tokio::task::yield_now().await;
                 inside.store(false, Ordering::SeqCst);
                 guard.release().await.unwrap();
@@ -149,8 +152,8 @@ async fn a_polling_holders_release_wakes_a_subscribed_waiter() {
     assert_eq!(stats(&two).woken_by_timer, 0);
 }
 
-/// On a way of 25 ms each way, a lock is freed just when its waiter's time ends. Whatever the
-/// waiter is told, it has the lock if and only if it has a guard.
+/// With 25 ms of latency each way, the lock is released just as the waiter times out. The waiter
+/// must hold the lock if and only if it receives a guard.
 #[tokio::test]
 async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     let server = Server::start().await;
@@ -160,7 +163,7 @@ async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     }
     let far = Client::connect(&proxy.url()).await.unwrap();
     let near = Client::connect(&server.url()).await.unwrap();
-    let mut random = Random::seeded("sp_01_a_lock_that_is_got_at_the_last_moment");
+    let mut random = Random::seeded("sp_01_a_lock_granted_at_the_deadline");
     let mut rounds = tokio::task::JoinSet::new();
     for round in 0..60 {
         let name = format!("m:{round}");
@@ -190,7 +193,13 @@ async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     while let Some(round) = within("a round", rounds.join_next()).await {
         let (got, near) = round.unwrap();
         had += u32::from(got);
-        eventually("it is free", async || !near.is_locked().await.unwrap()).await;
+        eventually("the lock is free", async || {
+            !near.is_locked().await.unwrap()
+        })
+        .await;
     }
-    assert!((1..60).contains(&had), "{had} of 60: the moment was missed");
+    assert!(
+        (1..60).contains(&had),
+        "{had} of 60 acquired: the race was not exercised"
+    );
 }

@@ -1,4 +1,4 @@
-//! The end of a client: closed, dropped, or outlived.
+//! Closing or dropping a blocking client, and guards that outlive it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -79,7 +79,11 @@ fn a_second_close_returns_the_same_report(bench: &Bench) {
     let report = client.close();
     assert_eq!(report.outstanding, 1);
     assert_eq!(beside.soon(), report);
-    assert_eq!(again.close_and_release(), report, "it was closed otherwise");
+    assert_eq!(
+        again.close_and_release(),
+        report,
+        "the first close determines the report"
+    );
 }
 
 fn close_aborts_every_wait(bench: &Bench) {
@@ -101,10 +105,10 @@ fn close_aborts_every_wait(bench: &Bench) {
     }
 }
 
-/// A timer whose runtime ends before it would panic.
+/// A timer would panic if the client's runtime shut down while the timer was still pending.
 fn calls_that_race_with_close_return_without_panicking(bench: &Bench) {
     for round in 0..10 {
-        // The lock of the round before may not have ended yet.
+        // The previous round's lock may not have expired yet.
         let name = format!("busy{round}");
         let client = bench.client();
         let busy = client.mutex(&name).fixed_lease(ms(500)).lock().unwrap();
@@ -165,7 +169,7 @@ fn a_hold_outlives_close_until_its_lease_expires(bench: &Bench) {
     assert!(!guard.lost_for(ms(10)));
     guard.lease().ends_within(ms(200));
     assert!(guard.lease().remaining() <= ms(200));
-    // Nobody renews it any more, and there is no runtime: it is lost in time all the same.
+    // The loss is reported on time even though the watchdog and the runtime have stopped.
     guard.lost();
     assert!(watching.soon());
     drop(guard);
@@ -184,7 +188,7 @@ fn a_guard_outlives_its_client(bench: &Bench) {
     let kept = a.mutex("kept").ttl(TTL).lock().unwrap();
     let left = a.mutex("left").lock().unwrap();
     drop(a);
-    assert!(!kept.lost_for(PAST_TTL), "it is renewed on");
+    assert!(!kept.lost_for(PAST_TTL), "renewal continues");
     kept.release().unwrap();
     thread::spawn(move || drop(left)).join().unwrap();
     eventually("the lock is free", || !b.mutex("left").is_locked().unwrap());

@@ -1,4 +1,4 @@
-//! Semaphores, latches and counters, through the façade.
+//! Semaphores, latches and counters in the blocking API.
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;

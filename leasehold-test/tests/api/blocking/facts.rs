@@ -1,4 +1,4 @@
-//! The core facts of the mutex, through the façade.
+//! The mutex in the blocking API.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
@@ -39,7 +39,7 @@ fn two_clients_exclude_each_other(bench: &Bench) {
     assert!(guard.is_held() && guard.state() == LeaseState::Held);
     assert!(b.mutex("m").try_lock().unwrap().is_none());
     guard.release().unwrap();
-    let next = b.mutex("m").try_lock().unwrap().expect("it is free");
+    let next = b.mutex("m").try_lock().unwrap().expect("the lock is free");
     next.release().unwrap();
 }
 
@@ -53,7 +53,11 @@ fn a_fair_lock_excludes_other_threads(bench: &Bench) {
             scope.spawn(move || {
                 for _ in 0..5 {
                     let guard = mutex.lock().unwrap();
-                    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two at a time");
+                    assert_eq!(
+                        inside.fetch_add(1, Ordering::SeqCst),
+                        0,
+                        "two concurrent holders"
+                    );
                     entered.fetch_add(1, Ordering::SeqCst);
                     inside.fetch_sub(1, Ordering::SeqCst);
                     guard.release().unwrap();
@@ -72,7 +76,11 @@ fn threads_of_one_client_exclude_each_other(bench: &Bench) {
             scope.spawn(|| {
                 for _ in 0..5 {
                     let guard = client.mutex("m").lock().unwrap();
-                    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two at a time");
+                    assert_eq!(
+                        inside.fetch_add(1, Ordering::SeqCst),
+                        0,
+                        "two concurrent holders"
+                    );
                     entered.fetch_add(1, Ordering::SeqCst);
                     inside.fetch_sub(1, Ordering::SeqCst);
                     guard.release().unwrap();
@@ -117,7 +125,7 @@ fn dropping_a_guard_on_another_thread_releases_the_lock(bench: &Bench) {
     let guard = a.mutex("m").lock().unwrap();
     work(move || drop(guard)).soon();
     let next = b.mutex("m").try_lock_for(SOON).unwrap();
-    next.expect("it was given back").release().unwrap();
+    next.expect("the lock was released").release().unwrap();
 }
 
 fn a_renewed_lease_outlives_its_ttl(bench: &Bench) {
@@ -132,7 +140,7 @@ fn an_extended_fixed_lease_expires_later(bench: &Bench) {
     let client = bench.client();
     let guard = client.mutex("m").fixed_lease(LEASE).lock().unwrap();
     guard.extend(2 * LEASE).unwrap();
-    assert!(!guard.lost_for(LEASE), "it was extended");
+    assert!(!guard.lost_for(LEASE), "the lease was extended");
     assert!(guard.lost_for(SOON));
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
 }
@@ -156,12 +164,12 @@ fn with_returns_the_result_of_the_closure(bench: &Bench) {
     let (done, lease) = mutex
         .with(|lease| {
             assert!(lease.is_held() && !lease.remaining().is_zero());
-            assert!(mutex.is_locked().unwrap(), "the work may call, too");
+            assert!(mutex.is_locked().unwrap(), "the closure can use the client");
             (42, lease)
         })
         .unwrap();
     assert_eq!((done, lease.state()), (42, LeaseState::Released));
-    // A hold that was given back is not lost, and nobody waits for that for ever.
+    // A released hold is not lost, so `lost` returns `false` instead of blocking forever.
     assert!(!lease.lost());
     assert!(!mutex.is_locked().unwrap());
 }
@@ -183,7 +191,7 @@ fn with_releases_the_lock_if_the_closure_panics(bench: &Bench) {
     });
     failing.join().unwrap_err();
     let next = b.mutex("m").try_lock_for(SOON).unwrap();
-    next.expect("it was given back").release().unwrap();
+    next.expect("the lock was released").release().unwrap();
 }
 
 fn a_reentered_hold_is_released_with_its_last_guard(bench: &Bench) {
@@ -218,7 +226,7 @@ fn queries_report_the_holder(bench: &Bench) {
     let mutex = client.mutex("m");
     assert!(mutex.status().unwrap().is_none() && mutex.remaining().unwrap().is_none());
     let guard = mutex.clone().max_hold(SOON).lock().unwrap();
-    let status = mutex.status().unwrap().expect("it is held");
+    let status = mutex.status().unwrap().expect("the lock is held");
     assert_eq!(
         (&status.holders[0].hold, status.holders[0].count),
         (guard.hold_id(), 1)
@@ -266,7 +274,7 @@ fn only_the_local_store_has_hold_files(bench: &Bench) {
     let guard = client.mutex("m").lock().unwrap();
     let file = guard.hold_file().unwrap();
     assert_eq!(file.is_some(), client.directory().is_some());
-    // The file is open here, as it may be in a child process: the lock stays with it.
+    // The open file keeps the lock held, as it would in a child process.
     assert_eq!(guard.hand_over().unwrap(), file.is_some());
     assert_eq!(client.mutex("m").is_locked().unwrap(), file.is_some());
 }

@@ -1,4 +1,4 @@
-//! What happens in asynchronous code: calls panic and name the caller, drops do nothing bad.
+//! The blocking API in async code: calls panic at the caller's location, and drops are safe.
 
 use std::panic::{self, AssertUnwindSafe, Location, catch_unwind};
 use std::sync::Mutex;
@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use crate::blocking::support::{Bench, SOON, eventually, work};
 
-/// Where `call` panics, and with which words.
+/// Returns the file and line at which `call` panics.
 fn panic_of(call: impl FnOnce()) -> (String, u32) {
     static PLACE: Mutex<Option<(String, u32)>> = Mutex::new(None);
     let me = std::thread::current().id();
@@ -24,8 +24,12 @@ fn panic_of(call: impl FnOnce()) -> (String, u32) {
     }));
     let caught = catch_unwind(AssertUnwindSafe(call));
     panic::set_hook(before);
-    assert!(caught.is_err(), "it did not panic");
-    PLACE.lock().unwrap().take().expect("a panic has a place")
+    assert!(caught.is_err(), "the call did not panic");
+    PLACE
+        .lock()
+        .unwrap()
+        .take()
+        .expect("the panic has a location")
 }
 
 #[track_caller]
@@ -35,7 +39,7 @@ fn blames_this_line(runtime: &Runtime, call: impl FnOnce()) {
     assert_eq!(place, (here.file().to_owned(), here.line()));
 }
 
-/// Takes what a call that panics never gives.
+/// Discards the result of a call that is expected to panic.
 fn unreachable(_: leasehold::CloseReport) {}
 
 fn runtime() -> Runtime {
@@ -49,7 +53,7 @@ fn every_call_panics_at_the_callers_location() {
     isolated(check_panic_locations);
 }
 
-#[rustfmt::skip] // one line each: a panic names the line
+#[rustfmt::skip] // one call per line, because the test compares line numbers
 fn check_panic_locations() {
     in_time("every call", || {
         let (runtime, wait) = (runtime(), Duration::from_millis(1));
@@ -99,7 +103,7 @@ fn check_panic_locations() {
         blames_this_line(&runtime, || drop(permits.acquired_permits()));
         blames_this_line(&runtime, || drop(permits.permits()));
         blames_this_line(&runtime, || drop(permits.delete()));
-        assert!(mutex.status().unwrap().is_none(), "nothing was done, and it is still open");
+        assert!(mutex.status().unwrap().is_none(), "the calls had no effect and the client is open");
         assert!(guard.is_held());
     });
 }
@@ -144,10 +148,10 @@ fn a_call_on_the_blocking_pool_works(bench: &Bench) {
     held.unwrap().release().unwrap();
 }
 
-/// A client may be made anywhere; threads and tasks contend on one store.
+/// Creating the client does not block. Threads and tasks then contend on the same store.
 #[test]
 fn a_memory_client_can_be_built_in_async_code_and_shares_its_store() {
-    in_time("a shared memory", || {
+    in_time("a shared memory store", || {
         let runtime = runtime();
         let memory = Memory::new();
         let (threads, tasks) = runtime.block_on(async {

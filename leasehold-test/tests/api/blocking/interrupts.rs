@@ -1,4 +1,4 @@
-//! What ends a wait, and what does not.
+//! Which waits an `Interrupt` aborts.
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
@@ -27,10 +27,10 @@ fn ac_05_a_plain_lock_ignores_an_interrupt(bench: &Bench) {
     let waiting = work(move || (mutex.lock(), seen.is_interrupted()));
     assert!(waiting.within(BRIEF).is_none());
     interrupt.interrupt();
-    assert!(waiting.within(BRIEF).is_none(), "it waits on");
+    assert!(waiting.within(BRIEF).is_none(), "the waiter keeps waiting");
     guard.release().unwrap();
     let (held, still_asked) = waiting.soon();
-    let held = held.expect("it returns only with the lock");
+    let held = held.expect("lock returns only after acquiring");
     assert!(held.is_held() && still_asked);
     held.release().unwrap();
 }
@@ -64,10 +64,10 @@ fn ac_06_a_multi_lock_wait_acquires_all_locks_or_fails(bench: &Bench) {
     assert!(ended.within(BRIEF).is_none());
     interrupt.interrupt();
     assert!(matches!(ended.soon(), Err(Error::Interrupted)));
-    assert!(plain.within(BRIEF).is_none(), "it waits on");
+    assert!(plain.within(BRIEF).is_none(), "the waiter keeps waiting");
     for name in ["m1", "m3"] {
         let free = a.mutex(name).try_lock_for(SOON).unwrap();
-        free.expect("nobody has it").release().unwrap();
+        free.expect("the lock is free").release().unwrap();
     }
     busy.release().unwrap();
     let guard = plain.soon().unwrap();
@@ -113,7 +113,7 @@ fn a_pending_interrupt_aborts_the_wait_immediately(bench: &Bench) {
     let mutex = client.mutex("m");
     let ended = mutex.lock_interruptibly(&interrupt);
     assert!(matches!(ended, Err(Error::Interrupted)));
-    assert!(!mutex.is_locked().unwrap(), "nothing was asked for");
+    assert!(!mutex.is_locked().unwrap(), "no acquire was sent");
 }
 
 fn a_cleared_interrupt_has_no_effect(bench: &Bench) {
@@ -123,7 +123,7 @@ fn a_cleared_interrupt_has_no_effect(bench: &Bench) {
     assert!(interrupt.clear() && !interrupt.clear());
     let guard = client.mutex("m").lock_interruptibly(&interrupt).unwrap();
     interrupt.interrupt();
-    assert!(guard.is_held(), "a hold is not ended by an interrupt");
+    assert!(guard.is_held(), "an interrupt does not release a hold");
     guard.release().unwrap();
 }
 
@@ -150,9 +150,9 @@ fn an_interruptible_lock_honors_its_fixed_lease(bench: &Bench) {
     let leased = a.mutex("m").fixed_lease(LEASE);
     let guard = leased.lock_interruptibly(&Interrupt::new()).unwrap();
     assert!(b.mutex("m").try_lock().unwrap().is_none());
-    eventually("the lease is over", || !b.mutex("m").is_locked().unwrap());
+    eventually("the lease expires", || !b.mutex("m").is_locked().unwrap());
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
-    // Waiting for it, and then interrupted: as without a lease.
+    // A fixed lease does not change how a wait is interrupted.
     let held = b.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
     let asked = interrupt.clone();

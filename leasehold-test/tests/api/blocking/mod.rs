@@ -1,4 +1,4 @@
-//! The façade for threads: the core facts of the mutex on every store, and its own traps.
+//! The blocking API: core behavior on every store, and the pitfalls specific to threads.
 
 mod closing;
 mod counts;
@@ -11,8 +11,8 @@ mod several;
 mod support;
 mod thread_owners;
 
-/// Makes a test of each fact for each store named, in a module of the store's name.
-/// `name in wrapper` passes the test to `wrapper` as a closure.
+/// Generates a test per function and store, in a module named after the store. `name in wrapper`
+/// passes the test to `wrapper` as a closure.
 macro_rules! on_stores {
     ($($store:ident: $kind:ident [$($fact:ident $(in $wrapper:path)?),* $(,)?])*) => {$(
         mod $store {
@@ -31,7 +31,7 @@ macro_rules! on_stores {
     )*};
 }
 
-/// As `on_stores!`, on each of them.
+/// Like `on_stores!`, for every store.
 macro_rules! everywhere {
     ($($facts:tt)*) => {
         crate::blocking::on_stores! {

@@ -1,4 +1,4 @@
-//! Permits, through the façade.
+//! The permit semaphore in the blocking API.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
@@ -27,7 +27,10 @@ fn threads_share_permits_and_never_exceed_them(bench: &Bench) {
             scope.spawn(|| {
                 for _ in 0..5 {
                     let work = |_| {
-                        assert!(inside.fetch_add(1, Ordering::SeqCst) < 2, "three at a time");
+                        assert!(
+                            inside.fetch_add(1, Ordering::SeqCst) < 2,
+                            "three concurrent holders"
+                        );
                         thread::yield_now();
                         inside.fetch_sub(1, Ordering::SeqCst);
                     };
@@ -53,7 +56,7 @@ fn try_acquire_for_times_out(bench: &Bench) {
     semaphore
         .try_acquire()
         .unwrap()
-        .expect("it is free")
+        .expect("the permit is free")
         .release()
         .unwrap();
 }

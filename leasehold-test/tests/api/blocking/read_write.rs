@@ -1,4 +1,4 @@
-//! The read-write lock, through the façade.
+//! The read-write lock in the blocking API.
 
 use std::sync::Barrier;
 use std::thread;

@@ -1,4 +1,4 @@
-//! Several locks as one, through the façade.
+//! The multi-lock in the blocking API.
 
 use leasehold::blocking::{Client, Interrupt, Member, MultiLock};
 use leasehold::{Error, LeaseState};
@@ -54,7 +54,7 @@ fn a_timed_multi_lock_wait_can_be_interrupted(bench: &Bench) {
     assert!(waiting.within(BRIEF).is_none());
     interrupt.interrupt();
     assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
-    eventually("only the busy one is held", || held(&client) == 1);
+    eventually("only the busy lock is held", || held(&client) == 1);
     busy.release().unwrap();
 }
 
@@ -64,6 +64,6 @@ fn losing_one_member_loses_the_multi_lock(bench: &Bench) {
     bench.remove(NAMES[3]);
     guard.lost();
     assert_eq!(guard.state(), LeaseState::Lost);
-    eventually("the rest is free", || held(&b) == 0);
+    eventually("the other members are released", || held(&b) == 0);
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
 }

@@ -1,4 +1,4 @@
-//! A store of one test, for threads.
+//! A per-test store and thread helpers for the blocking tests.
 
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
@@ -8,19 +8,19 @@ use leasehold::blocking::{Client, ClientBuilder};
 use leasehold_test::{Backend, HANG, Kind};
 use tokio::runtime::Runtime;
 
-/// Longer than any wake-up takes, shorter than any lease that would hide a missing one.
+/// Longer than any wake-up, but shorter than a lease whose expiry would hide a missed wake-up.
 pub(crate) const SOON: Duration = HANG;
-/// Long enough to see that something does not happen.
+/// How long to wait before asserting that something has not happened.
 pub(crate) const BRIEF: Duration = Duration::from_millis(150);
 
 pub(crate) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The present. The tests of this file measure how long threads wait.
+/// Returns the current time, to measure how long a thread waits.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a test is over before a machine sleeps"
+    reason = "the machine is not suspended during a test"
 )]
 pub(crate) fn now() -> Instant {
     Instant::now()
@@ -60,7 +60,7 @@ impl Bench {
     }
 }
 
-/// Work on a thread of its own, and what it gave.
+/// A closure that runs on its own thread.
 pub(crate) struct Work<T> {
     thread: JoinHandle<()>,
     done: mpsc::Receiver<T>,
@@ -75,23 +75,23 @@ pub(crate) fn work<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static)
 }
 
 impl<T> Work<T> {
-    /// Nothing, if it is not done by then.
+    /// Returns the closure's result, or `None` if it has not finished within `wait`.
     pub(crate) fn within(&self, wait: Duration) -> Option<T> {
         self.done.recv_timeout(wait).ok()
     }
 
     pub(crate) fn soon(self) -> T {
-        let done = self.within(SOON).expect("the work ends soon");
+        let done = self.within(SOON).expect("the thread finishes in time");
         self.thread.join().unwrap();
         done
     }
 }
 
-/// Returns once `fact` is true.
+/// Polls until `condition` is true.
 pub(crate) fn eventually(what: &str, fact: impl Fn() -> bool) {
     let begun = now();
     while !fact() {
-        assert!(begun.elapsed() < HANG, "it never came true that {what}");
+        assert!(begun.elapsed() < HANG, "timed out waiting until {what}");
         thread::park_timeout(ms(2));
     }
 }

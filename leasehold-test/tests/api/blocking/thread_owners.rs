@@ -1,4 +1,4 @@
-//! A thread that enters again what it holds, where it says who it is.
+//! Reentrancy with the current thread as the owner.
 
 use leasehold::Error;
 use leasehold::blocking::Client;
@@ -19,7 +19,7 @@ fn only_the_owning_thread_can_reenter(bench: &Bench) {
     let inner = mine(&client)
         .try_lock()
         .unwrap()
-        .expect("the owner enters again");
+        .expect("the owner can re-enter");
     let me = client.thread_owner();
     assert_eq!(mine(&client).hold_count(&me).unwrap(), 2);
     let other = client.clone();
@@ -36,7 +36,7 @@ fn only_the_owning_thread_can_reenter(bench: &Bench) {
     assert!(busy && !held && another != me);
     assert!(
         client.mutex("m").try_lock().unwrap().is_none(),
-        "who does not say so is nobody"
+        "a handle without an owner is not reentrant"
     );
     inner.release().unwrap();
     assert!(mine(&client).is_held_by(&me).unwrap());
@@ -56,7 +56,7 @@ fn fencing_tokens_and_adoption_work_in_the_blocking_api(bench: &Bench) {
     let client = bench.client();
     let mutex = client.mutex("m").fenced();
     let first = mutex.lock().unwrap();
-    let token = first.token().expect("it was asked for");
+    let token = first.token().expect("the mutex is fenced");
     first.release().unwrap();
     let second = mutex.lock().unwrap();
     assert!(second.token().unwrap() > token);

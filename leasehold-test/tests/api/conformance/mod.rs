@@ -1,4 +1,4 @@
-//! What every store promises: one suite, run on each of them.
+//! The conformance suite: behavior that every store must provide.
 
 #[macro_use]
 mod suite;

@@ -1,4 +1,4 @@
-//! Runs the tests of a suite on one store, in a module with the store's name.
+//! Macros that run a list of tests on one store, in a module named after the store.
 
 /// Defines an async test. On the memory store it runs on tokio's paused clock.
 macro_rules! store_test {
@@ -26,7 +26,7 @@ macro_rules! on {
     };
 }
 
-/// As `on!`, for mutexes of one format, fenced or not.
+/// Like `on!`, with the given key format and fencing setting for every mutex.
 macro_rules! on_flavour {
     (
         $wire:ident $fenced:literal;
@@ -45,7 +45,7 @@ macro_rules! on_flavour {
     };
 }
 
-/// As `on!`, for mutexes that are fair ones.
+/// Like `on!`, with every mutex made fair.
 macro_rules! on_fair {
     ($store:ident $kind:ident; $($part:ident :: $name:ident),* $(,)?) => {
         mod $store {
@@ -60,7 +60,7 @@ macro_rules! on_fair {
     };
 }
 
-/// As `on!`, for tests that make their own runtimes.
+/// Like `on!`, for tests that build their own runtimes.
 macro_rules! on_threads {
     ($store:ident $kind:ident; $($part:ident :: $name:ident),* $(,)?) => {
         mod $store {

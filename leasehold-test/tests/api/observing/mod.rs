@@ -1,4 +1,4 @@
-//! What is told and measured, compared with the manual's page `observing`.
+//! Tracing output and metrics, checked against the manual's `observing` page.
 //!
 //! Tests that install a subscriber run isolated, because tracing's callsite cache is process-wide.
 
@@ -20,7 +20,7 @@ use subscriber::Subscriber;
 
 const PASSWORD: &str = "hunter2-is-secret";
 
-/// A listener to everything that the test's thread does, and so its runtime.
+/// Captures the tracing output and metrics of the test's thread, and therefore of its runtime.
 struct Heard {
     told: Subscriber,
     measured: Recorder,
@@ -42,7 +42,7 @@ impl Heard {
 
     async fn event(&self, name: &str, having: &str) {
         let told = async || self.told.has(name, having);
-        eventually(&format!("{name} {having} was told"), told).await;
+        eventually(&format!("{name} {having} is emitted"), told).await;
     }
 }
 
@@ -51,7 +51,7 @@ fn waiter(client: &Client, name: &str) -> JoinHandle<Result<MutexGuard, Error>> 
     tokio::spawn(async move { mutex.lock().await })
 }
 
-/// Everything that the page lists happens at least once.
+/// Triggers every span, event and metric that the manual lists.
 #[expect(
     clippy::too_many_lines,
     reason = "one scenario that causes every event"
@@ -72,12 +72,12 @@ async fn everything(heard: &Heard) {
     let one = builder().connect(&url).await.unwrap();
     let two = builder().connect(&url).await.unwrap();
 
-    // Held, busy, waited for and woken.
+    // Acquire, find the lock busy, wait, and wake.
     let mutex = one.mutex("m").ttl(TTL);
     let guard = mutex.lock().await.unwrap();
     assert!(two.mutex("m").try_lock().await.unwrap().is_none());
     let waiting = waiter(&two, "m");
-    eventually("it waits", async || {
+    eventually("the waiter is waiting", async || {
         heard.measured.value("leasehold_waiters") == 1.0
     })
     .await;
@@ -87,14 +87,14 @@ async fn everything(heard: &Heard) {
     let guard = waiting.await.unwrap().unwrap();
     heard.event("woken", "message").await;
 
-    // A vote.
+    // A RedLock vote.
     let several = RedLock::new([&one], "r").ttl(TTL).longest_lease(TTL);
     let several = several.answer_timeout(REPLY_TIMEOUT);
     several.lock().await.unwrap().release().await.unwrap();
 
-    // A dropped call, and a dropped guard, which the reaper gives back.
+    // A cancelled call, and a dropped guard that the reaper releases.
     let waiting = waiter(&one, "m");
-    eventually("it waits", async || {
+    eventually("the waiter is waiting", async || {
         heard.measured.value("leasehold_waiters") == 1.0
     })
     .await;
@@ -102,7 +102,7 @@ async fn everything(heard: &Heard) {
     drop(guard);
     heard.event("released", "reaper").await;
 
-    // Lost: found by the renewal, found by the release, and by the clock.
+    // Losses detected by a renewal, by a release, and by lease expiry.
     let gone = mutex.lock().await.unwrap();
     server.query::<u64>(&["DEL", "m"]).await;
     gone.lost().await;
@@ -119,12 +119,12 @@ async fn everything(heard: &Heard) {
     short.lost().await;
     drop(short);
 
-    // An outage, under a waiter and a hold that is long enough for it.
+    // An outage with a waiter, and with a hold whose lease outlasts it.
     let long = Duration::from_secs(30);
     let held = one.mutex("held").ttl(long).lock().await.unwrap();
     let brief = one.mutex("brief").ttl(2 * TTL).lock().await.unwrap();
     let waiting = waiter(&two, "held");
-    eventually("it waits", async || {
+    eventually("the waiter is waiting", async || {
         heard.measured.value("leasehold_waiters") == 1.0
     })
     .await;
@@ -146,7 +146,7 @@ async fn everything(heard: &Heard) {
     drop(held);
     waiting.await.unwrap().unwrap().release().await.unwrap();
 
-    // Closed under a hold.
+    // Close a client that holds a lock.
     let closed = one.mutex("closed").ttl(TTL).lock().await.unwrap();
     one.close_and_release().await;
     closed.lost().await;
@@ -232,7 +232,7 @@ async fn metrics_track_a_hold_from_wait_to_end() {
         let margins = heard.measured.samples("leasehold_renewal_margin_seconds");
         assert!(margins.len() >= 2, "{margins:?}");
         for margin in margins {
-            // Two thirds of the TTL, less 1 % of it and 2 ms.
+            // Two thirds of the TTL, minus the drift margin of 1% and 2 ms.
             assert!((margin - 19.698).abs() < 0.1, "{margin}");
         }
     })
@@ -290,7 +290,7 @@ async fn an_uncontended_lock_does_not_wait() {
     .await;
 }
 
-/// Each under its own name, also when the one that was waited for is another than the first.
+/// Each event names its own lock, even if the busy member was not the first.
 #[tokio::test(start_paused = true)]
 async fn every_multi_lock_member_emits_its_own_events() {
     isolated_async(async {
@@ -327,7 +327,7 @@ async fn dropping_an_inner_guard_emits_no_released_event() {
             let mutex = client.mutex("m").owner(&client.owner());
             let guard = mutex.lock().await.unwrap();
             drop(mutex.lock().await.unwrap());
-            eventually("it has stepped back", async || {
+            eventually("the count is decremented", async || {
                 mutex.hold_count(guard.hold_id()).await.unwrap() == 1
             })
             .await;

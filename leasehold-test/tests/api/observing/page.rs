@@ -1,10 +1,10 @@
-//! The tables of the manual's page.
+//! Parses the tables of the manual's `observing` page.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 const PAGE: &str = include_str!("../../../../leasehold/src/manual/observing.md");
 
-/// The rows of a section's table, cut into cells.
+/// Returns the rows of a section's table, split into cells.
 fn rows(section: &str) -> Vec<Vec<&'static str>> {
     let (_, rest) = PAGE.split_once(section).expect("the page has the section");
     let section = rest.split("\n## ").next().unwrap_or_default();
@@ -21,7 +21,7 @@ fn words(cell: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Names with level and fields.
+/// Returns the level and fields of each span or event in `section`.
 pub(crate) fn told(section: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
     let row = |cells: Vec<&str>| {
         let name = words(cells[0]).pop_first().expect("a name");
@@ -30,7 +30,7 @@ pub(crate) fn told(section: &str) -> BTreeMap<String, (String, BTreeSet<String>)
     rows(section).into_iter().map(row).collect()
 }
 
-/// Names with kind, unit and labels.
+/// Returns the type, unit and labels of each metric.
 pub(crate) fn measured() -> BTreeMap<String, (String, String, BTreeSet<String>)> {
     let row = |cells: Vec<&str>| {
         let name = words(cells[0]).pop_first().expect("a name");

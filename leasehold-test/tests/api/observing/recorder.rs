@@ -1,4 +1,4 @@
-//! A recorder that keeps everything.
+//! A metrics recorder that keeps every value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -10,9 +10,9 @@ use metrics::{
 
 #[derive(Default)]
 pub(crate) struct Recorder {
-    /// By name and labels.
+    /// Keyed by name and labels.
     series: Mutex<BTreeMap<String, Arc<Series>>>,
-    /// Kind and unit, by name.
+    /// The type and unit of each metric name.
     described: Mutex<BTreeMap<String, (String, String)>>,
 }
 
@@ -20,7 +20,7 @@ struct Series {
     name: String,
     kind: &'static str,
     labels: BTreeMap<String, String>,
-    /// What was added, or sampled.
+    /// Every increment or sample, in order.
     values: Mutex<Vec<f64>>,
 }
 
@@ -50,7 +50,7 @@ impl GaugeFn for Series {
     }
 
     fn set(&self, _: f64) {
-        panic!("several clients share a gauge, so none sets it");
+        panic!("clients share a gauge, so none may set it");
     }
 }
 
@@ -77,21 +77,18 @@ impl Recorder {
     }
 
     fn describe(&self, name: &KeyName, kind: &str, unit: Option<Unit>) {
-        let unit = unit
-            .expect("every measurement has a unit")
-            .as_str()
-            .to_owned();
+        let unit = unit.expect("every metric has a unit").as_str().to_owned();
         let name = name.as_str().to_owned();
         let described = (kind.to_owned(), unit);
         self.described.lock().unwrap().insert(name, described);
     }
 
-    /// Names with kind and unit, as they were described.
+    /// Returns the type and unit of each described metric.
     pub(crate) fn described(&self) -> BTreeMap<String, (String, String)> {
         self.described.lock().unwrap().clone()
     }
 
-    /// Names with kind, unit and labels, as they were used.
+    /// Returns the type, unit and labels of each registered metric.
     pub(crate) fn measurements(&self) -> BTreeMap<String, (String, String, BTreeSet<String>)> {
         let described = self.described();
         let all = self.series.lock().unwrap();
@@ -108,14 +105,14 @@ impl Recorder {
         all.values().map(row).collect()
     }
 
-    /// Names with kind and unit, as they were used.
+    /// Returns the type and unit of each registered metric.
     pub(crate) fn units(&self) -> BTreeMap<String, (String, String)> {
         let rows = self.measurements().into_iter();
         rows.map(|(name, (kind, unit, _))| (name, (kind, unit)))
             .collect()
     }
 
-    /// Everything that was sampled, in order.
+    /// Returns all samples of a metric.
     pub(crate) fn samples(&self, name: &str) -> Vec<f64> {
         let all = self.series.lock().unwrap();
         let named = all.values().filter(|series| series.name == name);
@@ -124,12 +121,12 @@ impl Recorder {
             .collect()
     }
 
-    /// A gauge, or a counter, over all labels.
+    /// Returns the value of a gauge or counter, summed over all labels.
     pub(crate) fn value(&self, name: &str) -> f64 {
         self.samples(name).iter().sum()
     }
 
-    /// The same over those that have all these labels.
+    /// Like `value`, but sums only the series that have all of these label values.
     pub(crate) fn labelled(&self, name: &str, labels: &[&str]) -> f64 {
         let all = self.series.lock().unwrap();
         let has = |series: &Series, label: &&str| series.labels.values().any(|one| one == label);
@@ -149,7 +146,7 @@ impl Recorder {
         })
     }
 
-    /// Every name and label.
+    /// Returns the name and labels of every series.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.series.lock().unwrap().keys().cloned().collect()
     }

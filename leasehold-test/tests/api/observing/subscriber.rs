@@ -1,4 +1,4 @@
-//! A subscriber that keeps everything.
+//! A tracing subscriber that keeps every span and event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -18,7 +18,7 @@ pub(crate) struct Subscriber {
 /// A span or an event.
 struct Heard {
     metadata: &'static Metadata<'static>,
-    /// Of a span.
+    /// `None` for an event.
     id: Option<u64>,
     values: BTreeMap<String, String>,
 }
@@ -57,17 +57,17 @@ impl Subscriber {
         told
     }
 
-    /// The names of spans, with level and fields.
+    /// Returns the level and fields of each span name.
     pub(crate) fn spans(&self) -> Told {
         self.documented(true)
     }
 
-    /// The names of events, with level and fields.
+    /// Returns the level and fields of each event name.
     pub(crate) fn events(&self) -> Told {
         self.documented(false)
     }
 
-    /// The values that a field had.
+    /// Returns the distinct values of `field` in spans or events called `name`.
     pub(crate) fn values(&self, name: &str, field: &str) -> BTreeSet<String> {
         let heard = self.heard.lock().unwrap();
         let named = heard.iter().filter(|heard| heard.metadata.name() == name);
@@ -76,7 +76,7 @@ impl Subscriber {
             .collect()
     }
 
-    /// The locks that events of this name told of a hold.
+    /// Returns the `lock` field of each event called `name` that refers to `hold`.
     pub(crate) fn locks(&self, name: &str, hold: &str) -> Vec<String> {
         let all = self.heard.lock().unwrap();
         let of = |heard: &&Heard| {
@@ -86,14 +86,15 @@ impl Subscriber {
         events.map(|heard| heard.values["lock"].clone()).collect()
     }
 
-    /// Whether there was such an event with a field of this value; of any, for an empty one.
+    /// Returns `true` if an event called `name` has a field equal to `value`. An empty `value`
+    /// matches any event with that name.
     pub(crate) fn has(&self, name: &str, value: &str) -> bool {
         let heard = self.heard.lock().unwrap();
         let mut named = heard.iter().filter(|heard| heard.metadata.name() == name);
         named.any(|heard| value.is_empty() || heard.values.values().any(|text| text == value))
     }
 
-    /// Every name and value, of whatever target.
+    /// Returns the name and values of every span and event, for all captured targets.
     pub(crate) fn texts(&self) -> Vec<String> {
         let heard = self.heard.lock().unwrap();
         let text = |heard: &Heard| format!("{} {:?}", heard.metadata.name(), heard.values);

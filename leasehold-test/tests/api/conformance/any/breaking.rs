@@ -1,11 +1,11 @@
-//! Breaking a lock whose kind is found.
+//! `Client::force_unlock`, which detects the kind of lock.
 
 use leasehold::{Error, LockKind, Wire};
 use leasehold_test::{Backend, Kind};
 
 use super::looking::{A, A_WRITES, B, C, FIRST, SECOND, strangers};
 
-/// A moment in the year 2100, in ms.
+/// 2100-01-01 as Unix time in milliseconds.
 const FAR: &str = "4102444800000";
 
 pub(super) async fn force_unlock_removes_a_mutex_of_either_format(kind: Kind) {
@@ -16,7 +16,7 @@ pub(super) async fn force_unlock_removes_a_mutex_of_either_format(kind: Kind) {
         let guard = mutex.lock().await.unwrap();
         let waiter = two.mutex("m").wire(wire);
         let waiter = tokio::spawn(async move { waiter.lock().await.unwrap() });
-        leasehold_test::eventually("it waits", async || {
+        leasehold_test::eventually("the waiter is waiting", async || {
             leasehold::testing::stats(&two).listening == 1
         })
         .await;
@@ -49,7 +49,7 @@ pub(super) async fn force_unlock_removes_every_kind_of_lock(kind: Kind) {
         &["HSET", "x", C, "3"][..],
         &["HSET", "x", "mode", "read", A, "2", C, "1"],
         &["HSET", "x", "mode", "write", A_WRITES, "1", A, "4"],
-        // Left by a program that died in the midst of its work; it would bar everybody for ever.
+        // A client that crashed midway left this key, which would block every waiter forever.
         &["HSET", "x", "mode", "write"],
     ] {
         store.write(state).await;
@@ -61,14 +61,14 @@ pub(super) async fn force_unlock_removes_every_kind_of_lock(kind: Kind) {
     let lives = ["ZADD", "redisson_lock_timeout:{x}", FAR, B];
     store.write(&lives).await;
     assert!(client.force_unlock("x").await.unwrap());
-    // Those who wait stay in their places.
+    // Waiters keep their queue positions.
     let status = client.status("x").await.unwrap().unwrap();
     assert_eq!(
         (status.kind, status.holding, status.waiting),
         (LockKind::Fair, 0, 1)
     );
     assert!(!client.force_unlock("x").await.unwrap());
-    // But who is in nobody's account does not.
+    // A queue entry that is missing from the timeout set is removed.
     store.write(&["RPUSH", "redisson_lock_queue:{y}", B]).await;
     assert!(!client.force_unlock("y").await.unwrap());
     assert_eq!(client.status("y").await.unwrap(), None);
@@ -81,7 +81,7 @@ pub(super) async fn force_unlock_leaves_non_lock_keys_unchanged(kind: Kind) {
     store.plant("number", "7").await;
     names.push("number");
     for name in names {
-        // Twice, since the first time might have removed it.
+        // The second call would succeed if the first had deleted the key.
         for _ in 0..2 {
             let refused = client.force_unlock(name).await;
             assert!(

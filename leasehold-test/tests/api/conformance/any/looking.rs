@@ -1,4 +1,4 @@
-//! The kind of a lock, its holders and its waiters, as they are found.
+//! `Client::status` and `Client::list`, which detect a lock's kind, holders and waiters.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ pub(super) const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 pub(super) const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
 pub(super) const C: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:-7";
 pub(super) const A_WRITES: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
-/// Permits: 16 bytes, as a server has them, and as they are shown.
+/// Permit IDs are stored as 16 raw bytes and reported in hex.
 pub(super) const FIRST: &str = "sixteen bytes, 1";
 pub(super) const SECOND: &str = "sixteen bytes, 7";
 const SHOWN: &str = "7369787465656e2062797465732c2031";
-/// Later than any moment, as Redisson writes it.
+/// The score that Redisson writes for a permit that never expires.
 const NEVER: &str = "922337203685477";
 
 pub(super) async fn status_reports_a_mutex_and_its_holder(kind: Kind) {
@@ -59,7 +59,7 @@ pub(super) async fn handles_report_permit_holders_and_fair_waiters(kind: Kind) {
     let guard = fair.lock().await.unwrap();
     let next = two.fair_mutex("printer");
     let waits = tokio::spawn(async move { next.lock().await });
-    eventually("one waits", async || {
+    eventually("one waiter is queued", async || {
         let status = fair.status().await.unwrap().unwrap();
         (status.holding, status.waiters.len()) == (1, 1)
     })
@@ -88,7 +88,7 @@ pub(super) async fn a_free_name_has_no_status(kind: Kind) {
     assert_eq!(client.status("m").await.unwrap(), None);
 }
 
-/// Who holds: `W` for the writer, `R` for others beside whom somebody may hold; then the count.
+/// Formats each holder as its mode (`W` for exclusive, `R` for shared), hold ID and count.
 fn holders(status: &Status) -> Vec<String> {
     let shown = status.holders.iter().map(|holder| {
         let side = if holder.exclusive { "W" } else { "R" };
@@ -146,7 +146,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
         assert_eq!((status.kind, shown), (found, held), "{name}");
         assert_eq!(status.holding, status.holders.len() as u64, "{name}");
         let number = match name {
-            "permits" => Some("4"), // one that is over counts as free
+            "permits" => Some("4"), // an expired permit counts as available
             "number" => Some("-12"),
             "part" => Some("2.5"),
             _ => None,
@@ -166,7 +166,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
     }
 }
 
-/// Keys that are no locks, or that nothing tells from other keys.
+/// Writes keys that are not locks or cannot be identified as locks, and returns their names.
 pub(super) async fn strangers(store: &Backend) -> Vec<&'static str> {
     for command in [
         &["HSET", "field", "field", "1"][..],
@@ -180,7 +180,7 @@ pub(super) async fn strangers(store: &Backend) -> Vec<&'static str> {
     ] {
         store.write(command).await;
     }
-    store.plant("text", "somebody's text").await;
+    store.plant("text", "foreign value").await;
     store.plant("token", "f0VMRgIBAQAAAAAAAAAAAA==").await;
     let hashes = ["field", "count", "two", "mode", "dark", "bare"];
     [&hashes[..], &["list", "sorted", "text", "token"]].concat()

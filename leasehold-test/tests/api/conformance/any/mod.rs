@@ -1,4 +1,4 @@
-//! What can be asked of a name without knowing which kind of lock it is.
+//! Administrative calls that take a name without knowing its kind of lock.
 
 mod breaking;
 mod looking;
@@ -19,7 +19,7 @@ everywhere! {
     breaking::an_invalid_name_is_rejected,
 }
 
-/// Where somebody else can write, as Redisson would.
+/// Tests that write keys directly, as Redisson would. The local store does not support that.
 mod foreign {
     use super::{breaking, looking};
 

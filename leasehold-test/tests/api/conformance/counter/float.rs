@@ -1,5 +1,5 @@
-//! Numbers with a fraction.
-#![expect(clippy::float_cmp, reason = "the same number comes back")]
+//! The floating-point counter.
+#![expect(clippy::float_cmp, reason = "values must round-trip exactly")]
 
 use std::ops::Bound;
 
@@ -43,7 +43,7 @@ pub(super) async fn conditional_float_updates_compare_exactly(kind: Kind) {
     assert_eq!(counter.compare_exchange(1.0, 2.0).await.unwrap(), Ok(1.0));
     assert!(!counter.delete_if(..2.0).await.unwrap());
     assert!(counter.delete_if(..=2.0).await.unwrap());
-    // The last numbers are not taken for what lies beyond them.
+    // `f64::MAX` and `f64::MIN` must not compare equal to the infinities.
     for (last, beyond) in [(f64::MAX, f64::INFINITY), (f64::MIN, f64::NEG_INFINITY)] {
         counter.store(last).await.unwrap();
         let exchanged = counter.compare_exchange(beyond, 1.0).await.unwrap();
@@ -62,7 +62,10 @@ pub(super) async fn exclusive_bounds_at_zero_exclude_zero(kind: Kind) {
     counter.store(0.0).await.unwrap();
     assert!(!counter.delete_if(..0.0).await.unwrap());
     assert!(!counter.delete_if(above(0.0)).await.unwrap());
-    assert!(counter.delete_if(0.0..=0.0).await.unwrap(), "it is there");
+    assert!(
+        counter.delete_if(0.0..=0.0).await.unwrap(),
+        "the key exists"
+    );
 }
 
 pub(super) async fn non_finite_arguments_are_rejected(kind: Kind) {

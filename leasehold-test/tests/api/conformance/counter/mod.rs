@@ -1,4 +1,4 @@
-//! Numbers that many change.
+//! Atomic counters.
 
 mod float;
 mod whole;
@@ -30,7 +30,7 @@ everywhere! {
     float::concurrent_float_updates_are_not_lost,
 }
 
-/// Where somebody else can write under a counter's name.
+/// Tests that write a counter's key directly. The local store does not support that.
 mod foreign {
     use super::{float, whole};
     on!(memory Memory;

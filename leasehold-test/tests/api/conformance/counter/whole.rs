@@ -1,4 +1,4 @@
-//! Whole numbers.
+//! The integer counter.
 
 use std::ops::Bound;
 
@@ -41,7 +41,7 @@ pub(super) async fn compare_exchange_requires_the_expected_value(kind: Kind) {
 pub(super) async fn store_if_requires_a_value_in_range(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
-    // None counts as 0.
+    // A missing key counts as 0.
     assert!(!counter.store_if(..0, 9).await.unwrap());
     assert!(counter.store_if(..1, 9).await.unwrap());
     assert!(!counter.store_if(..9, 1).await.unwrap());
@@ -90,7 +90,7 @@ pub(super) async fn an_overflow_is_an_error_and_changes_nothing(kind: Kind) {
 pub(super) async fn large_integers_compare_exactly(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
-    // As numbers of the server's scripts, each of these is equal to its neighbours.
+    // Lua numbers are doubles, in which each of these values equals a neighbor.
     for number in [
         i64::MAX,
         i64::MAX - 1,
@@ -102,7 +102,7 @@ pub(super) async fn large_integers_compare_exactly(kind: Kind) {
         for near in [number - 1, number.saturating_add(1)] {
             if near != number {
                 let same = counter.compare_exchange(near, 0).await.unwrap();
-                assert_eq!(same, Err(number), "{number} was taken for {near}");
+                assert_eq!(same, Err(number), "{number} compared equal to {near}");
             }
         }
         assert!(!counter.store_if(..number, 0).await.unwrap());

@@ -1,4 +1,4 @@
-//! Who waits no more keeps nobody back.
+//! A waiter that stops waiting does not block the queue.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{nothing_is_left, settle, waiter};
 use crate::timing::{at_once, busy_timeout, settles};
 
-/// As short as a place can be kept on a busy machine.
+/// The shortest waiter TTL that is reliable on a busy machine.
 const PLACE: Duration = Duration::from_secs(2);
 
 pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
@@ -26,7 +26,7 @@ pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     .await;
     guard.release().await.unwrap();
     let guard = one.fair_mutex("m").try_lock().await.unwrap();
-    guard.expect("nobody waits").release().await.unwrap();
+    guard.expect("the queue is empty").release().await.unwrap();
     nothing_is_left(&store, &two).await;
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kin
         let _ = first.await;
         release.await.unwrap().unwrap();
         let second = timeout(at_once(kind), second).await;
-        let second = second.expect("the turn is handed on").unwrap();
+        let second = second.expect("the next waiter acquires").unwrap();
         second.release().await.unwrap();
         nothing_is_left(&store, &two).await;
     }
@@ -61,17 +61,17 @@ pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
     let mut idle = Box::pin(mutex.lock());
     tokio::select! {
         biased;
-        _ = &mut idle => unreachable!("somebody holds"),
-        () = eventually("it listens", async || stats(&two).listening == 1) => {}
+        _ = &mut idle => unreachable!("the lock is held"),
+        () = eventually("the waiter subscribes", async || stats(&two).listening == 1) => {}
     }
     let next = waiter(&one, &one.fair_mutex("m").keep_place(PLACE)).await;
     guard.release().await.unwrap();
-    // It is the turn of the one that is not polled, and nobody passes it by.
+    // The unpolled waiter is at the head of the queue, so `try_lock` must not overtake it.
     assert!(one.fair_mutex("m").try_lock().await.unwrap().is_none());
     let next = timeout(limit(kind, PLACE * 5 / 3), next).await;
-    let next = next.expect("the next gets in").unwrap();
+    let next = next.expect("the next waiter acquires").unwrap();
     assert!(begun.elapsed() >= PLACE / 3, "{:?}", begun.elapsed());
-    // Polled again, it stands in the queue anew.
+    // Polling the waiter again puts it back in the queue.
     let (idle, ()) = tokio::join!(idle, async {
         settle().await;
         next.release().await.unwrap();
@@ -94,7 +94,7 @@ pub(super) async fn a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl(k
     assert!(!second.is_finished());
     first.release().await.unwrap();
     second.await.unwrap().release().await.unwrap();
-    // Nobody was told to ask anew.
+    // The release was the only notification: the waiter never had to enqueue again.
     assert_eq!(stats(&two).woken_by_message, 1);
 }
 
@@ -104,13 +104,13 @@ pub(super) async fn close_dequeues_the_clients_waiters(kind: Kind) {
     let guard = one.fair_mutex("m").lock().await.unwrap();
     let mutex = two.fair_mutex("m");
     let waiting = tokio::spawn(async move { mutex.lock().await });
-    eventually("it listens", async || stats(&two).listening == 1).await;
+    eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
     let report = two.close().await;
     assert_eq!((report.released, report.unreleased), (1, 0));
     assert!(matches!(waiting.await.unwrap(), Err(Error::Closed(_))));
     guard.release().await.unwrap();
     let guard = one.fair_mutex("m").try_lock().await.unwrap();
-    guard.expect("nobody waits").release().await.unwrap();
+    guard.expect("the queue is empty").release().await.unwrap();
     nothing_is_left(&store, &one).await;
 }
 

@@ -1,4 +1,4 @@
-//! What a fair lock promises beside what every mutex does.
+//! What the fair mutex guarantees in addition to the common mutex behavior.
 
 mod leaving;
 mod order;
@@ -10,11 +10,11 @@ use leasehold::{Client, Mutex, MutexGuard, testing};
 use leasehold_test::{Backend, eventually, waiters_parked};
 use tokio::task::JoinHandle;
 
-/// A waiter, once it stands in the queue and listens.
+/// Spawns a waiter and returns once it is queued and subscribed.
 async fn waiter(client: &Client, mutex: &Mutex<Fair>) -> JoinHandle<MutexGuard> {
     let (before, mutex) = (testing::stats(client).listening, mutex.clone());
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || {
+    eventually("the waiter subscribes", async || {
         testing::stats(client).listening > before
     })
     .await;
@@ -27,9 +27,9 @@ async fn settle() {
     tokio::time::sleep(Duration::from_millis(100)).await;
 }
 
-/// No key of any lock is there. The local store shows its keys to nobody.
+/// Waits until no lock keys or client state remain. The local store cannot list its keys.
 async fn nothing_is_left(store: &Backend, client: &Client) {
-    eventually("nothing is left", async || {
+    eventually("no state remains", async || {
         let mut keys = match store {
             Backend::Memory(_) => testing::keys(client).unwrap(),
             Backend::Local(_) => vec![],

@@ -1,4 +1,4 @@
-//! Who gets the lock next.
+//! The order in which waiters acquire the lock.
 
 use std::sync::{Arc, Mutex};
 
@@ -54,7 +54,7 @@ pub(super) async fn a_release_wakes_only_the_next_waiter(kind: Kind) {
         guard.release().await.unwrap();
         guard = waiter.await.unwrap();
         settle().await;
-        assert_eq!(woken(), number + 1, "one release wakes one");
+        assert_eq!(woken(), number + 1, "each release wakes one waiter");
     }
     for seen in [stats(&one), stats(&two)] {
         assert_eq!((seen.woken_by_timer, seen.woken_by_gap), (0, 0));
@@ -91,7 +91,9 @@ pub(super) async fn force_unlock_passes_the_lock_to_the_first_waiter(kind: Kind)
     let second = waiter(&one, &one.fair_mutex("m").keep_place(LONG)).await;
     assert!(two.fair_mutex("m").force_unlock().await.unwrap());
     let first = timeout(at_once(kind), first).await;
-    let first = first.expect("it is woken at once").unwrap();
+    let first = first
+        .expect("the first waiter is woken immediately")
+        .unwrap();
     assert_no_timer_wake(&two);
     assert!(!second.is_finished());
     first.release().await.unwrap();
@@ -125,7 +127,7 @@ pub(super) async fn lease_expiry_passes_the_lock_to_the_first_waiter(kind: Kind)
     let first = waiter(&two, &two.fair_mutex("m")).await;
     let second = waiter(&one, &one.fair_mutex("m")).await;
     let first = timeout(limit(kind, LEASE), first).await;
-    let first = first.expect("the end of the lease wakes it").unwrap();
+    let first = first.expect("the expiry wakes the first waiter").unwrap();
     assert!(!second.is_finished() && first.hold_id() != &left);
     first.release().await.unwrap();
     second.await.unwrap().release().await.unwrap();

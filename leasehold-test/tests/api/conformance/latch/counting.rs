@@ -1,4 +1,4 @@
-//! What a latch counts.
+//! Setting, decrementing and deleting a latch.
 
 use leasehold::Error;
 use leasehold_test::{Backend, Kind};
@@ -20,7 +20,7 @@ pub(super) async fn a_latch_counts_down_to_zero_and_no_further(kind: Kind) {
         assert_eq!(latch.count().await.unwrap(), left);
     }
     latch.wait().await.unwrap();
-    // A new round begins closed, and with its whole count.
+    // Extra decrements do not carry over to the next round.
     assert!(latch.try_set(1).await.unwrap());
     assert_eq!(latch.count().await.unwrap(), 1);
 }
@@ -72,7 +72,7 @@ pub(super) async fn a_dropped_count_down_still_decrements(kind: Kind) {
     latch.try_set(11).await.unwrap();
     for _ in 0..10 {
         let mut counting = Box::pin(latch.count_down());
-        // Polled once, and dropped.
+        // Poll the future once, then drop it.
         let polled = std::future::poll_fn(|context| {
             std::task::Poll::Ready(counting.as_mut().poll(context).is_ready())
         });

@@ -1,4 +1,4 @@
-//! Latches, which open when they were counted down.
+//! The countdown latch.
 
 mod counting;
 mod waiting;
@@ -28,7 +28,7 @@ everywhere! {
     waiting::a_dropped_wait_leaks_nothing,
 }
 
-/// Where somebody else can write under a latch's name.
+/// Tests that write a latch's key directly. The local store does not support that.
 mod foreign {
     use super::counting;
     on!(memory Memory; counting::a_non_integer_value_is_rejected_and_left_unchanged);

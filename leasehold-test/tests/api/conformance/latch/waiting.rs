@@ -1,4 +1,4 @@
-//! Who waits for a latch, and until when.
+//! Waiting for a latch to open.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
-/// So many who wait for `l`, and listen already.
+/// Spawns `count` waiters for the latch `l` and returns once they are subscribed.
 async fn waiters(client: &Client, count: usize) -> JoinSet<()> {
     let mut waiters = JoinSet::new();
     for _ in 0..count {
@@ -44,10 +44,10 @@ pub(super) async fn all_waiters_wake_at_zero(kind: Kind) {
         latch.count_down().await.unwrap();
     }
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert!(waiters.try_join_next().is_none(), "one is still to come");
+    assert!(waiters.try_join_next().is_none(), "the count is still 1");
     latch.count_down().await.unwrap();
     let all = timeout(at_once(kind), waiters.join_all()).await;
-    all.expect("all were woken");
+    all.expect("all waiters were woken");
     let seen = testing::stats(&two);
     assert_eq!((seen.left(), seen.woken_by_timer), (0, 0), "{seen:?}");
 }
@@ -70,7 +70,7 @@ pub(super) async fn concurrent_count_downs_wake_all_waiters(kind: Kind) {
         tasks.spawn(async move { counting.count_down().await.unwrap() });
     }
     let all = timeout(at_once(kind), tasks.join_all()).await;
-    all.expect("all go on");
+    all.expect("all tasks finish");
     clients.iter().for_each(assert_no_timer_wake);
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn deleting_a_latch_wakes_all_waiters(kind: Kind) {
     let waiters = waiters(&two, 3).await;
     assert!(one.latch("l").delete().await.unwrap());
     let all = timeout(at_once(kind), waiters.join_all()).await;
-    all.expect("all were woken");
+    all.expect("all waiters were woken");
     assert_no_timer_wake(&two);
 }
 
@@ -91,9 +91,14 @@ pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind)
     one.latch("l").try_set(1).await.unwrap();
     let latch = two.latch("l");
     let waiting = tokio::spawn(async move { latch.try_wait_for(3 * HANG).await });
-    eventually("it listens", async || testing::stats(&two).listening == 1).await;
+    eventually("the waiter subscribes", async || {
+        testing::stats(&two).listening == 1
+    })
+    .await;
     one.latch("l").count_down().await.unwrap();
-    let open = timeout(at_once(kind), waiting).await.expect("it was woken");
+    let open = timeout(at_once(kind), waiting)
+        .await
+        .expect("the waiter was woken");
     assert!(open.unwrap().unwrap());
     assert_no_timer_wake(&two);
 }
@@ -118,7 +123,7 @@ pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
         let gone = timeout(Duration::from_millis(wait), latch.wait()).await;
         assert!(gone.is_err());
     }
-    settles(kind, "nothing is left", || {
+    settles(kind, "no state remains", || {
         testing::stats(&client).left() == 0
     })
     .await;

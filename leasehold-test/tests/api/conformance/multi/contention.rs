@@ -1,4 +1,4 @@
-//! Many who want several of the same locks.
+//! Contention between multi-locks with overlapping members.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep};
 use super::{NAMES, held};
 use crate::timing::at_once;
 
-/// How many are inside of each lock.
+/// The number of tasks in each lock's critical section.
 type Inside = Arc<[AtomicU64; 3]>;
 
-/// Some of the locks, in any order: their numbers.
+/// Returns the indices of two or three locks in random order.
 fn some(random: &mut Random) -> Vec<usize> {
     let mut all = vec![0, 1, 2];
     let count = random.between(2, 4);
@@ -29,8 +29,8 @@ fn some(random: &mut Random) -> Vec<usize> {
     chosen
 }
 
-/// How locks are taken: in one step or one by one, and by way of their queues. All who use a lock
-/// at one time do so with its queue or without.
+/// Groups of strategies for `locks`: unfair (atomic or sequential) and fair. Concurrent users of a
+/// lock must be all fair or all unfair.
 const WAYS: [Range<u64>; 2] = [0..2, 2..3];
 
 fn locks(client: &Client, numbers: &[usize], way: u64) -> MultiLock {
@@ -95,7 +95,7 @@ pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
         assert_eq!(held(&one).await, 0);
     }
     for client in [one, two] {
-        eventually("nothing is left", async || stats(&client).left() == 0).await;
+        eventually("no state remains", async || stats(&client).left() == 0).await;
     }
 }
 
@@ -119,11 +119,11 @@ pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
     }
 }
 
-/// They keep each lock busy nearly all the time, so that all are hardly ever free at once. In one
-/// client, whose waiters go in order: between clients nobody is promised a single lock either.
+/// The single-lock tasks keep each lock busy, so the members are rarely all free at once. The test
+/// uses one client because waiters are ordered only within a client.
 pub(super) async fn single_lock_contention_does_not_starve_a_multi_lock(kind: Kind) {
     let store = Backend::start(kind).await;
-    let mut random = Random::seeded("everybody_gets_in_among_others");
+    let mut random = Random::seeded("single_lock_contention");
     for ways in WAYS {
         let (inside, done) = (Inside::default(), Arc::new(AtomicBool::new(false)));
         let client = store.client().await;

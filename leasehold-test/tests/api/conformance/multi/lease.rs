@@ -1,4 +1,4 @@
-//! One lease for all.
+//! The combined lease of a multi-lock.
 
 use std::time::Duration;
 
@@ -23,8 +23,11 @@ pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest
         timeout(limit(kind, TTL / 3), guard.lost()).await.unwrap();
         assert_eq!(lease.state(), LeaseState::Lost);
         assert_eq!(lease.remaining(), Duration::ZERO);
-        // While the guard is still there.
-        eventually("the rest is free", async || held(&two).await == 0).await;
+        // The other members are released before the guard is dropped.
+        eventually("the other members are released", async || {
+            held(&two).await == 0
+        })
+        .await;
         let next = two.multi_lock(NAMES).try_lock().await.unwrap().unwrap();
         assert_lost_at_renewal(guard.release().await);
         assert_eq!(lease.state(), LeaseState::Lost);
@@ -86,13 +89,16 @@ pub(super) async fn with_cancels_its_closure_when_a_member_is_lost(kind: Kind) {
     for locks in ways(&client) {
         let locks = locks.ttl(TTL);
         let remove = async {
-            eventually("all are held", async || held(&client).await == 3).await;
+            eventually("all members are held", async || held(&client).await == 3).await;
             store.remove(NAMES[2]).await;
         };
         let work = locks.with(async |_lease| std::future::pending::<()>().await);
         let (ended, ()) = tokio::join!(timeout(limit(kind, TTL / 3), work), remove);
         assert_lost_at_renewal(ended.unwrap());
-        eventually("the rest is free", async || held(&client).await == 0).await;
+        eventually("the other members are released", async || {
+            held(&client).await == 0
+        })
+        .await;
         assert_eq!(locks.with(async |_lease| 7).await.unwrap(), 7);
     }
 }

@@ -1,4 +1,4 @@
-//! Members of several kinds, and of two clients.
+//! Multi-locks whose members differ in kind and client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::held;
 use crate::timing::{at_once, busy_timeout};
 
-/// A mutex, one with a queue, and a lock for each side of it.
+/// The names of a mutex, a fair mutex, a read lock and a write lock.
 const NAMES: [&str; 4] = ["{t}:m", "{t}:f", "{t}:r", "{t}:w"];
 
 fn members(one: &Client, two: &Client) -> [Member; 4] {
@@ -28,7 +28,7 @@ fn members(one: &Client, two: &Client) -> [Member; 4] {
     ]
 }
 
-/// What keeps each member from being taken, and is kept from it.
+/// Returns one conflicting lock for each member.
 fn rivals(client: &Client) -> [MultiLock; 4] {
     let [mutex, fair, read, write] = NAMES;
     [
@@ -55,9 +55,13 @@ pub(super) async fn members_of_every_kind_are_acquired_and_released(kind: Kind) 
         for rival in rivals(&two) {
             assert!(rival.try_lock().await.unwrap().is_none(), "{rival:?}");
         }
-        // Who reads along is kept out by no reader.
+        // A read member does not exclude other readers.
         let reader = two.rw_lock(NAMES[2]).try_read().await.unwrap();
-        reader.expect("it is read").release().await.unwrap();
+        reader
+            .expect("readers share the lock")
+            .release()
+            .await
+            .unwrap();
         guard.release().await.unwrap();
         assert_eq!(held(&two).await, 0);
     }
@@ -81,15 +85,15 @@ pub(super) async fn a_busy_member_of_any_kind_leaves_the_others_unlocked(kind: K
                 .await
                 .is_err()
         );
-        eventually("only the busy one is held", async || held(&two).await == 1).await;
-        eventually("it stands in no queue", async || {
+        eventually("only the busy lock is held", async || held(&two).await == 1).await;
+        eventually("the fair queue is empty", async || {
             let fair = two.status(NAMES[1]).await.unwrap();
             fair.is_none_or(|status| status.waiters.is_empty())
         })
         .await;
         busy.release().await.unwrap();
     }
-    eventually("nothing is left", async || stats(&one).left() == 0).await;
+    eventually("no state remains", async || stats(&one).left() == 0).await;
 }
 
 pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released(kind: Kind) {
@@ -99,12 +103,12 @@ pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released
         let busy = rival.lock().await.unwrap();
         let locks = MultiLock::of(members(&one, &one));
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
-        eventually("it listens", async || stats(&one).listening > 0).await;
+        eventually("the waiter subscribes", async || stats(&one).listening > 0).await;
         assert!(!waiting.is_finished());
         let begun = Instant::now();
         busy.release().await.unwrap();
         waiting.await.unwrap().release().await.unwrap();
-        // Long before any lease would have ended.
+        // The release woke the waiter, long before any lease could expire.
         assert!(begun.elapsed() < at_once(kind), "{rival:?}");
     }
     assert_eq!(stats(&one).woken_by_timer, 0);
@@ -122,9 +126,16 @@ pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_and_release
         store.remove(name).await;
         timeout(limit(kind, TTL / 3), guard.lost()).await.unwrap();
         assert_eq!(guard.lease().state(), LeaseState::Lost);
-        // While the guard is still there.
-        eventually("the rest is free", async || held(&two).await == 0).await;
-        let next = locks.try_lock().await.unwrap().expect("all are free");
+        // The other members are released before the guard is dropped.
+        eventually("the other members are released", async || {
+            held(&two).await == 0
+        })
+        .await;
+        let next = locks
+            .try_lock()
+            .await
+            .unwrap()
+            .expect("all members are free");
         assert_lost_at_renewal(guard.release().await);
         next.release().await.unwrap();
     }
@@ -144,7 +155,7 @@ pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
         let told = timeout(at_once(kind), locks.lock()).await.unwrap();
         assert!(matches!(told, Err(Error::Config(_))), "{locks:?}: {told:?}");
     }
-    // The same for an owner that reads already; who does not wait hears that it is busy.
+    // An owner that holds the read lock would also deadlock. `try_lock` reports the lock as busy.
     let mine = lock(&one).owner(&one.owner());
     let reader = mine.read().await.unwrap();
     let locks = MultiLock::of([Member::from(one.mutex("{t}:m")), Member::Write(mine)]);
@@ -152,7 +163,7 @@ pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
     assert!(locks.try_lock().await.unwrap().is_none());
     reader.release().await.unwrap();
     locks.lock().await.unwrap().release().await.unwrap();
-    // Two readers are not in each other's way.
+    // Two read members do not conflict.
     let both = MultiLock::of([Member::Read(lock(&one)), Member::Read(lock(&two))]);
     let guard = both.lock().await.unwrap();
     assert_eq!(guard.holds().len(), 2);
@@ -160,10 +171,10 @@ pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
     assert_eq!(held(&two).await, 0);
 }
 
-/// Who works under each lock: one for a reader, a thousand for who is to be alone.
+/// The occupancy of each lock. A reader adds 1 and an exclusive holder adds 1000.
 type Inside = Arc<[AtomicU64; 4]>;
 
-/// Some of the locks in any order, each through either client: what it counts, and the member.
+/// Picks members in random order, each from a random client. Returns `(index, weight, member)`.
 fn some(clients: &[Client; 2], random: &mut Random) -> Vec<(usize, u64, Member)> {
     let mut left = vec![0, 1, 2, 3];
     let mut chosen = vec![];
@@ -185,7 +196,7 @@ fn some(clients: &[Client; 2], random: &mut Random) -> Vec<(usize, u64, Member)>
 
 pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind) {
     let store = Backend::start(kind).await;
-    let mut random = Random::seeded("opposite_orders_of_every_kind");
+    let mut random = Random::seeded("opposite_orders_of_mixed_members");
     let inside = Inside::default();
     let clients: [Client; 2] = store.clients().await.into();
     let mut tasks = JoinSet::new();
@@ -199,7 +210,10 @@ pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind)
                 let guard = MultiLock::of(members).lock().await.unwrap();
                 for (number, count, _) in &chosen {
                     let before = inside[*number].fetch_add(*count, Ordering::SeqCst);
-                    assert!(before == 0 || before + count < 1000, "{before} are inside");
+                    assert!(
+                        before == 0 || before + count < 1000,
+                        "the occupancy is {before}"
+                    );
                 }
                 tokio::task::yield_now().await;
                 for (number, count, _) in &chosen {
@@ -214,6 +228,6 @@ pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind)
     }
     assert_eq!(held(&clients[0]).await, 0);
     for client in &clients {
-        eventually("nothing is left", async || stats(client).left() == 0).await;
+        eventually("no state remains", async || stats(client).left() == 0).await;
     }
 }

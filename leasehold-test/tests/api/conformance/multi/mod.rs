@@ -1,6 +1,7 @@
-//! Several locks as one.
+//! The multi-lock.
 //!
-//! Each fact is asked of locks that one step takes, and of locks that are taken one by one.
+//! The tests cover both members that are acquired atomically and members that are acquired
+//! sequentially.
 
 mod contention;
 mod lease;
@@ -10,17 +11,17 @@ mod together;
 
 use leasehold::{Client, MultiLock, Mutex};
 
-/// Of one hash tag, so that one step takes them on every store.
+/// The names share a hash tag, so every store can acquire them atomically.
 const NAMES: [&str; 3] = ["{t}:a", "{t}:b", "{t}:c"];
 
-/// The same locks in one step, one by one, and where each has a queue.
+/// Returns three multi-locks over `NAMES`: atomic, sequential and fair.
 fn ways(client: &Client) -> [MultiLock; 3] {
     let fair = NAMES.map(|name| client.fair_mutex(name));
     let single = one_by_one(client, &NAMES);
     [client.multi_lock(NAMES), single, MultiLock::of(fair)]
 }
 
-/// Fenced ones are taken one by one.
+/// Returns a multi-lock of fenced mutexes, which are acquired sequentially.
 fn one_by_one(client: &Client, names: &[&str]) -> MultiLock {
     MultiLock::of(names.iter().map(|name| client.mutex(name).fenced()))
 }
@@ -29,7 +30,7 @@ fn each(client: &Client) -> [Mutex; 3] {
     NAMES.map(|name| client.mutex(name))
 }
 
-/// How many of the locks are held by anybody.
+/// Returns how many of the locks are held by any client.
 async fn held(client: &Client) -> usize {
     client.list("{t}:*").await.unwrap().len()
 }

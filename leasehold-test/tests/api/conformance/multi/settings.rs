@@ -1,4 +1,4 @@
-//! Which locks go together, and with which settings.
+//! Valid and invalid combinations of members and settings.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(super) async fn invalid_members_are_rejected_before_any_request(kind: Kind) 
         assert!(is_config(&locks.lock().await), "{locks:?}");
     }
     assert_eq!(store.scripts_run().await, before);
-    // Two clients are two owners, and which store they have shows only when it is asked.
+    // Two clients are two owners, but only a request reveals that they share a store.
     let locks = MultiLock::of([client.mutex("m"), other.mutex("m")]);
     assert!(is_config(&locks.lock().await));
     assert!(is_config(&locks.try_lock().await));

@@ -1,4 +1,4 @@
-//! All or none.
+//! A multi-lock acquires all of its members or none.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub(super) async fn a_waiter_acquires_when_the_last_member_is_released(kind: Kin
         let (a, b, c) = tokio::join!(a.lock(), b.lock(), c.lock());
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
         for busy in [b, a, c] {
-            eventually("it listens", async || stats(&two).listening > 0).await;
+            eventually("the waiter subscribes", async || stats(&two).listening > 0).await;
             assert!(!waiting.is_finished());
             busy.unwrap().release().await.unwrap();
         }
@@ -75,7 +75,7 @@ pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
         let busy = one.mutex(NAMES[1]).lock().await.unwrap();
         let locks = locks.wait(Wait::Poll(Backoff::default()));
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
-        eventually("it waits", async || stats(&two).lines > 0).await;
+        eventually("the waiter is waiting", async || stats(&two).lines > 0).await;
         busy.release().await.unwrap();
         waiting.await.unwrap().release().await.unwrap();
         let seen = stats(&two);
@@ -92,9 +92,9 @@ pub(super) async fn try_lock_for_times_out_and_leaks_nothing(kind: Kind) {
         let begun = Instant::now();
         assert!(locks.try_lock_for(wait).await.unwrap().is_none());
         assert_timed_out(kind, begun, wait);
-        eventually("only the busy one is held", async || held(&one).await == 1).await;
+        eventually("only the busy lock is held", async || held(&one).await == 1).await;
     }
-    eventually("nothing is left", async || stats(&two).left() == 0).await;
+    eventually("no state remains", async || stats(&two).left() == 0).await;
 }
 
 pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
@@ -106,9 +106,9 @@ pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
             let wait = Duration::from_millis(millis);
             assert!(tokio::time::timeout(wait, locks.lock()).await.is_err());
         }
-        eventually("only the busy one is held", async || held(&one).await == 1).await;
+        eventually("only the busy lock is held", async || held(&one).await == 1).await;
     }
-    eventually("nothing is left", async || stats(&two).left() == 0).await;
+    eventually("no state remains", async || stats(&two).left() == 0).await;
 }
 
 pub(super) async fn dropping_the_guard_releases_all_members(kind: Kind) {
@@ -116,7 +116,7 @@ pub(super) async fn dropping_the_guard_releases_all_members(kind: Kind) {
     let client = store.client().await;
     for locks in ways(&client) {
         drop(locks.lock().await.unwrap());
-        eventually("all are free", async || held(&client).await == 0).await;
+        eventually("all members are free", async || held(&client).await == 0).await;
     }
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let Some(before) = store.scripts_run().await else {
-        // No commands to count, but one step: nobody sees a part of it.
+        // This store does not count commands, so check only that every member is held.
         let guard = client.multi_lock(NAMES).lock().await.unwrap();
         assert_eq!(held(&client).await, NAMES.len());
         return guard.release().await.unwrap();

@@ -1,4 +1,4 @@
-//! The end of a client.
+//! Closing a client.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
             }
         }));
     }
-    eventually("they wait", async || stats(&two).listening > 0).await;
+    eventually("the waiters subscribe", async || stats(&two).listening > 0).await;
     let probe = two.clone();
     let begun = Instant::now();
     let report = two.close().await;
@@ -92,7 +92,7 @@ pub(super) async fn close_reports_outstanding_holds_without_releasing_them(kind:
     assert!(two.mutex("n").is_locked().await.unwrap());
     drop(other);
     assert!(matches!(guard.release().await, Err(Error::Closed(_))));
-    eventually("both are given back all the same", async || {
+    eventually("both locks are released despite the close", async || {
         two.list("*").await.unwrap().is_empty() && !two.mutex("m").is_locked().await.unwrap()
     })
     .await;
@@ -110,7 +110,7 @@ pub(super) async fn close_and_release_marks_holds_lost_and_unlocks_immediately(k
     let mutex = two.mutex("m:0");
     let waiter = tokio::spawn(async move {
         let guard = mutex.lock().await.unwrap();
-        // By the time that another has the lock, the first knows that it does not.
+        // The old holder must see the loss before another client acquires the lock.
         assert!(
             leases
                 .iter()
@@ -118,7 +118,7 @@ pub(super) async fn close_and_release_marks_holds_lost_and_unlocks_immediately(k
         );
         guard
     });
-    eventually("it listens", async || stats(&two).listening == 1).await;
+    eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
     let begun = Instant::now();
     let report = one.close_and_release().await;
     assert_eq!((report.released, report.outstanding), (10, 0));

@@ -1,4 +1,4 @@
-//! Bad input is told before anything is sent.
+//! Validation of names and settings.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::timing::busy_timeout;
 
 const NAMES: [&str; 7] = ["", "{", "{x", "{}x", "a}b", "}{", "{}{a}"];
 
-/// Settings that cannot work.
+/// Returns mutexes with an invalid name or setting.
 fn bad_mutexes(client: &Client) -> Vec<Mutex> {
     let zero = Duration::ZERO;
     let (ms, second) = (Duration::from_millis(1), Duration::from_secs(1));
@@ -23,7 +23,7 @@ fn bad_mutexes(client: &Client) -> Vec<Mutex> {
     for lease in [zero, Duration::from_nanos(1), 9 * ms, Duration::MAX] {
         bad.push(good().fixed_lease(lease));
     }
-    // The largest number of milliseconds that a signed and an unsigned word hold, and near it.
+    // Millisecond counts at and near the limits of `i64` and `u64`.
     let most = i64::MAX.unsigned_abs();
     for millis in [most / 2, most - 1, most, u64::MAX] {
         bad.push(good().fixed_lease(Duration::from_millis(millis)));

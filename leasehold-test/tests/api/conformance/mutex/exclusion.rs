@@ -1,4 +1,4 @@
-//! One hold at a time.
+//! Mutual exclusion.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -77,10 +77,9 @@ pub(super) async fn a_hundred_clients_each_acquire_once(kind: Kind) {
     assert_eq!(tasks.join_all().await.len(), clients);
 }
 
-/// Some wait, and some have no time to.
 pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind: Kind) {
     let store = Backend::start(kind).await;
-    let mut random = Random::seeded("takers_of_many_names");
+    let mut random = Random::seeded("mixed_timed_and_untimed_waits");
     let clients = [store.client().await, store.client().await];
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..20 {
@@ -94,7 +93,8 @@ pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind:
                     _ => {
                         let wait = random.up_to(Duration::from_millis(9));
                         match mutex.try_lock_for(wait).await {
-                            // Not even an answer comes in so short a time, or a question goes.
+                            // The timeout can elapse before the request is sent or its reply
+                            // arrives.
                             Err(Error::Timeout(_) | Error::Unavailable { .. }) => None,
                             taken => taken.unwrap(),
                         }
@@ -144,7 +144,7 @@ pub(super) async fn try_lock_for_acquires_a_lock_that_is_released_in_time(kind: 
     let guard = one.mutex("m").lock().await.unwrap();
     let mutex = two.mutex("m");
     let (got, ()) = tokio::join!(mutex.try_lock_for(Duration::from_secs(20)), async {
-        eventually("it listens", async || {
+        eventually("the waiter subscribes", async || {
             leasehold::testing::stats(&two).listening == 1
         })
         .await;

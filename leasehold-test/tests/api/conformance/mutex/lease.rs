@@ -1,4 +1,4 @@
-//! How long holds last.
+//! Fixed and renewed leases.
 
 use std::time::Duration;
 
@@ -22,7 +22,11 @@ pub(super) async fn a_fixed_lease_expires(kind: Kind) {
     assert!(lease.state() == LeaseState::Held || may_have_expired(begun, ms(300)));
     assert!(lease.remaining() <= ms(300) - ms(3) - ms(2));
     let next = two.mutex("m").lock().await.unwrap();
-    assert_eq!(lease.state(), LeaseState::Lost, "others can have it");
+    assert_eq!(
+        lease.state(),
+        LeaseState::Lost,
+        "another client holds the lock"
+    );
     guard.lost().await;
     assert!(begun.elapsed() > ms(295));
     assert!(begun.elapsed() < limit(kind, ms(300)));
@@ -86,7 +90,7 @@ pub(super) async fn a_renewed_lease_outlives_its_ttl(kind: Kind) {
     let guard = one.mutex("m").ttl(TTL).lock().await.unwrap();
     let other = two.mutex("m");
     // The fourth renewal is due after 4/3 of the TTL.
-    let renewed = eventually("it is renewed four times", async || {
+    let renewed = eventually("the lease is renewed four times", async || {
         stats(&one).renewal_batches >= 4
     });
     let outlived = async { tokio::join!(renewed, tokio::time::sleep(PAST_TTL)) };
@@ -213,7 +217,7 @@ pub(super) async fn renewal_stops_after_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mut rounds = tokio::task::JoinSet::new();
-    // Rounds of various lengths, so that some releases meet a renewal on its way.
+    // Vary the hold time so that some releases race with an in-flight renewal.
     for round in 0..20 {
         let mutex = client.mutex(&format!("m:{round}")).ttl(TTL);
         rounds.spawn(async move {

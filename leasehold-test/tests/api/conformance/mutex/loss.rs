@@ -1,4 +1,4 @@
-//! Holds that end behind their holder's back.
+//! Holds that are lost without the holder releasing them.
 
 use std::time::Duration;
 
@@ -50,7 +50,10 @@ pub(super) async fn a_loss_cancels_with_and_while_held(kind: Kind) {
     let client = store.client().await;
     let mutex = client.mutex("m").ttl(TTL);
     let remove = async {
-        eventually("it is held", async || mutex.is_locked().await.unwrap()).await;
+        eventually("the lock is held", async || {
+            mutex.is_locked().await.unwrap()
+        })
+        .await;
         store.remove("m").await;
     };
     let work = mutex.with(async |_lease| std::future::pending::<()>().await);
@@ -62,7 +65,7 @@ pub(super) async fn a_loss_cancels_with_and_while_held(kind: Kind) {
     let work = guard.while_held(std::future::pending::<()>());
     let ended = timeout(limit(kind, TTL / 3), work).await.unwrap();
     assert_lost_at_renewal(ended);
-    // Latched: work that is done at once comes too late.
+    // The loss is final, so even a future that is immediately ready fails.
     let late = guard.while_held(async { 7 }).await;
     assert!(matches!(late, Err(Error::Lost(_))));
 }
@@ -95,7 +98,7 @@ pub(super) async fn renewal_never_recreates_a_deleted_lock(kind: Kind) {
     }
     for (mutex, guard) in removed {
         guard.lost().await;
-        eventually("it is watched no more", async || {
+        eventually("the watchdog unregisters the holds", async || {
             stats(&client).watched == 0
         })
         .await;
@@ -132,7 +135,7 @@ pub(super) async fn a_lock_can_be_reacquired_after_a_loss(kind: Kind) {
     store.remove("m").await;
     let next = mutex.lock().await.unwrap();
     lost.lost().await;
-    // What is left of the first hold neither ends nor stops the second.
+    // Releasing the lost hold neither releases the new one nor stops its renewal.
     assert!(matches!(lost.release().await, Err(Error::Lost(_))));
     tokio::time::sleep(PAST_TTL).await;
     assert_held(kind, next.lease()).await;
@@ -146,7 +149,7 @@ pub(super) async fn force_unlock_frees_the_lock_and_wakes_a_waiter(kind: Kind) {
     let broken = one.mutex("m").ttl(TTL).lock().await.unwrap();
     let mutex = two.mutex("m");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it listens", async || stats(&two).listening == 1).await;
+    eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
     assert!(
         store
             .client()

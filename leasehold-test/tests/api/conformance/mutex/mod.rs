@@ -11,7 +11,7 @@ mod records;
 mod runtime;
 mod waiting;
 
-/// What holds for mutexes of every format, fenced or not.
+/// Tests that apply to every mutex variant: either key format, fenced, and fair.
 macro_rules! of_every_mutex {
     ($run:ident) => {
         $run! {
@@ -75,7 +75,7 @@ macro_rules! of_every_mutex {
     };
 }
 
-/// What holds where every holder announces its release.
+/// Tests that require every holder to publish its release.
 macro_rules! of_announced_mutexes {
     ($run:ident) => {
         $run! {
@@ -101,7 +101,7 @@ mod announced {
     of_announced_mutexes!(everywhere);
 }
 
-/// The local store applies what memory applies.
+/// Skips the local store, which executes the same operations as the memory store.
 macro_rules! fenced_everywhere {
     ($($tests:tt)*) => {
         on_flavour!(Redisson true; memory Memory; $($tests)*);
@@ -140,7 +140,7 @@ mod fair {
     of_every_mutex!(fair_everywhere);
 }
 
-/// What is not for every flavour.
+/// Tests that run only with the default mutex settings.
 mod named {
     use super::{exclusion, owners, records};
     everywhere! {
@@ -190,7 +190,7 @@ everywhere_on_threads! {
     runtime::a_client_returns_closed_after_runtime_shutdown,
 }
 
-/// Where somebody else can write under a lock's name.
+/// Tests that write a lock's key directly. The local store does not support that.
 mod foreign {
     use super::queries;
     on!(memory Memory;

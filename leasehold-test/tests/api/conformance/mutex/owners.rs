@@ -1,4 +1,4 @@
-//! Named owners: who enters again, what the store counts, and what is left of it.
+//! Explicit owners: reentrancy, the hold count in the store, and adoption.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::timing::{assert_held, at_once};
 
-/// The count that anybody sees.
+/// Returns the hold count in the store.
 async fn count(mutex: &Mutex) -> u64 {
     let status = mutex.status().await.unwrap();
     status.map_or(0, |status| status.holders[0].count)
@@ -38,11 +38,15 @@ pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind
     let inner = mutex.lock().await.unwrap();
     assert_eq!(inner.hold_id(), outer.hold_id());
     assert_eq!(count(&seen).await, 2);
-    let tried = mutex.try_lock().await.unwrap().expect("it holds");
+    let tried = mutex
+        .try_lock()
+        .await
+        .unwrap()
+        .expect("the owner re-enters");
     assert_eq!(count(&seen).await, 3);
     let waited = mutex.try_lock_for(Duration::from_secs(9)).await.unwrap();
     assert_eq!(count(&seen).await, 4);
-    // Showing a guard stays local.
+    // Re-entering through a guard sends no request.
     let shown = inner.reenter();
     assert_eq!(count(&seen).await, 4);
     if let Backend::Redis(server) = &store {
@@ -87,10 +91,13 @@ pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
         let yours = yours.clone();
         async move { yours.lock().await.unwrap() }
     });
-    eventually("it waits", async || stats(&client).listening == 1).await;
-    // The holder goes past those in line.
+    eventually("the waiter is waiting", async || {
+        stats(&client).listening == 1
+    })
+    .await;
+    // The holder bypasses the wait queue.
     let inner = timeout(at_once(kind), mine.lock()).await;
-    let inner = inner.expect("it waits for nobody").unwrap();
+    let inner = inner.expect("re-entry does not wait").unwrap();
     guard.release().await.unwrap();
     assert!(mine.is_held_by(&one).await.unwrap());
     assert!(!mine.is_held_by(&two).await.unwrap());
@@ -106,7 +113,7 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
     let (client, other) = store.clients().await;
     let owner = client.owner();
     let mutex = client.mutex("m").owner(&owner);
-    // From free, from busy, by waiting and by trying: the second enters what the first has.
+    // Later tasks re-enter the first task's hold, whether the lock was free or they had to wait.
     let (a, b) = tokio::join!(mutex.try_lock(), mutex.try_lock());
     let (a, b) = (a.unwrap().unwrap(), b.unwrap().unwrap());
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 2);
@@ -119,7 +126,10 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
             tokio::spawn(async move { mutex.lock().await.unwrap() })
         })
         .collect();
-    eventually("they wait", async || stats(&client).listening == 1).await;
+    eventually("the waiters subscribe", async || {
+        stats(&client).listening == 1
+    })
+    .await;
     let strangers: Vec<_> = (0..3)
         .map(|_| {
             let mutex = client.mutex("m");
@@ -151,11 +161,11 @@ pub(super) async fn an_owners_waiter_reenters_when_the_owner_acquires_elsewhere(
         async move { mutex.lock().await.unwrap() }
     });
     waiters_parked(&client).await;
-    // Where nothing is announced, only the other entry can tell.
+    // Deleting the key publishes nothing, so only the owner's other acquisition wakes the waiter.
     store.remove("m").await;
     let tried = mutex.try_lock().await.unwrap();
     let waited = timeout(at_once(kind), waiter).await;
-    let waited = waited.expect("the waiter enters").unwrap();
+    let waited = waited.expect("the waiter re-enters").unwrap();
     if let Some(tried) = tried {
         assert_eq!(tried.hold_id(), waited.hold_id());
         assert_eq!(count(&mutex).await, 2);
@@ -164,7 +174,7 @@ pub(super) async fn an_owners_waiter_reenters_when_the_owner_acquires_elsewhere(
         assert_eq!(
             kind,
             Kind::Local,
-            "only there the waiter is told and may come first"
+            "only the local store notifies the waiter, which may then acquire first"
         );
     }
     waited.release().await.unwrap();
@@ -203,16 +213,19 @@ pub(super) async fn guards_can_be_dropped_in_any_order(kind: Kind) {
             for (gone, at) in order.into_iter().enumerate() {
                 drop(guards.remove(at));
                 let left = 2 - gone as u64;
-                eventually("it is counted", async || count(&mutex).await == left).await;
-                eventually("nothing is owed", async || stats(&client).owed == 0).await;
-                // A step ties the hold to this process as before.
+                eventually("the count is decremented", async || {
+                    count(&mutex).await == left
+                })
+                .await;
+                eventually("no release is pending", async || stats(&client).owed == 0).await;
+                // The hold stays bound to this process after its count changes.
                 assert!(guards.iter().all(|guard| guard.hold_file().is_ok()));
             }
         }
-        // All at once: what is left is what the last one leaves.
+        // Dropping many guards at once releases the lock too.
         drop(entered(&mutex, 50).await);
-        eventually("it is free", async || count(&mutex).await == 0).await;
-        eventually("nothing is owed", async || stats(&client).owed == 0).await;
+        eventually("the lock is free", async || count(&mutex).await == 0).await;
+        eventually("no release is pending", async || stats(&client).owed == 0).await;
         assert_eq!((stats(&client).owners, stats(&client).watched), (0, 0));
     })
     .await;
@@ -228,21 +241,23 @@ pub(super) async fn a_lost_hold_is_lost_for_every_reentrant_guard(kind: Kind) {
         .ttl(Duration::from_secs(600));
     let guards = entered(&mutex, 3).await;
     store.remove("m").await;
-    // The next entry finds it gone, makes nothing of it, and starts anew.
+    // The next acquisition detects the loss and starts a new hold instead of re-entering.
     let fresh = timeout(at_once(kind), mutex.lock()).await;
-    let fresh = fresh.expect("it needs no renewal to find out").unwrap();
+    let fresh = fresh
+        .expect("the loss is detected without a renewal")
+        .unwrap();
     assert_ne!(fresh.hold_id(), guards[0].hold_id());
     assert_eq!(count(&mutex).await, 1);
     for guard in &guards {
         assert_eq!(guard.lease().state(), LeaseState::Lost);
         timeout(at_once(kind), guard.lost())
             .await
-            .expect("it is latched");
+            .expect("the loss is final");
     }
     for guard in guards {
         assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     }
-    eventually("nothing is owed", async || stats(&client).owed == 0).await;
+    eventually("no release is pending", async || stats(&client).owed == 0).await;
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 1);
     fresh.release().await.unwrap();
     assert!(!mutex.is_locked().await.unwrap());
@@ -259,7 +274,10 @@ pub(super) async fn releasing_an_inner_guard_detects_a_loss(kind: Kind) {
     store.remove("m").await;
     let released = guards.pop().unwrap().release().await;
     assert!(matches!(released, Err(Error::Lost(_))));
-    assert!(!mutex.is_locked().await.unwrap(), "a step made a lock");
+    assert!(
+        !mutex.is_locked().await.unwrap(),
+        "the decrement recreated the lock"
+    );
     assert_eq!(guards[0].lease().state(), LeaseState::Lost);
 }
 
@@ -285,7 +303,7 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
                 sleep(Duration::from_millis(1)).await;
                 continue;
             };
-            assert_eq!(inside.load(Ordering::SeqCst), 0, "two owners are in");
+            assert_eq!(inside.load(Ordering::SeqCst), 0, "two owners hold the lock");
             guard.release().await.unwrap();
             // The paused clock advances only while every task is idle.
             sleep(Duration::from_millis(1)).await;
@@ -295,8 +313,11 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     for task in strange.await.unwrap() {
         task.await.unwrap();
     }
-    eventually("nothing is owed", async || stats(&client).owed == 0).await;
-    eventually("it is free", async || !mutex.is_locked().await.unwrap()).await;
+    eventually("no release is pending", async || stats(&client).owed == 0).await;
+    eventually("the lock is free", async || {
+        !mutex.is_locked().await.unwrap()
+    })
+    .await;
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 0);
     let seen = stats(&client);
     assert_eq!((seen.owners, seen.watched, seen.lines), (0, 0, 0));
@@ -305,13 +326,13 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     }
 }
 
-/// Enters and leaves, in every way and at any moment.
+/// Acquires, releases and cancels at random.
 async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
     let mut guards: Vec<MutexGuard> = vec![];
     for _ in 0..150 {
         let cut = random.up_to(Duration::from_micros(700));
         match random.between(0, 8) {
-            // A future that is dropped at any moment.
+            // Drop the future at a random point.
             0 | 1 => {
                 if let Ok(guard) = timeout(cut, mutex.lock()).await {
                     inside.fetch_add(1, Ordering::SeqCst);
@@ -416,7 +437,7 @@ pub(super) async fn forgetting_one_guard_forgets_the_whole_hold(kind: Kind) {
     assert_eq!(mutex.hold_count(&hold).await.unwrap(), 2);
     assert!(
         mutex.try_lock().await.unwrap().is_none(),
-        "it is nobody's any more"
+        "the hold no longer belongs to the owner"
     );
     let plain = client.mutex("m");
     plain.adopt(hold).await.unwrap().release().await.unwrap();
@@ -453,10 +474,13 @@ pub(super) async fn a_closed_client_rejects_reentry(kind: Kind) {
     assert!(matches!(inner.release().await, Err(Error::Closed(_))));
     drop(guard);
     let seen = store.client().await.mutex("m");
-    eventually("it is free", async || !seen.is_locked().await.unwrap()).await;
+    eventually("the lock is free", async || {
+        !seen.is_locked().await.unwrap()
+    })
+    .await;
 }
 
-/// A taker whose field is a Java thread's.
+/// Acquires `name` three times with the hold ID of a Java thread.
 async fn foreign(client: &Client, name: &str) -> leasehold::HoldId {
     let hold: leasehold::HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-12".parse().unwrap();
     for count in 1..=3 {
@@ -487,7 +511,7 @@ pub(super) async fn an_adopted_hold_is_renewed_and_released_by_the_adopter(kind:
     let again = two.mutex("m").adopt(hold.clone()).await;
     assert!(
         matches!(again, Err(Error::Config(_))),
-        "it has that already"
+        "the client already has this hold"
     );
     adopted.release().await.unwrap();
     assert!(!one.mutex("m").is_locked().await.unwrap());
@@ -499,7 +523,7 @@ pub(super) async fn an_adopted_hold_is_renewed_and_released_by_the_adopter(kind:
 pub(super) async fn a_java_threads_hold_is_adopted_with_its_full_count(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    // The same field under two names, as one thread has it.
+    // A Java thread uses the same hash field for every lock that it holds.
     let hold = foreign(&one, "m").await;
     foreign(&one, "n").await;
     assert_eq!(two.mutex("m").hold_count(&hold).await.unwrap(), 3);
@@ -514,7 +538,7 @@ pub(super) async fn a_java_threads_hold_is_adopted_with_its_full_count(kind: Kin
     store.remove("n").await;
     timeout(limit(kind, TTL / 3), n.lost())
         .await
-        .expect("the loss is told");
+        .expect("the loss is reported");
     assert_lost_at_renewal(n.release().await);
 }
 
@@ -534,7 +558,7 @@ pub(super) async fn adopting_with_a_fixed_lease_keeps_the_remaining_ttl(kind: Ki
     guard.extend(Duration::from_secs(60)).await.unwrap();
     assert!(guard.lease().remaining() > Duration::from_secs(55));
     drop(guard);
-    eventually("it is free", async || {
+    eventually("the lock is free", async || {
         !one.mutex("m").is_locked().await.unwrap()
     })
     .await;
@@ -543,7 +567,7 @@ pub(super) async fn adopting_with_a_fixed_lease_keeps_the_remaining_ttl(kind: Ki
     let owned = two.mutex("n").owner(&two.owner());
     let refused = owned.adopt(other.hold_id().clone()).await;
     assert!(matches!(refused, Err(Error::Config(_))));
-    // Its guard would have no token.
+    // An adopted guard would have no fencing token.
     let fenced = one.mutex("m").fenced();
     let refused = fenced.adopt(other.hold_id().clone()).await;
     assert!(matches!(refused, Err(Error::Config(_))));

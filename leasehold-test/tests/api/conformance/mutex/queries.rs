@@ -1,4 +1,4 @@
-//! What can be asked about locks, and names that are no locks.
+//! Status queries, and keys that are not locks.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ pub(super) async fn list_returns_the_names_that_match_the_pattern(kind: Kind) {
 pub(super) async fn a_key_of_another_type_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    store.plant("m", "somebody's text").await;
+    store.plant("m", "foreign value").await;
     let mutex = client.mutex("m");
     let protocol = |error: Option<Error>| assert!(matches!(error, Some(Error::Protocol(_))));
     protocol(mutex.lock().await.err());
@@ -84,7 +84,7 @@ async fn left_alone(store: &Backend, client: &Client) {
     match store {
         Backend::Redis(server) => {
             let text: String = server.query(&["GET", "m"]).await;
-            assert_eq!(text, "somebody's text");
+            assert_eq!(text, "foreign value");
         }
         _ => assert!(leasehold::testing::delete(client, "m").unwrap()),
     }
@@ -110,7 +110,7 @@ pub(super) async fn a_key_overwritten_with_another_type_is_a_loss(kind: Kind) {
     let sound = client.mutex("sound").ttl(TTL).lock().await.unwrap();
     store.plant("odd", "text").await;
     let lost = tokio::time::timeout(limit(kind, TTL / 3), odd.lost()).await;
-    lost.expect("the next renewal tells");
+    lost.expect("the next renewal detects the loss");
     tokio::time::sleep(PAST_TTL).await;
     sound.release().await.unwrap();
     assert_lost_at_renewal(odd.release().await);

@@ -1,4 +1,4 @@
-//! Who holds: what a client says of itself.
+//! Client records, which identify a lock's holder, and key prefixes.
 
 use std::time::{Duration, SystemTime};
 
@@ -36,7 +36,7 @@ pub(super) async fn a_holder_is_identified_by_host_process_and_label(kind: Kind)
     is_this_process(&status.holders[0], None);
     let listed = other.list("*").await.unwrap();
     let names: Vec<_> = listed.iter().map(|status| status.name.as_str()).collect();
-    assert_eq!(names, ["m", "n"], "records are no locks");
+    assert_eq!(names, ["m", "n"], "records are not listed");
     is_this_process(&listed[0].holders[0], Some("night ly"));
     guard.release().await.unwrap();
     plain.release().await.unwrap();
@@ -71,7 +71,7 @@ pub(super) async fn a_prefix_is_applied_once_and_hidden_from_results(kind: Kind)
     let all = store.client().await;
     let guard = shop.mutex("m").lock().await.unwrap();
     let other = all.mutex("m").lock().await.unwrap();
-    // A client without it gets the same lock by the whole name.
+    // A client without the prefix reaches the same lock by its full name.
     assert_eq!(
         all.mutex("shop:m")
             .hold_count(guard.hold_id())
@@ -97,7 +97,7 @@ pub(super) async fn a_prefix_is_applied_once_and_hidden_from_results(kind: Kind)
         let mutex = all.mutex("shop:m");
         tokio::spawn(async move { mutex.lock().await.unwrap() })
     };
-    leasehold_test::eventually("it waits", async || {
+    leasehold_test::eventually("the waiter is waiting", async || {
         leasehold::testing::stats(&all).listening == 1
     })
     .await;
@@ -127,7 +127,7 @@ pub(super) async fn a_prefix_is_matched_literally_and_may_be_a_hash_tag(kind: Ki
     for guard in guards {
         guard.release().await.unwrap();
     }
-    // An empty name stays one, and a brace in the prefix does not excuse one in the name.
+    // A prefix does not make an empty name or a name with bad braces valid.
     for (client, name) in [(&tag, ""), (&star, "}{"), (&star, "{}x")] {
         let error = client.mutex(name).lock().await.unwrap_err();
         assert!(

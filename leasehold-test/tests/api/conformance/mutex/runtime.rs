@@ -1,4 +1,4 @@
-//! Guards and clients away from their runtime, and runtimes that stall.
+//! Guards and clients used outside their runtime, and runtimes that stall.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -13,10 +13,10 @@ use tokio::time::Instant;
 fn runtime() -> Runtime {
     let mut builder = Builder::new_multi_thread();
     let builder = builder.worker_threads(1).enable_all();
-    builder.build().expect("a runtime can be made")
+    builder.build().expect("the runtime builds")
 }
 
-/// A store with a lock `m` held by one client, and a second client.
+/// Returns a store, a client, and another client's guard for the lock `m`.
 fn held(runtime: &Runtime, kind: Kind) -> (Backend, Client, MutexGuard) {
     runtime.block_on(async {
         let store = Backend::start(kind).await;
@@ -68,7 +68,7 @@ pub(super) fn dropping_a_guard_after_runtime_shutdown_is_harmless(kind: Kind) {
     let lease = guard.lease();
     drop(guard);
     assert_eq!(lease.remaining(), Duration::ZERO);
-    // Nobody could send the release: the lock stays until its TTL, and no lease keeps it longer.
+    // No release was sent, so the lock expires with its TTL. The `Lease` does not keep it alive.
     let second = runtime();
     let client = second.block_on(store.client());
     takes_over(&second, &client);
@@ -110,7 +110,7 @@ pub(super) async fn a_blocked_runtime_makes_holds_uncertain_and_then_lost(kind: 
     let begun = Instant::now();
     let lease = guard.lease();
     assert_eq!(lease.state(), LeaseState::Held);
-    // This thread is the whole runtime: nothing renews while it is blocked.
+    // The runtime is single-threaded, so the watchdog cannot run while this thread is blocked.
     block_until(kind, begun + ttl * 6 / 10);
     assert_eq!(lease.state(), LeaseState::Uncertain);
     block_until(kind, begun + ttl);

@@ -1,4 +1,4 @@
-//! How waiters get the lock, and what they leave when they go.
+//! Waking, ordering and cancelling waiters.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
-/// A waiter on `m` that listens already, so that the next release must wake it.
+/// Spawns a waiter for `m` and returns once it is subscribed, so the next release must wake it.
 async fn listening_waiter(client: &Client) -> JoinHandle<MutexGuard> {
     let before = stats(client).listening;
     let mutex = client.mutex("m");
@@ -20,9 +20,12 @@ async fn listening_waiter(client: &Client) -> JoinHandle<MutexGuard> {
     waiter
 }
 
-/// A subscription is live a moment after it is made: a second try follows, then sleep.
+/// Waits for `channels` subscriptions. A waiter retries once after subscribing, then parks.
 async fn listens(client: &Client, channels: usize) {
-    eventually("it listens", async || stats(client).listening == channels).await;
+    eventually("the waiter subscribes", async || {
+        stats(client).listening == channels
+    })
+    .await;
     waiters_parked(client).await;
 }
 
@@ -35,7 +38,7 @@ fn no_timer_woke(client: &Client) {
     assert_eq!((woken_by_timer, woken_by_gap), (0, 0));
 }
 
-/// Nothing of any waiter is left in the client.
+/// Asserts that the client has no leftover waiter state.
 fn nothing_is_left(client: &Client) {
     let seen = stats(client);
     assert_eq!(seen.left(), 0, "{seen:?}");
@@ -128,7 +131,7 @@ pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscript
             order.lock().unwrap().push(number);
             guard.release().await.unwrap();
         }));
-        // Each is in line before the next: on this thread a yield lets it run up to its wait.
+        // The runtime is single-threaded, so yielding queues this waiter before the next one.
         tokio::task::yield_now().await;
     }
     listens(&two, 1).await;
@@ -153,7 +156,7 @@ pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     let backoff = Backoff::constant(Duration::from_millis(10));
     let mutex = two.mutex("m").wait(Wait::Poll(backoff));
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    eventually("it waits", async || stats(&two).lines == 1).await;
+    eventually("the waiter is waiting", async || stats(&two).lines == 1).await;
     assert_eq!(stats(&two).listening, 0);
     let begun = Instant::now();
     guard.release().await.unwrap();
@@ -170,7 +173,7 @@ pub(super) async fn a_timed_out_waiter_does_not_affect_the_next(kind: Kind) {
     for _ in 0..rounds {
         let wait = busy_timeout(kind);
         assert!(two.mutex("m").try_lock_for(wait).await.unwrap().is_none());
-        settles(kind, "nothing is left", || stats(&two).left() == 0).await;
+        settles(kind, "no state remains", || stats(&two).left() == 0).await;
     }
     let waiter = listening_waiter(&two).await;
     guard.release().await.unwrap();
@@ -187,7 +190,7 @@ pub(super) async fn a_cancelled_waiter_passes_its_wakeup_to_the_next(kind: Kind)
     let mutex = two.mutex("m");
     let second = tokio::spawn(async move { mutex.lock().await.unwrap() });
     tokio::task::yield_now().await;
-    // The announcement may reach the first just as it leaves: the second must get the lock.
+    // The notification may reach the first waiter as it is cancelled. The second must acquire.
     guard.release().await.unwrap();
     first.abort();
     let begun = Instant::now();
@@ -235,10 +238,10 @@ pub(super) async fn a_dropped_lock_future_leaks_nothing(kind: Kind) {
         if let Some(guard) = guard {
             guard.release().await.unwrap();
         }
-        eventually("nothing is owed", async || stats(&two).owed == 0).await;
+        eventually("no release is pending", async || stats(&two).owed == 0).await;
         nothing_is_left(&two);
         let free = one.mutex("m").try_lock().await.unwrap();
-        free.expect("nobody holds").release().await.unwrap();
+        free.expect("the lock is free").release().await.unwrap();
     }
 }
 
@@ -252,7 +255,11 @@ pub(super) async fn a_dropped_release_future_still_releases(kind: Kind) {
         let _ = tokio::time::timeout(soon, guard.release()).await;
         let wait = at_once(kind);
         let guard = two.mutex("m").try_lock_for(wait).await.unwrap();
-        guard.expect("it was released").release().await.unwrap();
+        guard
+            .expect("the lock was released")
+            .release()
+            .await
+            .unwrap();
     }
 }
 

@@ -1,11 +1,11 @@
-//! How many there are.
+//! Setting and querying the number of permits.
 
 use leasehold::{Client, Error};
 use leasehold_test::{Backend, Kind};
 
 use super::{of, semaphore};
 
-/// Available, acquired, and all.
+/// Returns the available, acquired and total permits.
 async fn counts(client: &Client) -> (i64, u64, i64) {
     let semaphore = of(client);
     (
@@ -27,7 +27,7 @@ pub(super) async fn try_set_permits_succeeds_only_once(kind: Kind) {
     let (_store, one, two) = semaphore(kind, 2).await;
     assert!(!of(&two).try_set_permits(9).await.unwrap());
     let held = of(&one).acquire_many(2).await.unwrap();
-    // No permit is left, and still there is a number.
+    // The semaphore stays initialized when no permit is available.
     assert!(!of(&two).try_set_permits(9).await.unwrap());
     assert_eq!(counts(&two).await, (0, 2, 2));
     held.release().await.unwrap();

@@ -1,4 +1,4 @@
-//! What becomes of permits with time.
+//! Permit leases: expiry, renewal and extension.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(super) async fn an_expired_permit_becomes_available(kind: Kind) {
     assert!(of(&two).try_acquire().await.unwrap().is_none());
     held.lost().await;
     let back = async || of(&two).available_permits().await.unwrap() == 1;
-    eventually("the permit is back", back).await;
+    eventually("the permit is available", back).await;
     assert_eq!(of(&two).acquired_permits().await.unwrap(), 1);
     assert_eq!(of(&two).permits().await.unwrap(), 2);
     let next = of(&two).try_acquire().await.unwrap().unwrap();
@@ -34,7 +34,7 @@ pub(super) async fn a_late_release_returns_lost_and_adds_no_permit(kind: Kind) {
     let released = late.release().await;
     assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
     let paid = async || leasehold::testing::stats(&one).owed == 0;
-    eventually("what was left is released", paid).await;
+    eventually("no release is pending", paid).await;
     assert_eq!(of(&one).available_permits().await.unwrap(), 0);
     next.release().await.unwrap();
     assert_eq!(of(&one).available_permits().await.unwrap(), 1);
@@ -65,7 +65,7 @@ pub(super) async fn extend_affects_only_its_own_permit(kind: Kind) {
     kept.extend(10 * MILLI).await.unwrap();
     left.lost().await;
     let back = async || of(&two).available_permits().await.unwrap() == 1;
-    eventually("the other permit is back", back).await;
+    eventually("the other permit is available", back).await;
     let late = left.extend(Duration::from_secs(30)).await;
     assert!(matches!(late, Err(Error::Lost(_))), "{late:?}");
     assert!(kept.is_held());
@@ -79,7 +79,7 @@ pub(super) async fn permits_of_one_hold_expire_together(kind: Kind) {
     let six = short.acquire_many(6).await.unwrap();
     six.lost().await;
     let back = async || of(&two).available_permits().await.unwrap() == 10;
-    eventually("all are back", back).await;
+    eventually("all permits are available", back).await;
     let next = of(&two).acquire().await.unwrap();
     assert_eq!(of(&two).available_permits().await.unwrap(), 9);
     assert!(matches!(six.release().await, Err(Error::Lost(_))));
@@ -92,7 +92,7 @@ pub(super) async fn a_permit_of_a_deleted_semaphore_is_lost(kind: Kind) {
     let held = of(&one).ttl(900 * MILLI).acquire().await.unwrap();
     assert!(of(&two).delete().await.unwrap());
     held.lost().await;
-    // Renewing brought nothing back.
+    // The renewal did not recreate the semaphore.
     assert_eq!(of(&two).permits().await.unwrap(), 0);
     assert_eq!(of(&two).acquired_permits().await.unwrap(), 0);
 }

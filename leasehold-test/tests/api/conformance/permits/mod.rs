@@ -8,7 +8,7 @@ mod waiting;
 use leasehold::{Client, PermitSemaphore};
 use leasehold_test::{Backend, Kind};
 
-/// A store with two clients, and a semaphore of so many permits.
+/// Starts a store with two clients and a semaphore with `permits` permits.
 async fn semaphore(kind: Kind, permits: u64) -> (Backend, Client, Client) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;

@@ -1,4 +1,4 @@
-//! Never more at once than there are.
+//! Acquiring, releasing and adopting permits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ pub(super) async fn several_permits_are_acquired_and_released_atomically(kind: K
     let three = of(&one).acquire_many(3).await.unwrap();
     assert_eq!(of(&two).available_permits().await.unwrap(), 2);
     assert!(of(&two).try_acquire_many(3).await.unwrap().is_none());
-    // A try that fails takes nothing.
+    // A failed attempt acquires no permits.
     assert_eq!(of(&two).available_permits().await.unwrap(), 2);
     let two_more = of(&two).try_acquire_many(2).await.unwrap().unwrap();
     assert_eq!(of(&one).acquired_permits().await.unwrap(), 5);
@@ -39,7 +39,8 @@ pub(super) async fn several_permits_are_acquired_and_released_atomically(kind: K
     assert_eq!(of(&one).available_permits().await.unwrap(), 5);
 }
 
-/// Clients work under some of the permits at random; how many there are is never exceeded.
+/// Runs clients that each acquire a random entry of `wants`, and asserts that they never hold more
+/// than `permits` in total.
 async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
     const ROUNDS: usize = 8;
     let (store, one, _two) = semaphore(kind, permits).await;
@@ -48,7 +49,7 @@ async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
     for number in 0..4 {
         let client = store.client().await;
         let inside = Arc::clone(&inside);
-        let mut random = Random::seeded(&format!("crowd {number}"));
+        let mut random = Random::seeded(&format!("contender {number}"));
         tasks.spawn(async move {
             for _ in 0..ROUNDS {
                 let want = *random.one_of(wants);
@@ -97,9 +98,9 @@ pub(super) async fn a_dropped_acquire_leaks_nothing(kind: Kind) {
         let _ = tokio::time::timeout(patience, of(&one).acquire_many(2)).await;
     }
     let all = async || of(&two).available_permits().await.unwrap() == 3;
-    eventually("all permits are back", all).await;
+    eventually("all permits are available", all).await;
     let left = async || testing::stats(&one).left() == 0;
-    eventually("nothing is left", left).await;
+    eventually("no state remains", left).await;
 }
 
 pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {

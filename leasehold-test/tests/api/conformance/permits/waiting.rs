@@ -1,4 +1,4 @@
-//! How waiters get permits.
+//! Waiting for permits.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Waits for so many permits, and listens already.
+/// Spawns a waiter for `permits` permits and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u16) -> JoinHandle<Permit> {
     let (semaphore, before) = (of(client), stats(client).lines);
     let waiter = tokio::spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
     let waits = async || stats(client).lines > before && stats(client).listening > 0;
-    eventually("it listens", waits).await;
+    eventually("the waiter subscribes", waits).await;
     waiters_parked(client).await;
     waiter
 }
@@ -127,7 +127,7 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
     assert_no_timer_wake(&two);
     single.release().await.unwrap();
     y.unwrap().release().await.unwrap();
-    // The last of the three comes back by the end of its lease.
+    // The third permit becomes available when its lease expires.
     many.await.unwrap().release().await.unwrap();
     assert!(begun.elapsed() < limit(kind, 2 * SECOND));
     assert!(z.release().await.is_err());

@@ -1,4 +1,4 @@
-//! Every hold has a lease of its own.
+//! Each read or write hold has its own lease.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) async fn a_short_read_lease_does_not_shorten_a_longer_one(kind: Kind)
     let reader = long.read().await.unwrap();
     let _ = short.read().await.unwrap().forget();
     lasts(&long, begun, SECOND * 20).await;
-    // One ends by itself, one gives back before its end.
+    // One short hold expires, and another is released early.
     sleep(SECOND * 3 / 5).await;
     let short = short.fixed_lease(SECOND * 5);
     short.read().await.unwrap().release().await.unwrap();
@@ -155,7 +155,7 @@ pub(super) async fn a_late_read_or_write_release_returns_lost(kind: Kind) {
     let late = short.write().await.unwrap();
     let next = two.rw_lock("m").read().await.unwrap();
     assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    eventually("it is read alone", async || {
+    eventually("only the reader holds the lock", async || {
         let status = two.rw_lock("m").status().await.unwrap().unwrap();
         status.holders.len() == 1 && !status.holders[0].exclusive
     })

@@ -1,4 +1,4 @@
-//! Owners on both sides.
+//! Reentrant read and write holds.
 
 use leasehold::testing::stats;
 use leasehold::{Backoff, Error, Wait};
@@ -29,11 +29,11 @@ pub(super) async fn an_owner_that_acquires_the_write_lock_admits_its_waiting_rea
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
     let foreign = two.rw_lock("m").write().await.unwrap();
-    // It looks so seldom that the writer comes first.
+    // The reader polls so rarely that the writer acquires first.
     let seldom = Wait::Poll(Backoff::constant(30 * HANG));
     let reads = lock.clone().wait(seldom);
     let reader = tokio::spawn(async move { reads.read().await.unwrap() });
-    eventually("it waits", async || stats(&one).owners > 0).await;
+    eventually("the reader waits", async || stats(&one).owners > 0).await;
     // This query follows the reader's first request on the same connection.
     assert!(lock.is_write_locked().await.unwrap());
     foreign.release().await.unwrap();
@@ -56,7 +56,7 @@ pub(super) async fn a_reading_owner_cannot_upgrade_to_write(kind: Kind) {
     assert!(lock.try_write_for(wait).await.unwrap().is_none());
     assert_eq!(lock.read_hold_count(&owner).await.unwrap(), 1);
     reader.release().await.unwrap();
-    // Who writes already enters again, also while it reads.
+    // An owner that holds the write lock can re-enter it, even while it also reads.
     let writer = lock.write().await.unwrap();
     let reader = lock.read().await.unwrap();
     let again = lock.write().await.unwrap();
@@ -129,13 +129,13 @@ pub(super) async fn a_downgrade_gives_the_owner_a_reentrant_read_hold(kind: Kind
     for guard in [reader, again, shared] {
         guard.release().await.unwrap();
     }
-    // With another guard of the write hold around, the lock stays a writer's.
+    // The lock stays write-locked while another guard of the write hold exists.
     let writer = one.rw_lock("m").write().await.unwrap();
     let other = writer.reenter();
     let reader = writer.downgrade().await.unwrap();
     assert!(two.rw_lock("m").try_read().await.unwrap().is_none());
     drop(other);
-    eventually("others may read", async || {
+    eventually("other clients can read", async || {
         two.rw_lock("m").try_read().await.unwrap().is_some()
     })
     .await;

@@ -1,4 +1,4 @@
-//! What is said of a lock and of its holds.
+//! Status queries, adoption, fencing and validation for the read-write lock.
 
 use std::time::Duration;
 

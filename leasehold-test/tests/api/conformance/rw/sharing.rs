@@ -1,4 +1,4 @@
-//! Who may be in together, and who not.
+//! Readers share the lock, and a writer is exclusive.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -44,7 +44,7 @@ pub(super) async fn a_writer_excludes_readers_and_writers(kind: Kind) {
     two.read().await.unwrap().release().await.unwrap();
 }
 
-/// A resource that notices who is in: readers count up, a writer takes it far below.
+/// A resource that detects conflicting access. A reader adds 1 and a writer adds `WRITER`.
 #[derive(Debug, Default)]
 struct Resource(AtomicI64);
 
@@ -53,14 +53,14 @@ const WRITER: i64 = -1_000;
 impl Resource {
     async fn read(&self) {
         let others = self.0.fetch_add(1, Ordering::SeqCst);
-        assert!(others >= 0, "a reader met a writer");
+        assert!(others >= 0, "a reader overlapped with a writer");
         tokio::task::yield_now().await;
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 
     async fn write(&self) {
         let others = self.0.fetch_add(WRITER, Ordering::SeqCst);
-        assert_eq!(others, 0, "a writer was not alone");
+        assert_eq!(others, 0, "a writer overlapped with another holder");
         tokio::task::yield_now().await;
         self.0.fetch_sub(WRITER, Ordering::SeqCst);
     }
@@ -105,7 +105,7 @@ pub(super) async fn a_former_reader_does_not_weaken_the_next_write_lock(kind: Ki
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let (one, two) = (one.rw_lock("m"), two.rw_lock("m"));
-    // By its release, by its end, and after a downgrade.
+    // The read hold is released, expires, or is released after a downgrade.
     for way in 0..3 {
         match way {
             0 => one.read().await.unwrap().release().await.unwrap(),

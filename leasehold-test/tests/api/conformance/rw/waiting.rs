@@ -1,4 +1,4 @@
-//! Who is woken, and by whom.
+//! Waking readers and writers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn woken_by_messages_alone(client: &Client) {
     assert_eq!(seen.left(), 0, "{seen:?}");
 }
 
-/// So many readers, each of whom stays until all are in.
+/// Spawns `count` readers that each hold the lock until all reach the barrier.
 fn readers_that_meet(lock: &RwLock, meet: &Arc<Barrier>, count: usize) -> Vec<Task> {
     let reader = |_| {
         let (lock, meet) = (lock.clone(), Arc::clone(meet));
@@ -110,7 +110,7 @@ pub(super) async fn a_waiting_writer_notices_when_the_longest_reader_releases(ki
     waiters_parked(&two).await;
     long.release().await.unwrap();
     writer.await.unwrap().release().await.unwrap();
-    // Not at the end of the lease of which it was told at first.
+    // The writer did not sleep for the longer TTL that its first attempt returned.
     assert!(begun.elapsed() < limit(kind, lease));
 }
 
@@ -126,7 +126,7 @@ pub(super) async fn cancelled_waiters_leak_nothing(kind: Kind) {
         assert!(tokio::time::timeout(soon, both).await.is_err());
     }
     writer.release().await.unwrap();
-    eventually("all is given back", async || stats(&two).left() == 0).await;
+    eventually("no client state remains", async || stats(&two).left() == 0).await;
     assert_eq!(mine.status().await.unwrap(), None);
     mine.write().await.unwrap().release().await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! What becomes of permits whose caller has gone.
+//! Cancelled acquires and releases neither leak nor create permits.
 
 use std::time::Duration;
 
@@ -13,7 +13,10 @@ pub(super) async fn a_dropped_wait_acquires_nothing(kind: Kind) {
     let semaphore = two.semaphore("s");
     let gone = timeout(Duration::from_millis(50), semaphore.acquire()).await;
     assert!(gone.is_err(), "there is no permit");
-    eventually("nothing is left", async || testing::stats(&two).left() == 0).await;
+    eventually("no state remains", async || {
+        testing::stats(&two).left() == 0
+    })
+    .await;
     one.semaphore("s").release().await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(one.semaphore("s").try_acquire().await.unwrap());
@@ -25,7 +28,7 @@ pub(super) async fn a_dropped_release_still_releases(kind: Kind) {
     for _ in 0..10 {
         let semaphore = one.semaphore("s");
         let mut release = Box::pin(semaphore.release());
-        // Polled once, and dropped.
+        // Poll the future once, then drop it.
         let polled = std::future::poll_fn(|context| {
             std::task::Poll::Ready(release.as_mut().poll(context).is_ready())
         });
@@ -58,7 +61,7 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
                         let free = semaphore.available_permits().await.unwrap();
                         assert!((0..=3 - i64::from(permits)).contains(&free), "{free} free");
                         let patience = random.up_to(Duration::from_millis(1));
-                        // It counts, whether the answer is awaited or not.
+                        // The release takes effect even if its reply is not awaited.
                         let mut release = Box::pin(semaphore.release_many(permits));
                         let _ = timeout(patience, release.as_mut()).await;
                     }
@@ -69,7 +72,7 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
     }
     workers.join_all().await;
     for client in clients {
-        eventually("nothing is left", async || {
+        eventually("no state remains", async || {
             testing::stats(&client).left() == 0
         })
         .await;

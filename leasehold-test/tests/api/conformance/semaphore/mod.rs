@@ -1,4 +1,4 @@
-//! Semaphores, whose permits are numbers that nobody holds.
+//! The counting semaphore, whose permits have no holder or lease.
 
 mod cancelling;
 mod permits;
@@ -43,7 +43,7 @@ everywhere! {
     cancelling::random_cancellation_preserves_the_permit_count,
 }
 
-/// Where somebody else can write under a semaphore's name.
+/// Tests that write a semaphore's key directly. The local store does not support that.
 mod foreign {
     use super::permits;
     on!(memory Memory; permits::a_non_integer_value_is_rejected_and_left_unchanged);

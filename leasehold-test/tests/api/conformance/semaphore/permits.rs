@@ -1,4 +1,4 @@
-//! How many permits there are.
+//! The semaphore's permit count.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use leasehold_test::{Backend, Kind, eventually};
 
 use crate::timing::LEASE;
 
-/// What Redisson's clients can read.
+/// The largest count that Redisson can read, as a Java `int`.
 const MOST: u32 = i32::MAX.unsigned_abs();
 
 async fn free(semaphore: &Semaphore) -> i64 {
@@ -23,7 +23,7 @@ pub(super) async fn permits_are_set_once(kind: Kind) {
     assert!(!two.semaphore("s").try_set_permits(9).await.unwrap());
     assert_eq!(free(&semaphore).await, 2);
     assert!(semaphore.try_acquire_many(2).await.unwrap());
-    // All taken is not the same as never set.
+    // A semaphore with no available permits is still initialized.
     assert!(!two.semaphore("s").try_set_permits(2).await.unwrap());
     assert_eq!(free(&semaphore).await, 0);
 }
@@ -33,7 +33,10 @@ pub(super) async fn a_semaphore_with_a_ttl_expires(kind: Kind) {
     let semaphore = store.client().await.semaphore("s");
     assert!(semaphore.try_set_permits_with_ttl(3, LEASE).await.unwrap());
     assert_eq!(free(&semaphore).await, 3);
-    eventually("it ends", async || free(&semaphore).await == 0).await;
+    eventually("the semaphore expires", async || {
+        free(&semaphore).await == 0
+    })
+    .await;
     assert!(semaphore.try_set_permits(1).await.unwrap());
 }
 
@@ -98,7 +101,7 @@ pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
     assert_eq!(semaphore.drain_permits().await.unwrap(), 0);
-    // There is still none, so it can be set.
+    // Draining did not create the semaphore, so it can still be initialized.
     assert!(semaphore.try_set_permits(10).await.unwrap());
     semaphore.acquire_many(3).await.unwrap();
     assert_eq!(semaphore.drain_permits().await.unwrap(), 7);
@@ -131,7 +134,7 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let client = store.client().await;
     let semaphore = client.semaphore("s");
     let refused = |result: Result<(), Error>| {
-        let error = result.expect_err("it cannot work");
+        let error = result.expect_err("the input is invalid");
         assert!(matches!(error, Error::Config(_)), "{error:?}");
     };
     let (wait, long) = (Duration::from_millis(1), MOST + 1);
@@ -162,7 +165,7 @@ pub(super) async fn i32_max_permits_can_be_acquired_and_released(kind: Kind) {
     semaphore.acquire_many(MOST).await.unwrap();
     assert!(!semaphore.try_acquire().await.unwrap());
     semaphore.release_many(MOST).await.unwrap();
-    // The number of free ones has more room than one call.
+    // The available count can exceed the limit for a single call.
     semaphore.release_many(MOST).await.unwrap();
     assert_eq!(free(&semaphore).await, i64::from(MOST) * 2);
 }
@@ -197,7 +200,7 @@ pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kin
             assert!(protocol, "{text:?}, call {call}: {result:?}");
         }
     }
-    // Beyond 2^53, where the server's scripts lose digits.
+    // Values above 2^53 would lose precision as Lua numbers.
     for (large, less) in [
         ("9007199254740993", 9_007_199_254_740_992),
         ("9223372036854775807", i64::MAX - 1),
@@ -211,7 +214,7 @@ pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kin
     let full = semaphore.release().await;
     assert!(matches!(full, Err(Error::Protocol(_))), "{full:?}");
     assert_eq!(free(&semaphore).await, i64::MAX);
-    eventually("nothing is left", async || {
+    eventually("no state remains", async || {
         testing::stats(&client).left() == 0
     })
     .await;

@@ -1,4 +1,4 @@
-//! Who gets a permit, and when.
+//! Waiting for permits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,11 +11,11 @@ use tokio::time::{Instant, timeout};
 
 use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
-/// Who waits for so many permits of `s`, and listens already.
+/// Spawns a waiter for `permits` permits of `s` and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
     let (before, semaphore) = (testing::stats(client).lines, client.semaphore("s"));
     let waiting = tokio::spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
-    eventually("it stands in line", async || {
+    eventually("the waiter is queued", async || {
         let seen = testing::stats(client);
         seen.lines > before && seen.listening == 1
     })
@@ -26,7 +26,7 @@ async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
 
 async fn notified(kind: Kind, client: &Client, waiting: JoinHandle<()>) {
     let done = timeout(at_once(kind), waiting).await;
-    done.expect("it was woken").unwrap();
+    done.expect("the waiter was woken").unwrap();
     assert_no_timer_wake(client);
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn adding_permits_wakes_a_waiter(kind: Kind) {
     let semaphore = one.semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
     let waiting = waiter(&two, 2).await;
-    // A message that brings nothing for it.
+    // This release notifies the waiter, but too few permits are available.
     semaphore.acquire().await.unwrap();
     semaphore.release().await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -104,11 +104,16 @@ pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(k
     let semaphore = one.semaphore("s");
     let wanting = two.semaphore("s");
     let waiting = tokio::spawn(async move { wanting.try_acquire_many_for(4, 3 * HANG).await });
-    eventually("it listens", async || testing::stats(&two).listening == 1).await;
+    eventually("the waiter subscribes", async || {
+        testing::stats(&two).listening == 1
+    })
+    .await;
     for _ in 0..4 {
         semaphore.release().await.unwrap();
     }
-    let got = timeout(at_once(kind), waiting).await.expect("it was woken");
+    let got = timeout(at_once(kind), waiting)
+        .await
+        .expect("the waiter was woken");
     assert!(got.unwrap().unwrap());
     assert_no_timer_wake(&two);
 }
@@ -126,7 +131,7 @@ pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) 
         waiters_parked(&two).await;
         semaphore.release_many(3).await.unwrap();
         let all = timeout(at_once(kind), waiters.join_all()).await;
-        all.unwrap_or_else(|_| panic!("of {wanted:?} somebody sleeps"));
+        all.unwrap_or_else(|_| panic!("one of {wanted:?} was not woken"));
         assert_no_timer_wake(&two);
         assert_eq!(semaphore.available_permits().await.unwrap(), 0);
     }
@@ -145,7 +150,8 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
     notified(kind, &two, more).await;
 }
 
-/// Many take all that there is, or a part; nobody is in while another has all.
+/// Runs workers that acquire `takes(turn)` permits, and asserts that they never hold more than
+/// `permits` in total.
 async fn exclusive(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
     let first = store.client().await.semaphore("s");
     first.try_set_permits(permits).await.unwrap();
@@ -208,7 +214,7 @@ pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
         let semaphore = semaphore.clone();
         async move { semaphore.acquire().await }
     });
-    eventually("it listens", async || {
+    eventually("the waiter subscribes", async || {
         testing::stats(&client).listening == 1
     })
     .await;
@@ -216,7 +222,7 @@ pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     assert_eq!((report.unreleased, report.outstanding), (0, 0));
     let ended = timeout(at_once(kind), waiting)
         .await
-        .expect("it ends")
+        .expect("the waiter returns")
         .unwrap();
     assert!(matches!(ended, Err(Error::Closed(_))), "{ended:?}");
     let late = semaphore.release().await;
