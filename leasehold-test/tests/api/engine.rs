@@ -17,7 +17,7 @@ const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Connects a client with short timeouts.
-async fn hasty(server: &Server) -> Client {
+async fn short_timeout_client(server: &Server) -> Client {
     let builder = Client::builder()
         .connect_timeout(REPLY_TIMEOUT)
         .response_timeout(REPLY_TIMEOUT)
@@ -31,9 +31,9 @@ async fn a_polling_waiter_behind_a_subscribed_one_keeps_polling() {
     let client = || Client::builder().memory(&memory);
     let (one, two) = (client(), client());
     let held = one.mutex("m").lock().await.unwrap();
-    let listening = two.mutex("m");
+    let subscribed = two.mutex("m");
     let mut waiting = JoinSet::new();
-    waiting.spawn(async move { listening.lock().await.unwrap() });
+    waiting.spawn(async move { subscribed.lock().await.unwrap() });
     sleep(SECOND).await;
     let polling = two.mutex("m").wait(Wait::Poll(Backoff::default()));
     waiting.spawn(async move { polling.lock().await.unwrap() });
@@ -58,8 +58,8 @@ async fn polls_without_a_subscription_count_as_timer_wakes() {
     testing::hold_back_subscriptions(&two, true).unwrap();
     let got = two.mutex("m").try_lock_for(10 * SECOND).await.unwrap();
     assert!(got.is_none());
-    let looks = stats(&two).woken_by_timer;
-    assert!((8..=10).contains(&looks), "{looks}");
+    let polls = stats(&two).woken_by_timer;
+    assert!((8..=10).contains(&polls), "{polls}");
 }
 
 /// Polls `close` once, as if another thread had just started closing the client.
@@ -78,11 +78,11 @@ async fn a_lock_granted_during_close_is_released() {
     let (mutex, other) = (client.mutex("m"), client.clone());
     let (sender, receiver) = std::sync::mpsc::channel();
     testing::meanwhile(&client, move || sender.send(begin_close(other)).unwrap()).unwrap();
-    let answer = mutex.lock().await;
-    assert!(matches!(answer, Err(Error::Closed(_))), "{answer:?}");
+    let result = mutex.lock().await;
+    assert!(matches!(result, Err(Error::Closed(_))), "{result:?}");
     let report = receiver.recv().unwrap().await;
-    let told = (report.released, report.unreleased, report.outstanding);
-    assert_eq!(told, (1, 0, 0));
+    let counts = (report.released, report.unreleased, report.outstanding);
+    assert_eq!(counts, (1, 0, 0));
     assert_eq!(stats(&client).watched, 0);
 }
 
@@ -97,8 +97,8 @@ async fn timed_waits_that_expire_together_all_report_busy() {
             tokio::spawn(async move { mutex.try_lock_for(busy_timeout(kind)).await })
         });
         for (number, tried) in tries.collect::<Vec<_>>().into_iter().enumerate() {
-            let answer = tried.await.unwrap();
-            assert!(matches!(answer, Ok(None)), "{kind:?} {number} {answer:?}");
+            let result = tried.await.unwrap();
+            assert!(matches!(result, Ok(None)), "{kind:?} {number} {result:?}");
         }
         held.release().await.unwrap();
     }
@@ -126,7 +126,7 @@ async fn close_waits_for_an_in_flight_release() {
 #[tokio::test]
 async fn queued_waiters_share_one_outage_timeout() {
     let mut server = Server::start().await;
-    let client = hasty(&server).await;
+    let client = short_timeout_client(&server).await;
     server.kill();
     let begun = Instant::now();
     // If each waiter started its own outage timeout, they would take a minute in total.
@@ -135,10 +135,10 @@ async fn queued_waiters_share_one_outage_timeout() {
         tokio::spawn(async move { mutex.lock().await })
     });
     for waiter in waiters.collect::<Vec<_>>() {
-        let answer = within("the outage", waiter).await.unwrap();
+        let result = within("the outage", waiter).await.unwrap();
         assert!(
-            matches!(answer, Err(Error::Unavailable { .. })),
-            "{answer:?}"
+            matches!(result, Err(Error::Unavailable { .. })),
+            "{result:?}"
         );
     }
     let took = begun.elapsed();
@@ -158,13 +158,13 @@ async fn an_unanswered_force_unlock_is_not_retried() {
     assert!(!client.mutex("warm").force_unlock().await.unwrap());
     server.pause();
     let mutex = client.mutex("m");
-    let answer = timeout(HANG, mutex.force_unlock()).await;
-    let answer = answer.expect("the client does not retry");
+    let result = timeout(HANG, mutex.force_unlock()).await;
+    let result = result.expect("the client does not retry");
     server.resume();
     // A retry could remove the next holder's lock.
     assert!(
-        answer.as_ref().is_err_and(Error::outcome_is_unknown),
-        "{answer:?}"
+        result.as_ref().is_err_and(Error::outcome_is_unknown),
+        "{result:?}"
     );
     // The server executes the one request, and no other follows it.
     let next = other.mutex("m").try_lock_for(HANG).await.unwrap().unwrap();
@@ -176,7 +176,7 @@ async fn an_unanswered_force_unlock_is_not_retried() {
 #[tokio::test]
 async fn a_pending_release_is_retried_for_the_extended_lease() {
     let server = Server::start().await;
-    let client = hasty(&server).await;
+    let client = short_timeout_client(&server).await;
     let guard = client.mutex("m").fixed_lease(LEASE).lock().await;
     let guard = guard.unwrap();
     guard.extend(60 * SECOND).await.unwrap();
@@ -195,7 +195,7 @@ async fn a_pending_release_is_retried_for_the_extended_lease() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unanswered_extend_leaves_the_hold_uncertain_until_the_server_replies() {
     let server = Server::start().await;
-    let client = hasty(&server).await;
+    let client = short_timeout_client(&server).await;
     let lease = 60 * SECOND;
     let guard = client.mutex("m").fixed_lease(lease).lock().await.unwrap();
     server.pause();
@@ -234,20 +234,20 @@ async fn a_slow_poller_does_not_block_other_waiters() {
 #[tokio::test]
 async fn a_waiter_uses_its_own_outage_timeout_behind_a_longer_one() {
     let mut server = Server::start().await;
-    let client = hasty(&server).await;
+    let client = short_timeout_client(&server).await;
     let held = client.mutex("m").lock().await.unwrap();
-    let patient = client.mutex("m").outage(60 * SECOND);
-    let first = tokio::spawn(async move { patient.lock().await });
+    let long_outage = client.mutex("m").outage(60 * SECOND);
+    let first = tokio::spawn(async move { long_outage.lock().await });
     eventually("the first waiter subscribes", async || {
         stats(&client).listening == 1
     })
     .await;
-    let hasty = client.mutex("m").outage(SECOND);
-    let second = tokio::spawn(async move { hasty.lock().await });
+    let short_outage = client.mutex("m").outage(SECOND);
+    let second = tokio::spawn(async move { short_outage.lock().await });
     server.kill();
     let begun = Instant::now();
-    let answer = within("the second waiter", second).await.unwrap();
-    assert!(answer.unwrap_err().is_retryable());
+    let result = within("the second waiter", second).await.unwrap();
+    assert!(result.unwrap_err().is_retryable());
     assert!(begun.elapsed() < HANG, "{:?}", begun.elapsed());
     first.abort();
     drop(held);

@@ -9,18 +9,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::timing::REPLY_TIMEOUT;
 
 /// `SIGXFSZ`, which terminates a process that exceeds the limit unless it is handled.
-const XFSZ: i32 = 25;
+const SIGXFSZ: i32 = 25;
 
 /// Limits the size of every file to `bytes`. `None` restores the hard limit.
-fn room(bytes: Option<u64>) {
-    let (_, most) = getrlimit(Resource::RLIMIT_FSIZE).unwrap();
-    setrlimit(Resource::RLIMIT_FSIZE, bytes.unwrap_or(most), most).unwrap();
+fn limit_file_size(bytes: Option<u64>) {
+    let (_, hard) = getrlimit(Resource::RLIMIT_FSIZE).unwrap();
+    setrlimit(Resource::RLIMIT_FSIZE, bytes.unwrap_or(hard), hard).unwrap();
 }
 
 #[tokio::test]
 async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
     isolated_async(async {
-        let _listener = signal(SignalKind::from_raw(XFSZ)).unwrap();
+        let _listener = signal(SignalKind::from_raw(SIGXFSZ)).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let url = format!("local:{}", dir.path().join("locks").display());
         let builder = || Client::builder().call_timeout(REPLY_TIMEOUT);
@@ -28,7 +28,7 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         let other = builder().connect(&url).await.unwrap();
         let holds = || std::fs::read_dir(dir.path().join("locks/holds")).unwrap();
         let mut guards = vec![];
-        room(Some(4_096));
+        limit_file_size(Some(4_096));
         let refused = loop {
             assert!(guards.len() < 1_000, "the limit was never reached");
             // The hash tag puts every lock in one file.
@@ -49,11 +49,11 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
         );
         // A release may need disk space too. If it fails, the reaper retries it.
         let released = guards.pop().unwrap().release().await;
-        let passes = released
+        let acceptable = released
             .as_ref()
             .map_or_else(Error::is_retryable, |()| true);
-        assert!(passes, "{released:?}");
-        room(None);
+        assert!(acceptable, "{released:?}");
+        limit_file_size(None);
         let freed = async || other.list("*").await.unwrap().len() == guards.len();
         eventually("the lock is released", freed).await;
         let next = client.mutex("{x}next").try_lock().await.unwrap();

@@ -49,7 +49,7 @@ fn hold_files(dir: &Path) -> usize {
 }
 
 /// Waits until a waiter of `client` has subscribed, so it is parked or about to park.
-async fn listening(client: &Client) {
+async fn wait_subscribed(client: &Client) {
     eventually("the waiter subscribes", async || {
         testing::stats(client).listening > 0
     })
@@ -86,7 +86,7 @@ async fn a_release_wakes_the_waiter_of_another_client() {
         let guard = a.mutex("name").lock().await.unwrap();
         let mutex = b.mutex("name");
         let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        listening(&b).await;
+        wait_subscribed(&b).await;
         guard.release().await.unwrap();
         let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
         guard.release().await.unwrap();
@@ -114,7 +114,7 @@ async fn a_missed_notification_is_recovered_by_polling() {
     })
     .await;
     waiters_parked(&b).await;
-    let _deaf = intercept(dir.path());
+    let _intercepted = intercept(dir.path());
     permit.release().await.unwrap();
     let reader = writer.downgrade().await.unwrap();
     let permit = tokio::time::timeout(HANG, waiting).await.unwrap().unwrap();
@@ -196,7 +196,7 @@ async fn a_dropped_waiter_leaves_no_files() {
     let guard = a.mutex("name").lock().await.unwrap();
     let mutex = b.mutex("name");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    listening(&b).await;
+    wait_subscribed(&b).await;
     waiter.abort();
     assert!(waiter.await.unwrap_err().is_cancelled());
     guard.release().await.unwrap();
@@ -239,7 +239,7 @@ async fn a_fixed_lease_expires_while_its_holder_is_alive() {
 ///
 /// Tests that depend on which processes have a hold file open run isolated. Otherwise a child of
 /// another test could inherit the descriptor.
-fn keeper(guard: &MutexGuard) -> Child {
+fn spawn_inheritor(guard: &MutexGuard) -> Child {
     let _file = guard.hold_file().unwrap().unwrap();
     let mut sleep = Command::new("sleep");
     sleep.arg("600").stdin(Stdio::null()).spawn().unwrap()
@@ -251,13 +251,13 @@ async fn a_handed_over_lock_is_released_when_the_last_process_exits() {
         let dir = directory();
         let (a, b) = (client(dir.path()).await, client(dir.path()).await);
         let guard = a.mutex("name").lock().await.unwrap();
-        let mut child = keeper(&guard);
+        let mut child = spawn_inheritor(&guard);
         assert!(guard.hand_over().await.unwrap());
         a.close().await;
         assert!(b.mutex("name").try_lock().await.unwrap().is_none());
         let mutex = b.mutex("name");
         let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-        listening(&b).await;
+        wait_subscribed(&b).await;
         child.kill().unwrap();
         child.wait().unwrap();
         let guard = tokio::time::timeout(HANG, waiter).await.unwrap().unwrap();
@@ -286,7 +286,7 @@ async fn connecting_removes_the_locks_of_dead_processes() {
         let dir = directory();
         let a = client(dir.path()).await;
         let guard = a.mutex("name").lock().await.unwrap();
-        let mut child = keeper(&guard);
+        let mut child = spawn_inheritor(&guard);
         assert!(guard.hand_over().await.unwrap());
         child.kill().unwrap();
         child.wait().unwrap();
@@ -304,7 +304,7 @@ async fn list_includes_a_lock_that_a_live_process_keeps_past_its_ttl() {
         let dir = directory();
         let a = client(dir.path()).await;
         let guard = a.mutex("name").ttl(TTL).lock().await.unwrap();
-        let mut child = keeper(&guard);
+        let mut child = spawn_inheritor(&guard);
         assert!(guard.hand_over().await.unwrap());
         sleep(PAST_TTL).await;
         let found = a.list("*").await.unwrap();
@@ -339,7 +339,7 @@ async fn a_lock_from_a_previous_boot_is_not_held() {
     let file = lock_files(dir.path()).remove(0);
     let held = fs::read(&file).unwrap();
     assert!(a.mutex("name").is_locked().await.unwrap());
-    fs::write(&file, of_another_boot(held, ("", ""))).unwrap();
+    fs::write(&file, with_other_boot_id(held, ("", ""))).unwrap();
     assert!(!a.mutex("name").is_locked().await.unwrap());
     assert!(a.mutex("name").try_lock().await.unwrap().is_some());
 }
@@ -356,7 +356,7 @@ async fn tokens_keep_increasing_across_a_reboot() {
     let held = fs::read(&file).unwrap();
     // Move the token far ahead of the clock, so the next one must derive from the stored value.
     let ahead = before.get().to_string().replacen('1', "8", 1);
-    let held = of_another_boot(held, (&before.to_string(), &ahead));
+    let held = with_other_boot_id(held, (&before.to_string(), &ahead));
     fs::write(&file, held).unwrap();
     let guard = fenced.try_lock().await.unwrap().unwrap();
     assert_eq!(
@@ -375,14 +375,14 @@ async fn counters_survive_a_reboot() {
         counter.store(number).await.unwrap();
         let file = lock_files(dir.path()).remove(0);
         let written = fs::read(&file).unwrap();
-        fs::write(&file, of_another_boot(written, ("", ""))).unwrap();
+        fs::write(&file, with_other_boot_id(written, ("", ""))).unwrap();
         assert_eq!(counter.load().await.unwrap().to_bits(), number.to_bits());
     }
 }
 
 /// Changes the boot ID in a lock file and replaces `from` with `to` in its payload. The file must
 /// have been written once, so that the first of its two descriptors is the newest.
-fn of_another_boot(mut bytes: Vec<u8>, (was, is): (&str, &str)) -> Vec<u8> {
+fn with_other_boot_id(mut bytes: Vec<u8>, (from, to): (&str, &str)) -> Vec<u8> {
     let number = |bytes: &[u8], at: usize| {
         let four: [u8; 4] = bytes[at..at + 4].try_into().unwrap();
         usize::try_from(u32::from_le_bytes(four)).unwrap()
@@ -395,8 +395,8 @@ fn of_another_boot(mut bytes: Vec<u8>, (was, is): (&str, &str)) -> Vec<u8> {
         .position(|window| window == boot.trim().as_bytes())
         .unwrap();
     payload[at] = if payload[at] == b'0' { b'1' } else { b'0' };
-    if let Some(at) = String::from_utf8_lossy(payload).find(was) {
-        payload[at..at + is.len()].copy_from_slice(is.as_bytes());
+    if let Some(at) = String::from_utf8_lossy(payload).find(from) {
+        payload[at..at + to.len()].copy_from_slice(to.as_bytes());
     }
     let crc = crc32fast::hash(payload).to_le_bytes();
     bytes[24..28].copy_from_slice(&crc);

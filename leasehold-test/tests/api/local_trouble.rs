@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 /// The size of each of the two consecutive descriptors at the start of a lock file.
-const DESCRIPTOR: usize = 32;
+const DESCRIPTOR_SIZE: usize = 32;
 /// UIDs that are unlikely to exist on the host.
-const STRANGERS: [u32; 2] = [64_001, 64_002];
+const OTHER_UIDS: [u32; 2] = [64_001, 64_002];
 
 fn directory() -> TempDir {
     let owners = fs::Permissions::from_mode(0o700);
@@ -32,7 +32,7 @@ async fn client(dir: &Path) -> Client {
     Client::connect(&url(dir)).await.unwrap()
 }
 
-async fn refused(dir: &Path) -> String {
+async fn config_error(dir: &Path) -> String {
     match Client::connect(&url(dir)).await {
         Err(Error::Config(message)) => message,
         other => panic!("{other:?}"),
@@ -56,7 +56,7 @@ fn lock_file(dir: &Path) -> PathBuf {
 /// Returns the offsets of the newest descriptor and of the state that it points to.
 fn newest(file: &[u8]) -> (usize, usize) {
     let number = |at: usize| usize::from_le_bytes(file[at..at + 8].try_into().unwrap());
-    let [first, second] = [0, DESCRIPTOR].map(|at| (number(at + 8), at));
+    let [first, second] = [0, DESCRIPTOR_SIZE].map(|at| (number(at + 8), at));
     let (_, at) = first.max(second);
     (at, number(at + 16))
 }
@@ -65,46 +65,48 @@ fn flip(file: &mut [u8], at: usize) {
     file[at] ^= 0xFF;
 }
 
-type Damage = fn(&mut Vec<u8>);
+type Corruption = fn(&mut Vec<u8>);
 
-const TOLD: [(&str, Damage); 7] = [
+const CORRUPTIONS: [(&str, Corruption); 7] = [
     ("foreign content", |file| {
         *file = b"not a lock file!".to_vec()
     }),
     ("zeros", |file| file.fill(0)),
-    ("truncated header", |file| file.truncate(DESCRIPTOR + 8)),
-    ("missing state", |file| file.truncate(2 * DESCRIPTOR)),
+    ("truncated header", |file| {
+        file.truncate(DESCRIPTOR_SIZE + 8);
+    }),
+    ("missing state", |file| file.truncate(2 * DESCRIPTOR_SIZE)),
     ("truncated state", |file| file.truncate(file.len() - 1)),
     ("corrupt state", |file| {
         let (_, state) = newest(file);
         flip(file, state + 8);
     }),
     ("corrupt checksums", |file| {
-        flip(file, DESCRIPTOR - 1);
-        flip(file, 2 * DESCRIPTOR - 1);
+        flip(file, DESCRIPTOR_SIZE - 1);
+        flip(file, 2 * DESCRIPTOR_SIZE - 1);
     }),
 ];
 
 #[tokio::test]
 async fn a_corrupt_file_is_reported_and_left_unchanged() {
-    for (what, damage) in TOLD {
+    for (what, corrupt) in CORRUPTIONS {
         let dir = directory();
         let client = client(dir.path()).await;
         let first = client.mutex("{x}1").lock().await.unwrap();
         let _second = client.mutex("{x}2").lock().await.unwrap();
         let path = lock_file(dir.path());
         let mut file = fs::read(&path).unwrap();
-        damage(&mut file);
+        corrupt(&mut file);
         fs::write(&path, &file).unwrap();
-        let answer = client.mutex("{x}3").try_lock().await;
+        let result = client.mutex("{x}3").try_lock().await;
         assert!(
-            matches!(answer, Err(Error::Protocol(_))),
-            "{what}: {answer:?}"
+            matches!(result, Err(Error::Protocol(_))),
+            "{what}: {result:?}"
         );
-        let answer = first.release().await;
+        let result = first.release().await;
         assert!(
-            matches!(answer, Err(Error::Protocol(_))),
-            "{what}: {answer:?}"
+            matches!(result, Err(Error::Protocol(_))),
+            "{what}: {result:?}"
         );
         assert_eq!(client.list("*").await.unwrap(), [], "{what}");
         assert_eq!(fs::read(&path).unwrap(), file, "{what}");
@@ -129,8 +131,8 @@ async fn a_corrupt_descriptor_loses_the_last_write_and_the_holder_is_notified() 
     file.write_all_at(&[0; 4], u64::try_from(descriptor).unwrap())
         .unwrap();
     file.unlock().unwrap();
-    let told = timeout(HANG, second.lost()).await;
-    assert!(told.is_ok(), "the next renewal detects the loss");
+    let lost = timeout(HANG, second.lost()).await;
+    assert!(lost.is_ok(), "the next renewal detects the loss");
     assert_ne!(first.lease().state(), LeaseState::Lost);
     first.release().await.unwrap();
     assert_lost_at_renewal(second.release().await);
@@ -142,15 +144,15 @@ async fn an_untrusted_directory_is_rejected() {
     let inner = dir.path().join("inner");
     fs::create_dir(&inner).unwrap();
     fs::set_permissions(&inner, fs::Permissions::from_mode(0o750)).unwrap();
-    assert!(refused(&inner).await.contains("750"));
+    assert!(config_error(&inner).await.contains("750"));
     let link = dir.path().join("link");
     symlink(dir.path(), &link).unwrap();
-    assert!(refused(&link).await.contains("link"));
+    assert!(config_error(&link).await.contains("link"));
     let file = dir.path().join("file");
     fs::File::create(&file).unwrap().write_all(b"x").unwrap();
-    assert!(refused(&file).await.contains("not a directory"));
+    assert!(config_error(&file).await.contains("not a directory"));
     let long = dir.path().join("x".repeat(80));
-    assert!(refused(&long).await.contains("longer"));
+    assert!(config_error(&long).await.contains("longer"));
     assert!(!long.exists());
 }
 
@@ -158,10 +160,10 @@ async fn an_untrusted_directory_is_rejected() {
 async fn a_directory_of_another_user_is_rejected() {
     let dir = directory();
     // Without permission to `chown`, use a directory that root owns.
-    let given = chown(dir.path(), Some(STRANGERS[0]), None).is_ok();
-    let theirs = if given { dir.path() } else { Path::new("/") };
-    let told = refused(theirs).await;
-    assert!(told.contains("is owned by UID"), "{told}");
+    let chowned = chown(dir.path(), Some(OTHER_UIDS[0]), None).is_ok();
+    let theirs = if chowned { dir.path() } else { Path::new("/") };
+    let message = config_error(theirs).await;
+    assert!(message.contains("is owned by UID"), "{message}");
     assert!(!theirs.join("holds").exists());
 }
 
@@ -176,7 +178,7 @@ fn users() -> Vec<(u32, Vec<String>)> {
         let (user_id, group) = (format!("--reuid={user}"), format!("--regid={user}"));
         ["setpriv", &user_id, &group, "--clear-groups"].map(str::to_owned)
     };
-    STRANGERS
+    OTHER_UIDS
         .iter()
         .map(|&user| (user, become_user(user).to_vec()))
         .collect()
@@ -194,12 +196,12 @@ async fn each_user_has_separate_locks() {
         let taker = taker.to_str().unwrap();
         let name = format!("users-{}", std::process::id());
         let mut takers = vec![];
-        for (user, starter) in users() {
-            let starter = ["env", "-u", "LEASEHOLD_DIR"]
+        for (user, prefix) in users() {
+            let prefix = ["env", "-u", "LEASEHOLD_DIR"]
                 .into_iter()
-                .chain(starter.iter().map(String::as_str));
-            let starter: Vec<_> = starter.collect();
-            let mut one = Taker::spawn_by(&starter, taker, "local:", &name, &[]);
+                .chain(prefix.iter().map(String::as_str));
+            let prefix: Vec<_> = prefix.collect();
+            let mut one = Taker::spawn_by(&prefix, taker, "local:", &name, &[]);
             // This succeeds even though the previous user holds a lock with the same name.
             one.held().await;
             takers.push((user, one));
@@ -211,8 +213,8 @@ async fn each_user_has_separate_locks() {
             assert_eq!((seen.uid(), seen.mode() & 0o777), (user, 0o700));
             one.release().await;
             one.kill().await;
-            if STRANGERS.contains(&user) {
-                enter_as_another(taker, dir);
+            if OTHER_UIDS.contains(&user) {
+                assert_other_user_is_rejected(taker, dir);
                 fs::remove_dir_all(dir).unwrap();
             }
         }
@@ -221,10 +223,10 @@ async fn each_user_has_separate_locks() {
 }
 
 /// Asserts that a process cannot use another user's directory.
-fn enter_as_another(taker: &str, dir: &str) {
+fn assert_other_user_is_rejected(taker: &str, dir: &str) {
     let mut other = Command::new("setpriv");
     other.args(["--reuid=64003", "--regid=64003", "--clear-groups", taker]);
     let output = other.args([&format!("local:{dir}"), "m"]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains("runs as UID 64003"), "{told}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(message.contains("runs as UID 64003"), "{message}");
 }

@@ -43,8 +43,8 @@ async fn a_five_minute_waiter_is_notified_once() {
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     sleep(300 * SECOND).await;
     // The waiter retries whenever the lease would expire and finds it renewed: once per lease.
-    let looks = stats(&two).woken_by_timer;
-    assert!((9..=16).contains(&looks), "{looks}");
+    let polls = stats(&two).woken_by_timer;
+    assert!((9..=16).contains(&polls), "{polls}");
     let released = Instant::now();
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
@@ -71,9 +71,9 @@ async fn a_fixed_lease_expires_to_the_millisecond() {
             next.release().await.unwrap();
         }
     );
-    let relied = lease - lease / 100 - Duration::from_millis(2);
-    assert!(holder >= relied, "{holder:?}");
-    assert!(holder <= relied + Duration::from_millis(2), "{holder:?}");
+    let validity = lease - lease / 100 - Duration::from_millis(2);
+    assert!(holder >= validity, "{holder:?}");
+    assert!(holder <= validity + Duration::from_millis(2), "{holder:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,8 +201,8 @@ async fn invalid_urls_and_timeouts_are_rejected() {
                 .connect(&local)
                 .await,
         ];
-        for answer in refused {
-            assert!(matches!(answer, Err(Error::Config(_))));
+        for result in refused {
+            assert!(matches!(result, Err(Error::Config(_))));
         }
     }
 }

@@ -18,14 +18,14 @@ const TAKER: &str = env!("CARGO_BIN_EXE_taker");
 const SHORT: Duration = Duration::from_millis(200);
 
 /// Connects a client with a short response timeout.
-async fn impatient(server: &Server, response_timeout: Duration) -> Client {
+async fn short_timeout_client(server: &Server, response_timeout: Duration) -> Client {
     let builder = Client::builder()
         .response_timeout(response_timeout)
         .call_timeout(2 * response_timeout);
     builder.connect(&server.url()).await.unwrap()
 }
 
-async fn entered(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
+async fn lock_times(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
     let mut guards = vec![];
     for _ in 0..times {
         guards.push(mutex.lock().await.unwrap());
@@ -40,12 +40,12 @@ async fn count(server: &Server) -> u64 {
     counts.first().copied().unwrap_or(0)
 }
 
-async fn counts(server: &Server, expected: u64) {
+async fn wait_for_count(server: &Server, expected: u64) {
     let what = format!("the count is {expected}");
     eventually(&what, async || count(server).await == expected).await;
 }
 
-async fn paid(client: &Client) {
+async fn wait_for_releases(client: &Client) {
     eventually("no release is pending", async || stats(client).owed == 0).await;
 }
 
@@ -56,10 +56,10 @@ async fn a_reentry_with_a_delayed_reply_increments_once() {
     let mutex = client.mutex("m").owner(&client.owner());
     let outer = mutex.lock().await.unwrap();
     server.pause();
-    let step = tokio::spawn(async move { mutex.lock().await });
+    let reentry = tokio::spawn(async move { mutex.lock().await });
     sleep(SHORT).await;
     server.resume();
-    let inner = step.await.unwrap().unwrap();
+    let inner = reentry.await.unwrap().unwrap();
     assert_eq!(count(&server).await, 2);
     inner.release().await.unwrap();
     assert_eq!(count(&server).await, 1);
@@ -70,24 +70,24 @@ async fn a_reentry_with_a_delayed_reply_increments_once() {
 #[tokio::test]
 async fn a_reentry_retried_on_new_connections_increments_once() {
     let server = Server::start().await;
-    let client = impatient(&server, REPLY_TIMEOUT).await;
+    let client = short_timeout_client(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
-    let mut guards = entered(&mutex, 2).await;
+    let mut guards = lock_times(&mutex, 2).await;
     server.pause();
-    let step = tokio::spawn(async move { mutex.lock().await });
+    let reentry = tokio::spawn(async move { mutex.lock().await });
     // Several response timeouts elapse, so the client reconnects and resends the request.
     sleep(REPLY_TIMEOUT * 4).await;
     server.resume();
-    guards.push(within("the re-entry", step).await.unwrap().unwrap());
+    guards.push(within("the re-entry", reentry).await.unwrap().unwrap());
     assert_eq!(count(&server).await, 3);
     for left in [2, 1] {
         guards.pop().unwrap().release().await.unwrap();
-        counts(&server, left).await;
+        wait_for_count(&server, left).await;
     }
     assert_eq!(guards[0].lease().state(), LeaseState::Held);
     drop(guards);
-    counts(&server, 0).await;
-    paid(&client).await;
+    wait_for_count(&server, 0).await;
+    wait_for_releases(&client).await;
 }
 
 #[tokio::test]
@@ -102,19 +102,19 @@ async fn a_cancelled_reentry_is_rolled_back() {
         "the server is paused"
     );
     server.resume();
-    paid(&client).await;
+    wait_for_releases(&client).await;
     assert_eq!(count(&server).await, 1);
     assert_eq!(outer.lease().state(), LeaseState::Held);
     let inner = mutex.lock().await.unwrap();
     assert_eq!(count(&server).await, 2);
     drop((inner, outer));
-    counts(&server, 0).await;
+    wait_for_count(&server, 0).await;
 }
 
 #[tokio::test]
 async fn an_unanswered_reentry_fails_and_is_rolled_back() {
     let server = Server::start().await;
-    let client = impatient(&server, REPLY_TIMEOUT).await;
+    let client = short_timeout_client(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let outer = mutex.lock().await.unwrap();
     server.pause();
@@ -122,21 +122,21 @@ async fn an_unanswered_reentry_fails_and_is_rolled_back() {
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(outer.lease().state(), LeaseState::Held);
     server.resume();
-    paid(&client).await;
-    counts(&server, 1).await;
+    wait_for_releases(&client).await;
+    wait_for_count(&server, 1).await;
     let inner = mutex.lock().await.unwrap();
     assert_eq!(count(&server).await, 2);
     inner.release().await.unwrap();
     outer.release().await.unwrap();
-    counts(&server, 0).await;
+    wait_for_count(&server, 0).await;
 }
 
 #[tokio::test]
 async fn an_unanswered_decrement_is_completed_in_the_background() {
     let server = Server::start().await;
-    let client = impatient(&server, REPLY_TIMEOUT).await;
+    let client = short_timeout_client(&server, REPLY_TIMEOUT).await;
     let mutex = client.mutex("m").owner(&client.owner());
-    let mut guards = entered(&mutex, 4).await;
+    let mut guards = lock_times(&mutex, 4).await;
     server.pause();
     let error = guards.pop().unwrap().release().await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
@@ -148,8 +148,8 @@ async fn an_unanswered_decrement_is_completed_in_the_background() {
     drop(guards.pop());
     assert_eq!(guards[0].lease().state(), LeaseState::Held);
     server.resume();
-    counts(&server, 1).await;
-    paid(&client).await;
+    wait_for_count(&server, 1).await;
+    wait_for_releases(&client).await;
     guards.pop().unwrap().release().await.unwrap();
     assert_eq!(count(&server).await, 0);
 }
@@ -172,14 +172,14 @@ async fn an_acquire_behind_the_owners_in_flight_acquire_reenters() {
     assert_eq!(one.hold_id(), two.hold_id());
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 2);
     drop((one, two));
-    counts(&server, 0).await;
-    paid(&client).await;
+    wait_for_count(&server, 0).await;
+    wait_for_releases(&client).await;
 }
 
 #[tokio::test]
 async fn random_outages_leak_no_hold_count() {
     let server = Server::start().await;
-    let client = impatient(&server, SHORT / 2).await;
+    let client = short_timeout_client(&server, SHORT / 2).await;
     let mutex = client.mutex("m").owner(&client.owner());
     let mut random = Random::seeded("random_outages");
     let done = Arc::new(AtomicBool::new(false));
@@ -190,9 +190,11 @@ async fn random_outages_leak_no_hold_count() {
         tasks.push(tokio::spawn(async move {
             let mut guards: Vec<MutexGuard> = vec![];
             while !done.load(Ordering::SeqCst) {
-                let cut = random.up_to(Duration::from_millis(3));
+                let delay = random.up_to(Duration::from_millis(3));
                 match random.between(0, 5) {
-                    0 => guards.extend(timeout(cut, mutex.lock()).await.ok().and_then(Result::ok)),
+                    0 => {
+                        guards.extend(timeout(delay, mutex.lock()).await.ok().and_then(Result::ok));
+                    }
                     1 => guards.extend(mutex.try_lock().await.ok().flatten()),
                     2 => drop(guards.pop()),
                     3 => {
@@ -200,7 +202,7 @@ async fn random_outages_leak_no_hold_count() {
                             let _ = guard.release().await;
                         }
                     }
-                    _ => sleep(cut).await,
+                    _ => sleep(delay).await,
                 }
                 for guard in &guards {
                     assert_ne!(guard.lease().state(), LeaseState::Lost);
@@ -219,8 +221,8 @@ async fn random_outages_leak_no_hold_count() {
     for task in tasks {
         task.await.unwrap();
     }
-    paid(&client).await;
-    counts(&server, 0).await;
+    wait_for_releases(&client).await;
+    wait_for_count(&server, 0).await;
     assert!(server.keys().await.is_empty());
     assert_eq!(stats(&client).owners, 0);
 }
@@ -230,14 +232,14 @@ async fn the_stale_key_of_a_lost_hold_does_not_block_its_owner() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner()).fixed_lease(LEASE);
-    let lost = entered(&mutex, 2).await;
+    let lost = lock_times(&mutex, 2).await;
     server.query::<u64>(&["PEXPIRE", "m", "3600000"]).await;
     within("the loss", lost[0].lost()).await;
     let fresh = timeout(HANG, mutex.lock()).await;
     let fresh = fresh.expect("the stale key is released").unwrap();
     assert_ne!(fresh.hold_id(), lost[0].hold_id());
     drop(lost);
-    paid(&client).await;
+    wait_for_releases(&client).await;
     assert_eq!(count(&server).await, 1);
     fresh.release().await.unwrap();
 }
@@ -247,7 +249,7 @@ async fn an_externally_modified_count_is_reconciled() {
     let server = Server::start().await;
     let client = Client::connect(&server.url()).await.unwrap();
     let mutex = client.mutex("m").owner(&client.owner());
-    let mut guards = entered(&mutex, 2).await;
+    let mut guards = lock_times(&mutex, 2).await;
     let hold = guards[0].hold_id().as_str();
     server.query::<u64>(&["HSET", "m", hold, "7"]).await;
     guards.push(mutex.lock().await.unwrap());
@@ -262,8 +264,8 @@ async fn an_externally_modified_count_is_reconciled() {
 #[tokio::test]
 async fn a_reentry_without_pexpire_permission_leaves_the_count_unchanged() {
     let server = Server::start().await;
-    let rights = ["ACL", "SETUSER", "bob", "on", "nopass", "~*", "&*", "+@all"];
-    server.query::<()>(&rights).await;
+    let acl = ["ACL", "SETUSER", "bob", "on", "nopass", "~*", "&*", "+@all"];
+    server.query::<()>(&acl).await;
     let url = server.url().replace("redis://", "redis://bob@");
     let client = Client::connect(&url).await.unwrap();
     let owner = client.owner();

@@ -92,19 +92,19 @@ async fn a_table_rejects_an_insert_with_a_stale_token() {
 }
 
 /// Steps 1 and 2: returns the precondition for the next write, or `None` if `token` is stale.
-async fn look(store: &InMemory, path: &Path, token: i64) -> Option<PutMode> {
+async fn precondition(store: &InMemory, path: &Path, token: i64) -> Option<PutMode> {
     let head = GetOptions::new().with_head(true);
     let found = match store.get_opts(path, head).await {
         Err(Error::NotFound { .. }) => return Some(PutMode::Create),
         found => found.unwrap(),
     };
     let fence = found.attributes.get(&Attribute::Metadata("fence".into()));
-    let overtaken = fence.unwrap().parse::<i64>().unwrap() > token;
+    let is_stale = fence.unwrap().parse::<i64>().unwrap() > token;
     let version = UpdateVersion {
         e_tag: found.meta.e_tag,
         version: None,
     };
-    (!overtaken).then_some(PutMode::Update(version))
+    (!is_stale).then_some(PutMode::Update(version))
 }
 
 /// Steps 3 and 4: writes the object. Returns `false` if it changed since the precondition was read.
@@ -125,18 +125,18 @@ async fn an_object_rejects_a_write_with_a_stale_token() {
     let (stale, fresh) = tokens().await;
     let (store, path) = (InMemory::new(), Path::from("orders/42"));
     // Both holders check before the object exists, and the stale holder writes last.
-    let early = look(&store, &path, stale).await.unwrap();
-    let first = look(&store, &path, fresh).await.unwrap();
+    let early = precondition(&store, &path, stale).await.unwrap();
+    let first = precondition(&store, &path, fresh).await.unwrap();
     assert!(put(&store, &path, first, fresh, "paid").await);
     assert!(
         !put(&store, &path, early, stale, "late").await,
         "the stale holder must check again"
     );
     assert!(
-        look(&store, &path, stale).await.is_none(),
+        precondition(&store, &path, stale).await.is_none(),
         "the token is stale"
     );
-    let next = look(&store, &path, fresh).await.unwrap();
+    let next = precondition(&store, &path, fresh).await.unwrap();
     assert!(put(&store, &path, next.clone(), fresh, "sent").await);
     assert!(
         !put(&store, &path, next, fresh, "twice").await,

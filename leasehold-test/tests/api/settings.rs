@@ -26,30 +26,30 @@ macro_rules! common {
 type Settings<L> = Vec<(&'static str, fn(L, &Client) -> L)>;
 
 /// Returns the pairs of settings that the lock rejects.
-async fn refused<L: Clone>(
+async fn rejected_pairs<L: Clone>(
     lock: impl Fn(&Client) -> L,
     settings: Settings<L>,
-    take: impl AsyncFn(L) -> Result<()>,
+    acquire: impl AsyncFn(L) -> Result<()>,
 ) -> Vec<[&'static str; 2]> {
     let client = Client::memory();
-    let mut refused = vec![];
+    let mut rejected = vec![];
     for (one, first) in &settings {
         for (two, second) in &settings {
             let set = second(first(lock(&client), &client), &client);
-            match take(set).await {
+            match acquire(set).await {
                 Ok(()) => {}
-                Err(Error::Config(_)) => refused.push([*one, *two]),
+                Err(Error::Config(_)) => rejected.push([*one, *two]),
                 Err(other) => panic!("{one}, {two}: {other}"),
             }
         }
     }
     // A pair is rejected in both orders or in neither.
-    for [one, two] in &refused {
-        assert!(refused.contains(&[two, one]), "{one}, {two}");
+    for [one, two] in &rejected {
+        assert!(rejected.contains(&[two, one]), "{one}, {two}");
     }
-    refused.retain(|[one, two]| one < two);
-    refused.sort_unstable();
-    refused
+    rejected.retain(|[one, two]| one < two);
+    rejected.sort_unstable();
+    rejected
 }
 
 /// Returns the rows of the manual's table of incompatible settings.
@@ -62,7 +62,7 @@ fn manual() -> impl Iterator<Item = &'static str> {
 
 #[tokio::test(start_paused = true)]
 async fn the_rejected_pairs_of_settings_match_the_manual() {
-    let mutex = refused(
+    let mutex = rejected_pairs(
         |client| client.mutex("m"),
         common![Mutex;
             ("owner", |lock: Mutex, client: &Client| lock.owner(&client.owner())),
@@ -71,7 +71,7 @@ async fn the_rejected_pairs_of_settings_match_the_manual() {
         ],
         async |lock| lock.lock().await?.release().await,
     );
-    let fair = refused(
+    let fair = rejected_pairs(
         |client| client.fair_mutex("m"),
         common![FairMutex;
             ("owner", |lock: FairMutex, client: &Client| lock.owner(&client.owner())),
@@ -80,7 +80,7 @@ async fn the_rejected_pairs_of_settings_match_the_manual() {
         ],
         async |lock| lock.lock().await?.release().await,
     );
-    let read_write = refused(
+    let read_write = rejected_pairs(
         |client| client.rw_lock("m"),
         common![RwLock;
             ("owner", |lock: RwLock, client: &Client| lock.owner(&client.owner())),
@@ -91,7 +91,7 @@ async fn the_rejected_pairs_of_settings_match_the_manual() {
             lock.write().await?.release().await
         },
     );
-    let permits = refused(
+    let permits = rejected_pairs(
         |client| client.permit_semaphore("s"),
         common![PermitSemaphore;],
         async |semaphore| {
@@ -99,7 +99,7 @@ async fn the_rejected_pairs_of_settings_match_the_manual() {
             semaphore.acquire().await?.release().await
         },
     );
-    let several = refused(
+    let multi = rejected_pairs(
         |client| client.multi_lock(["a", "b"]),
         common![MultiLock;],
         async |locks| locks.lock().await?.release().await,
@@ -110,15 +110,15 @@ async fn the_rejected_pairs_of_settings_match_the_manual() {
     assert_eq!(fair.await, [fixed, ["keep_place", "wait"], owned]);
     assert_eq!(read_write.await, [fixed, owned]);
     assert_eq!(permits.await, [fixed]);
-    assert_eq!(several.await, [fixed]);
+    assert_eq!(multi.await, [fixed]);
     for pair in [fixed, owned, ["owner", "wire"], ["keep_place", "wait"]] {
-        let told = |row: &str| pair.iter().all(|name| row.contains(name));
-        assert!(manual().any(told), "{pair:?}");
+        let documents = |row: &str| pair.iter().all(|name| row.contains(name));
+        assert!(manual().any(documents), "{pair:?}");
     }
 }
 
-fn is_refused<T>(answer: &Result<T>) -> bool {
-    matches!(answer, Err(Error::Config(_)))
+fn is_rejected<T>(result: &Result<T>) -> bool {
+    matches!(result, Err(Error::Config(_)))
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,26 +128,28 @@ async fn invalid_uses_of_owners_and_holds_are_rejected() {
     let other = Client::builder().memory(&memory);
     let owner = client.owner();
     let mutex = client.mutex("m");
-    assert!(is_refused(&other.mutex("m").owner(&owner).lock().await));
+    assert!(is_rejected(&other.mutex("m").owner(&owner).lock().await));
     // Settings that the outermost acquisition determines.
     let first = mutex.clone().owner(&owner).lock().await.unwrap();
     let fenced = mutex.clone().owner(&owner).fenced().lock().await;
-    assert!(is_refused(&fenced));
-    assert!(is_refused(&first.extend(SECOND).await));
+    assert!(is_rejected(&fenced));
+    assert!(is_rejected(&first.extend(SECOND).await));
     first.release().await.unwrap();
     // Adopting with an owner, with fencing, or in the client that already has the hold.
     let held = other.mutex("m").lock().await.unwrap();
     let hold = || held.hold_id().clone();
-    assert!(is_refused(&mutex.clone().owner(&owner).adopt(hold()).await));
-    assert!(is_refused(&mutex.clone().fenced().adopt(hold()).await));
-    assert!(is_refused(&other.mutex("m").adopt(hold()).await));
+    assert!(is_rejected(
+        &mutex.clone().owner(&owner).adopt(hold()).await
+    ));
+    assert!(is_rejected(&mutex.clone().fenced().adopt(hold()).await));
+    assert!(is_rejected(&other.mutex("m").adopt(hold()).await));
     // Self-deadlocks.
     let lock = client.rw_lock("rw").owner(&owner);
     let _reads = lock.read().await.unwrap();
-    assert!(is_refused(&lock.write().await));
+    assert!(is_rejected(&lock.write().await));
     assert!(matches!(lock.try_write().await, Ok(None)));
     let twice = MultiLock::of([client.mutex("a"), other.mutex("a")]);
-    assert!(is_refused(&twice.lock().await));
+    assert!(is_rejected(&twice.lock().await));
     let twice = MultiLock::of([client.mutex("a"), client.mutex("a").ttl(SECOND)]);
-    assert!(is_refused(&twice.lock().await));
+    assert!(is_rejected(&twice.lock().await));
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 /// A hold ID in the format of a Java client.
-const JAVA: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:42";
+const JAVA_HOLD: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:42";
 
 fn two_clients() -> (Client, Client) {
     let memory = Memory::new();
@@ -22,21 +22,21 @@ fn two_clients() -> (Client, Client) {
 }
 
 /// Records the time of each request that `client` sends to the memory store.
-fn record(client: &Client, asked: &Arc<StdMutex<Vec<Instant>>>) {
-    let (again, times) = (client.clone(), Arc::clone(asked));
+fn record_requests(client: &Client, sent_at: &Arc<StdMutex<Vec<Instant>>>) {
+    let (again, times) = (client.clone(), Arc::clone(sent_at));
     let note = move || {
         times.lock().unwrap().push(Instant::now());
-        record(&again, &times);
+        record_requests(&again, &times);
     };
     testing::meanwhile(client, note).unwrap();
 }
 
 /// Returns the delays between the attempts of a waiter that times out after `wait`.
-async fn pauses(backoff: Backoff, wait: Duration) -> Vec<Duration> {
+async fn delays(backoff: Backoff, wait: Duration) -> Vec<Duration> {
     let (one, two) = two_clients();
     let held = one.mutex("m").lock().await.unwrap();
-    let asked = Arc::default();
-    record(&two, &asked);
+    let sent_at = Arc::default();
+    record_requests(&two, &sent_at);
     let mutex = two.mutex("m").wait(Wait::Poll(backoff));
     let begun = Instant::now();
     assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
@@ -44,40 +44,40 @@ async fn pauses(backoff: Backoff, wait: Duration) -> Vec<Duration> {
     assert!(took >= wait && took <= wait + 2 * MILLI, "{took:?}");
     assert_eq!(stats(&two).left(), 0);
     held.release().await.unwrap();
-    let asked = asked.lock().unwrap();
-    asked.windows(2).map(|pair| pair[1] - pair[0]).collect()
+    let sent_at = sent_at.lock().unwrap();
+    sent_at.windows(2).map(|pair| pair[1] - pair[0]).collect()
 }
 
 /// Timers have a resolution of a millisecond.
-fn is_within(pause: Duration, least: Duration, most: Duration) -> bool {
-    pause >= least && pause <= most + MILLI
+fn is_within(delay: Duration, min: Duration, max: Duration) -> bool {
+    delay >= min && delay <= max + MILLI
 }
 
 #[tokio::test(start_paused = true)]
 async fn exponential_backoff_grows_to_its_cap_with_up_to_half_jitter() {
     let backoff = Backoff::exponential(10 * MILLI, 100 * MILLI, 3);
-    let pauses = pauses(backoff, 2 * SECOND).await;
-    assert!(pauses.len() >= 20, "{pauses:?}");
+    let delays = delays(backoff, 2 * SECOND).await;
+    assert!(delays.len() >= 20, "{delays:?}");
     let full = [10, 30, 90].into_iter().chain(std::iter::repeat(100));
-    for (pause, full) in pauses.iter().zip(full) {
+    for (delay, full) in delays.iter().zip(full) {
         let full = full * MILLI;
-        assert!(is_within(*pause, full / 2, full), "{full:?}: {pauses:?}");
+        assert!(is_within(*delay, full / 2, full), "{full:?}: {delays:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn constant_backoff_has_no_jitter() {
-    let pauses = pauses(Backoff::constant(30 * MILLI), SECOND).await;
-    assert!((31..=33).contains(&pauses.len()), "{}", pauses.len());
-    let same = |pause: &Duration| is_within(*pause, 30 * MILLI, 30 * MILLI);
-    assert!(pauses.iter().all(same), "{pauses:?}");
+    let delays = delays(Backoff::constant(30 * MILLI), SECOND).await;
+    assert!((31..=33).contains(&delays.len()), "{}", delays.len());
+    let same = |delay: &Duration| is_within(*delay, 30 * MILLI, 30 * MILLI);
+    assert!(delays.iter().all(same), "{delays:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn sp_02_the_last_delay_is_clamped_to_the_timeout() {
     let backoff = Backoff::exponential(64 * MILLI, 2 * SECOND, 2);
-    let pauses = pauses(backoff, SECOND).await;
-    assert!((3..=7).contains(&pauses.len()), "{pauses:?}");
+    let delays = delays(backoff, SECOND).await;
+    assert!((3..=7).contains(&delays.len()), "{delays:?}");
 }
 
 /// Redisson's spin lock uses the same hash but publishes nothing when it releases.
@@ -87,7 +87,7 @@ async fn polling_detects_an_unpublished_release() {
     let client = Client::connect(&server.url()).await.unwrap();
     let wait = Wait::Poll(Backoff::default());
     for _ in 0..3 {
-        server.query::<u64>(&["HSET", "m", JAVA, "1"]).await;
+        server.query::<u64>(&["HSET", "m", JAVA_HOLD, "1"]).await;
         server.query::<u64>(&["PEXPIRE", "m", "30000"]).await;
         let mutex = client.mutex("m").wait(wait.clone());
         let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
@@ -178,7 +178,7 @@ async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
                 sleep(freed).await;
                 held.release().await.unwrap();
             });
-            let had = match got {
+            let acquired = match got {
                 Ok(Some(guard)) => {
                     assert!(near.is_held_by(guard.hold_id()).await.unwrap());
                     guard.release().await.unwrap();
@@ -186,20 +186,20 @@ async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
                 }
                 Ok(None) | Err(_) => false,
             };
-            (had, near)
+            (acquired, near)
         });
     }
-    let mut had = 0;
+    let mut acquired = 0;
     while let Some(round) = within("a round", rounds.join_next()).await {
         let (got, near) = round.unwrap();
-        had += u32::from(got);
+        acquired += u32::from(got);
         eventually("the lock is free", async || {
             !near.is_locked().await.unwrap()
         })
         .await;
     }
     assert!(
-        (1..60).contains(&had),
-        "{had} of 60 acquired: the race was not exercised"
+        (1..60).contains(&acquired),
+        "{acquired} of 60 acquired: the race was not exercised"
     );
 }

@@ -7,10 +7,10 @@ use std::thread;
 use leasehold::{Error, LeaseState};
 use leasehold_test::{PAST_TTL, TTL};
 
-use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench, SOON, eventually, ms, work};
+use crate::blocking::on_all_stores;
+use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, ms, spawn};
 
-everywhere! {
+on_all_stores! {
     every_call_after_close_returns_closed,
     close_flushes_queued_releases,
     a_second_close_returns_the_same_report,
@@ -22,22 +22,22 @@ everywhere! {
     a_guard_outlives_its_client,
 }
 
-fn every_call_after_close_returns_closed(bench: &Bench) {
-    let client = bench.client();
+fn every_call_after_close_returns_closed(fixture: &Fixture) {
+    let client = fixture.client();
     let mutex = client.mutex("m");
-    let fixed = mutex.clone().fixed_lease(SOON);
-    let [released, extended, handed] = ["a", "b", "c"].map(|name| {
-        let mutex = client.mutex(name).fixed_lease(SOON);
+    let fixed = mutex.clone().fixed_lease(WAIT_TIMEOUT);
+    let [released, extended, transferred] = ["a", "b", "c"].map(|name| {
+        let mutex = client.mutex(name).fixed_lease(WAIT_TIMEOUT);
         mutex.lock().unwrap()
     });
     client.clone().close();
-    let answers = [
+    let errors = [
         mutex.lock().err(),
         mutex.try_lock().err(),
-        mutex.try_lock_for(SOON).err(),
+        mutex.try_lock_for(WAIT_TIMEOUT).err(),
         mutex.lock_interruptibly(&Default::default()).err(),
         mutex
-            .try_lock_for_interruptibly(SOON, &Default::default())
+            .try_lock_for_interruptibly(WAIT_TIMEOUT, &Default::default())
             .err(),
         fixed.with(|_| ()).err(),
         mutex.force_unlock().err(),
@@ -46,20 +46,20 @@ fn every_call_after_close_returns_closed(bench: &Bench) {
         mutex.remaining().err(),
         mutex.status().err(),
         client.list("*").err(),
-        extended.extend(SOON).err(),
+        extended.extend(WAIT_TIMEOUT).err(),
         released.release().err(),
-        handed.release().err(),
+        transferred.release().err(),
     ];
-    for (number, answer) in answers.iter().enumerate() {
+    for (number, error) in errors.iter().enumerate() {
         assert!(
-            matches!(answer, Some(Error::Closed(_))),
-            "{number} {answer:?}"
+            matches!(error, Some(Error::Closed(_))),
+            "{number} {error:?}"
         );
     }
 }
 
-fn close_flushes_queued_releases(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn close_flushes_queued_releases(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     for number in 0..20 {
         drop(a.mutex(&format!("m{number}")).lock().unwrap());
     }
@@ -68,17 +68,17 @@ fn close_flushes_queued_releases(bench: &Bench) {
     assert!(b.list("*").unwrap().is_empty());
 }
 
-fn a_second_close_returns_the_same_report(bench: &Bench) {
-    let client = bench.client();
+fn a_second_close_returns_the_same_report(fixture: &Fixture) {
+    let client = fixture.client();
     let _guard = client.mutex("m").lock().unwrap();
     let again = client.clone();
-    let beside = work({
+    let concurrent = spawn({
         let client = client.clone();
         move || client.close()
     });
     let report = client.close();
     assert_eq!(report.outstanding, 1);
-    assert_eq!(beside.soon(), report);
+    assert_eq!(concurrent.join(), report);
     assert_eq!(
         again.close_and_release(),
         report,
@@ -86,31 +86,31 @@ fn a_second_close_returns_the_same_report(bench: &Bench) {
     );
 }
 
-fn close_aborts_every_wait(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn close_aborts_every_wait(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let _held = a.mutex("m").lock().unwrap();
     let waits = ["lock", "bounded"].map(|how| {
         let mutex = b.mutex("m");
-        work(move || match how {
+        spawn(move || match how {
             "lock" => mutex.lock().err(),
-            _ => mutex.try_lock_for(10 * SOON).err(),
+            _ => mutex.try_lock_for(10 * WAIT_TIMEOUT).err(),
         })
     });
     for wait in &waits {
-        assert!(wait.within(BRIEF).is_none());
+        assert!(wait.join_timeout(QUIET_PERIOD).is_none());
     }
     b.close();
     for wait in waits {
-        assert!(matches!(wait.soon(), Some(Error::Closed(_))));
+        assert!(matches!(wait.join(), Some(Error::Closed(_))));
     }
 }
 
 /// A timer would panic if the client's runtime shut down while the timer was still pending.
-fn calls_that_race_with_close_return_without_panicking(bench: &Bench) {
+fn calls_that_race_with_close_return_without_panicking(fixture: &Fixture) {
     for round in 0..10 {
         // The previous round's lock may not have expired yet.
         let name = format!("busy{round}");
-        let client = bench.client();
+        let client = fixture.client();
         let busy = client.mutex(&name).fixed_lease(ms(500)).lock().unwrap();
         let lease = busy.lease();
         let open = Arc::new(AtomicBool::new(true));
@@ -118,11 +118,11 @@ fn calls_that_race_with_close_return_without_panicking(bench: &Bench) {
             .map(|kind| {
                 let (mutex, lease) = (client.mutex(&name), lease.clone());
                 let (other, open) = (client.mutex("free"), Arc::clone(&open));
-                work(move || {
+                spawn(move || {
                     while open.load(Ordering::SeqCst) {
                         let call = match kind {
                             0 => mutex.lock().map(drop),
-                            1 => mutex.try_lock_for(SOON).map(drop),
+                            1 => mutex.try_lock_for(WAIT_TIMEOUT).map(drop),
                             2 => other.try_lock().map(drop),
                             3 => other.with(|_| ()),
                             4 => mutex.status().map(drop),
@@ -142,28 +142,28 @@ fn calls_that_race_with_close_return_without_panicking(bench: &Bench) {
         client.close();
         open.store(false, Ordering::SeqCst);
         for call in calls {
-            call.soon();
+            call.join();
         }
         let _ = busy.forget();
     }
 }
 
-fn close_and_release_marks_holds_lost_and_unlocks(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn close_and_release_marks_holds_lost_and_unlocks(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let lease = guard.lease();
-    let watching = work(move || lease.lost());
+    let watching = spawn(move || lease.lost());
     a.close_and_release();
-    assert!(watching.soon());
+    assert!(watching.join());
     assert_eq!(guard.state(), LeaseState::Lost);
     b.mutex("m").try_lock().unwrap().unwrap().release().unwrap();
 }
 
-fn a_hold_outlives_close_until_its_lease_expires(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_hold_outlives_close_until_its_lease_expires(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").ttl(TTL).lock().unwrap();
     let lease = guard.lease();
-    let watching = work(move || lease.lost());
+    let watching = spawn(move || lease.lost());
     assert_eq!(a.close().outstanding, 1);
     assert!(guard.is_held() && b.mutex("m").is_locked().unwrap());
     assert!(!guard.lost_for(ms(10)));
@@ -171,20 +171,20 @@ fn a_hold_outlives_close_until_its_lease_expires(bench: &Bench) {
     assert!(guard.lease().remaining() <= ms(200));
     // The loss is reported on time even though the watchdog and the runtime have stopped.
     guard.lost();
-    assert!(watching.soon());
+    assert!(watching.join());
     drop(guard);
 }
 
-fn dropping_a_client_flushes_queued_releases(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn dropping_a_client_flushes_queued_releases(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     drop(guard);
     drop(a);
     eventually("the lock is free", || !b.mutex("m").is_locked().unwrap());
 }
 
-fn a_guard_outlives_its_client(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_guard_outlives_its_client(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let kept = a.mutex("kept").ttl(TTL).lock().unwrap();
     let left = a.mutex("left").lock().unwrap();
     drop(a);

@@ -6,11 +6,11 @@ use std::thread;
 use leasehold::{Backoff, Error, LeaseState, Wait};
 use leasehold_test::{PAST_TTL, TTL};
 
-use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench, SOON, ms, now, work};
+use crate::blocking::on_all_stores;
+use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, ms, now, spawn};
 use crate::timing::{LEASE, busy_timeout};
 
-everywhere! {
+on_all_stores! {
     two_clients_exclude_each_other,
     threads_of_one_client_exclude_each_other,
     try_lock_for_times_out,
@@ -33,8 +33,8 @@ everywhere! {
     a_fair_lock_excludes_other_threads,
 }
 
-fn two_clients_exclude_each_other(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn two_clients_exclude_each_other(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     assert!(guard.is_held() && guard.state() == LeaseState::Held);
     assert!(b.mutex("m").try_lock().unwrap().is_none());
@@ -43,8 +43,8 @@ fn two_clients_exclude_each_other(bench: &Bench) {
     next.release().unwrap();
 }
 
-fn a_fair_lock_excludes_other_threads(bench: &Bench) {
-    let clients = [bench.client(), bench.client()];
+fn a_fair_lock_excludes_other_threads(fixture: &Fixture) {
+    let clients = [fixture.client(), fixture.client()];
     let (inside, entered) = (AtomicU32::new(0), AtomicU32::new(0));
     thread::scope(|scope| {
         for client in clients.iter().cycle().take(6) {
@@ -68,8 +68,8 @@ fn a_fair_lock_excludes_other_threads(bench: &Bench) {
     assert_eq!(entered.into_inner(), 30);
 }
 
-fn threads_of_one_client_exclude_each_other(bench: &Bench) {
-    let client = bench.client();
+fn threads_of_one_client_exclude_each_other(fixture: &Fixture) {
+    let client = fixture.client();
     let (inside, entered) = (AtomicU32::new(0), AtomicU32::new(0));
     thread::scope(|scope| {
         for _ in 0..8 {
@@ -91,75 +91,75 @@ fn threads_of_one_client_exclude_each_other(bench: &Bench) {
     assert_eq!(entered.into_inner(), 40);
 }
 
-fn try_lock_for_times_out(bench: &Bench) {
-    let client = bench.client();
+fn try_lock_for_times_out(fixture: &Fixture) {
+    let client = fixture.client();
     let _guard = client.mutex("m").lock().unwrap();
-    let wait = busy_timeout(bench.kind);
+    let wait = busy_timeout(fixture.kind);
     let begun = now();
     assert!(client.mutex("m").try_lock_for(wait).unwrap().is_none());
     let waited = begun.elapsed();
-    assert!(waited >= wait / 2 && waited < SOON, "{waited:?}");
+    assert!(waited >= wait / 2 && waited < WAIT_TIMEOUT, "{waited:?}");
 }
 
-fn a_waiter_is_woken_by_a_release(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_waiter_is_woken_by_a_release(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let mutex = b.mutex("m");
-    let waiting = work(move || mutex.lock().unwrap());
-    assert!(waiting.within(BRIEF).is_none());
+    let waiting = spawn(move || mutex.lock().unwrap());
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     guard.release().unwrap();
-    waiting.soon().release().unwrap();
+    waiting.join().release().unwrap();
 }
 
-fn a_polling_waiter_acquires_the_lock(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_polling_waiter_acquires_the_lock(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let mutex = b.mutex("m").wait(Wait::Poll(Backoff::default()));
-    let waiting = work(move || mutex.outage(SOON).lock().unwrap());
+    let waiting = spawn(move || mutex.outage(WAIT_TIMEOUT).lock().unwrap());
     guard.release().unwrap();
-    waiting.soon().release().unwrap();
+    waiting.join().release().unwrap();
 }
 
-fn dropping_a_guard_on_another_thread_releases_the_lock(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn dropping_a_guard_on_another_thread_releases_the_lock(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
-    work(move || drop(guard)).soon();
-    let next = b.mutex("m").try_lock_for(SOON).unwrap();
+    spawn(move || drop(guard)).join();
+    let next = b.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap();
     next.expect("the lock was released").release().unwrap();
 }
 
-fn a_renewed_lease_outlives_its_ttl(bench: &Bench) {
-    let client = bench.client();
+fn a_renewed_lease_outlives_its_ttl(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").ttl(TTL).lock().unwrap();
     assert!(!guard.lost_for(PAST_TTL));
     assert!(client.mutex("m").is_locked().unwrap());
     guard.release().unwrap();
 }
 
-fn an_extended_fixed_lease_expires_later(bench: &Bench) {
-    let client = bench.client();
+fn an_extended_fixed_lease_expires_later(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").fixed_lease(LEASE).lock().unwrap();
     guard.extend(2 * LEASE).unwrap();
     assert!(!guard.lost_for(LEASE), "the lease was extended");
-    assert!(guard.lost_for(SOON));
+    assert!(guard.lost_for(WAIT_TIMEOUT));
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
 }
 
-fn a_lost_hold_is_reported(bench: &Bench) {
-    let client = bench.client();
+fn a_lost_hold_is_reported(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").ttl(TTL).lock().unwrap();
     let lease = guard.lease();
-    let watching = work(move || lease.lost());
-    assert!(watching.within(BRIEF).is_none());
-    bench.remove("m");
+    let watching = spawn(move || lease.lost());
+    assert!(watching.join_timeout(QUIET_PERIOD).is_none());
+    fixture.remove("m");
     guard.lost();
     assert!(!guard.is_held() && guard.state() == LeaseState::Lost);
-    assert!(watching.soon());
+    assert!(watching.join());
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
 }
 
-fn with_returns_the_result_of_the_closure(bench: &Bench) {
-    let client = bench.client();
+fn with_returns_the_result_of_the_closure(fixture: &Fixture) {
+    let client = fixture.client();
     let mutex = client.mutex("m");
     let (done, lease) = mutex
         .with(|lease| {
@@ -174,28 +174,28 @@ fn with_returns_the_result_of_the_closure(bench: &Bench) {
     assert!(!mutex.is_locked().unwrap());
 }
 
-fn with_returns_lost_if_the_hold_is_lost(bench: &Bench) {
-    let client = bench.client();
+fn with_returns_lost_if_the_hold_is_lost(fixture: &Fixture) {
+    let client = fixture.client();
     let done = client.mutex("m").ttl(TTL).with(|lease| {
-        bench.remove("m");
+        fixture.remove("m");
         assert!(lease.lost());
     });
     assert!(matches!(done, Err(Error::Lost(_))));
 }
 
-fn with_releases_the_lock_if_the_closure_panics(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn with_releases_the_lock_if_the_closure_panics(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let mutex = a.mutex("m");
     let failing = thread::spawn(move || {
         mutex.with(|_| std::panic::resume_unwind(Box::new("the work failed")))
     });
     failing.join().unwrap_err();
-    let next = b.mutex("m").try_lock_for(SOON).unwrap();
+    let next = b.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap();
     next.expect("the lock was released").release().unwrap();
 }
 
-fn a_reentered_hold_is_released_with_its_last_guard(bench: &Bench) {
-    let client = bench.client();
+fn a_reentered_hold_is_released_with_its_last_guard(fixture: &Fixture) {
+    let client = fixture.client();
     let outer = client.mutex("m").lock().unwrap();
     let inner = outer.reenter();
     assert_eq!(inner.hold_id(), outer.hold_id());
@@ -205,27 +205,27 @@ fn a_reentered_hold_is_released_with_its_last_guard(bench: &Bench) {
     assert!(!client.mutex("m").is_locked().unwrap());
 }
 
-fn a_forgotten_hold_stays_locked(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_forgotten_hold_stays_locked(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let hold = a.mutex("m").lock().unwrap().forget();
     a.close();
     assert_eq!(b.mutex("m").hold_count(&hold).unwrap(), 1);
 }
 
-fn ends_within_returns_before_the_lease_expires(bench: &Bench) {
-    let client = bench.client();
+fn ends_within_returns_before_the_lease_expires(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").fixed_lease(TTL).lock().unwrap();
     let lease = guard.lease();
     lease.ends_within(LEASE);
     assert!(lease.is_held() && lease.remaining() <= LEASE);
-    assert!(guard.lost_for(SOON));
+    assert!(guard.lost_for(WAIT_TIMEOUT));
 }
 
-fn queries_report_the_holder(bench: &Bench) {
-    let client = bench.client();
+fn queries_report_the_holder(fixture: &Fixture) {
+    let client = fixture.client();
     let mutex = client.mutex("m");
     assert!(mutex.status().unwrap().is_none() && mutex.remaining().unwrap().is_none());
-    let guard = mutex.clone().max_hold(SOON).lock().unwrap();
+    let guard = mutex.clone().max_hold(WAIT_TIMEOUT).lock().unwrap();
     let status = mutex.status().unwrap().expect("the lock is held");
     assert_eq!(
         (&status.holders[0].hold, status.holders[0].count),
@@ -240,20 +240,20 @@ fn queries_report_the_holder(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn force_unlock_wakes_a_waiter(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn force_unlock_wakes_a_waiter(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let mutex = b.mutex("m");
-    let waiting = work(move || mutex.lock().unwrap());
-    assert!(waiting.within(BRIEF).is_none());
+    let waiting = spawn(move || mutex.lock().unwrap());
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     assert!(b.mutex("m").force_unlock().unwrap());
-    let next = waiting.soon();
+    let next = waiting.join();
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
     next.release().unwrap();
 }
 
-fn bad_input_is_a_config_error(bench: &Bench) {
-    let client = bench.client();
+fn bad_input_is_a_config_error(fixture: &Fixture) {
+    let client = fixture.client();
     let bad = [
         client.mutex("").lock().err(),
         client.mutex("m").ttl(ms(1)).lock().err(),
@@ -269,8 +269,8 @@ fn bad_input_is_a_config_error(bench: &Bench) {
     }
 }
 
-fn only_the_local_store_has_hold_files(bench: &Bench) {
-    let client = bench.client();
+fn only_the_local_store_has_hold_files(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").lock().unwrap();
     let file = guard.hold_file().unwrap();
     assert_eq!(file.is_some(), client.directory().is_some());

@@ -9,23 +9,23 @@ use leasehold::blocking::{Client, Interrupt};
 use leasehold_test::{in_time, isolated};
 use tokio::runtime::Runtime;
 
-use crate::blocking::support::{Bench, SOON, eventually, work};
+use crate::blocking::support::{Fixture, WAIT_TIMEOUT, eventually, spawn};
 
 /// Returns the file and line at which `call` panics.
-fn panic_of(call: impl FnOnce()) -> (String, u32) {
-    static PLACE: Mutex<Option<(String, u32)>> = Mutex::new(None);
+fn panic_location(call: impl FnOnce()) -> (String, u32) {
+    static LOCATION: Mutex<Option<(String, u32)>> = Mutex::new(None);
     let me = std::thread::current().id();
     let before = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        let place = info.location().map(|at| (at.file().to_owned(), at.line()));
+        let location = info.location().map(|at| (at.file().to_owned(), at.line()));
         if std::thread::current().id() == me {
-            *PLACE.lock().unwrap() = place;
+            *LOCATION.lock().unwrap() = location;
         }
     }));
     let caught = catch_unwind(AssertUnwindSafe(call));
     panic::set_hook(before);
     assert!(caught.is_err(), "the call did not panic");
-    PLACE
+    LOCATION
         .lock()
         .unwrap()
         .take()
@@ -33,14 +33,14 @@ fn panic_of(call: impl FnOnce()) -> (String, u32) {
 }
 
 #[track_caller]
-fn blames_this_line(runtime: &Runtime, call: impl FnOnce()) {
+fn assert_panics_here(runtime: &Runtime, call: impl FnOnce()) {
     let here = Location::caller();
-    let place = panic_of(|| runtime.block_on(async { call() }));
-    assert_eq!(place, (here.file().to_owned(), here.line()));
+    let location = panic_location(|| runtime.block_on(async { call() }));
+    assert_eq!(location, (here.file().to_owned(), here.line()));
 }
 
 /// Discards the result of a call that is expected to panic.
-fn unreachable(_: leasehold::CloseReport) {}
+fn discard(_: leasehold::CloseReport) {}
 
 fn runtime() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -59,51 +59,51 @@ fn check_panic_locations() {
         let (runtime, wait) = (runtime(), Duration::from_millis(1));
         let client = Client::memory();
         let (mutex, interrupt) = (client.mutex("m"), Interrupt::new());
-        let guard = client.mutex("held").fixed_lease(SOON).lock().unwrap();
+        let guard = client.mutex("held").fixed_lease(WAIT_TIMEOUT).lock().unwrap();
         let lease = guard.lease();
         let dir = tempfile::tempdir().unwrap();
         let local = format!("local:{}", dir.path().join("locks").display());
-        blames_this_line(&runtime, || drop(Client::connect(&local)));
-        blames_this_line(&runtime, || drop(Client::builder().connect(&local)));
-        blames_this_line(&runtime, || drop(client.list("*")));
-        blames_this_line(&runtime, || drop(mutex.lock()));
-        blames_this_line(&runtime, || drop(mutex.lock_interruptibly(&interrupt)));
-        blames_this_line(&runtime, || drop(mutex.try_lock()));
-        blames_this_line(&runtime, || drop(mutex.try_lock_for(wait)));
-        blames_this_line(&runtime, || drop(mutex.try_lock_for_interruptibly(wait, &interrupt)));
-        blames_this_line(&runtime, || drop(mutex.with(|_| ())));
-        blames_this_line(&runtime, || drop(mutex.force_unlock()));
-        blames_this_line(&runtime, || drop(mutex.is_locked()));
-        blames_this_line(&runtime, || drop(mutex.hold_count(guard.hold_id())));
-        blames_this_line(&runtime, || drop(mutex.remaining()));
-        blames_this_line(&runtime, || drop(mutex.status()));
-        blames_this_line(&runtime, || drop(guard.extend(wait)));
-        blames_this_line(&runtime, || guard.lost());
-        blames_this_line(&runtime, || assert!(guard.lost_for(wait)));
-        blames_this_line(&runtime, || assert!(lease.lost()));
-        blames_this_line(&runtime, || assert!(lease.lost_for(wait)));
-        blames_this_line(&runtime, || lease.ends_within(wait));
-        blames_this_line(&runtime, || drop(guard.reenter().release()));
-        blames_this_line(&runtime, || drop(guard.reenter().hand_over()));
-        blames_this_line(&runtime, || unreachable(client.clone().close()));
-        blames_this_line(&runtime, || unreachable(client.clone().close_and_release()));
+        assert_panics_here(&runtime, || drop(Client::connect(&local)));
+        assert_panics_here(&runtime, || drop(Client::builder().connect(&local)));
+        assert_panics_here(&runtime, || drop(client.list("*")));
+        assert_panics_here(&runtime, || drop(mutex.lock()));
+        assert_panics_here(&runtime, || drop(mutex.lock_interruptibly(&interrupt)));
+        assert_panics_here(&runtime, || drop(mutex.try_lock()));
+        assert_panics_here(&runtime, || drop(mutex.try_lock_for(wait)));
+        assert_panics_here(&runtime, || drop(mutex.try_lock_for_interruptibly(wait, &interrupt)));
+        assert_panics_here(&runtime, || drop(mutex.with(|_| ())));
+        assert_panics_here(&runtime, || drop(mutex.force_unlock()));
+        assert_panics_here(&runtime, || drop(mutex.is_locked()));
+        assert_panics_here(&runtime, || drop(mutex.hold_count(guard.hold_id())));
+        assert_panics_here(&runtime, || drop(mutex.remaining()));
+        assert_panics_here(&runtime, || drop(mutex.status()));
+        assert_panics_here(&runtime, || drop(guard.extend(wait)));
+        assert_panics_here(&runtime, || guard.lost());
+        assert_panics_here(&runtime, || assert!(guard.lost_for(wait)));
+        assert_panics_here(&runtime, || assert!(lease.lost()));
+        assert_panics_here(&runtime, || assert!(lease.lost_for(wait)));
+        assert_panics_here(&runtime, || lease.ends_within(wait));
+        assert_panics_here(&runtime, || drop(guard.reenter().release()));
+        assert_panics_here(&runtime, || drop(guard.reenter().hand_over()));
+        assert_panics_here(&runtime, || discard(client.clone().close()));
+        assert_panics_here(&runtime, || discard(client.clone().close_and_release()));
         let permits = client.permit_semaphore("s");
-        blames_this_line(&runtime, || drop(permits.acquire()));
-        blames_this_line(&runtime, || drop(permits.acquire_interruptibly(&interrupt)));
-        blames_this_line(&runtime, || drop(permits.acquire_many(2)));
-        blames_this_line(&runtime, || drop(permits.try_acquire()));
-        blames_this_line(&runtime, || drop(permits.try_acquire_for(wait)));
-        blames_this_line(&runtime, || drop(permits.try_acquire_many(2)));
-        blames_this_line(&runtime, || drop(permits.try_acquire_many_for(2, wait)));
-        blames_this_line(&runtime, || drop(permits.with(|_| ())));
-        blames_this_line(&runtime, || drop(permits.try_set_permits(1)));
-        blames_this_line(&runtime, || drop(permits.set_permits(1)));
-        blames_this_line(&runtime, || drop(permits.add_permits(1)));
-        blames_this_line(&runtime, || drop(permits.available_permits()));
-        blames_this_line(&runtime, || drop(permits.acquired_permits()));
-        blames_this_line(&runtime, || drop(permits.permits()));
-        blames_this_line(&runtime, || drop(permits.delete()));
-        assert!(mutex.status().unwrap().is_none(), "the calls had no effect and the client is open");
+        assert_panics_here(&runtime, || drop(permits.acquire()));
+        assert_panics_here(&runtime, || drop(permits.acquire_interruptibly(&interrupt)));
+        assert_panics_here(&runtime, || drop(permits.acquire_many(2)));
+        assert_panics_here(&runtime, || drop(permits.try_acquire()));
+        assert_panics_here(&runtime, || drop(permits.try_acquire_for(wait)));
+        assert_panics_here(&runtime, || drop(permits.try_acquire_many(2)));
+        assert_panics_here(&runtime, || drop(permits.try_acquire_many_for(2, wait)));
+        assert_panics_here(&runtime, || drop(permits.with(|_| ())));
+        assert_panics_here(&runtime, || drop(permits.try_set_permits(1)));
+        assert_panics_here(&runtime, || drop(permits.set_permits(1)));
+        assert_panics_here(&runtime, || drop(permits.add_permits(1)));
+        assert_panics_here(&runtime, || drop(permits.available_permits()));
+        assert_panics_here(&runtime, || drop(permits.acquired_permits()));
+        assert_panics_here(&runtime, || drop(permits.permits()));
+        assert_panics_here(&runtime, || drop(permits.delete()));
+        assert!(mutex.status().unwrap().is_none(), "still unlocked, and the client is open");
         assert!(guard.is_held());
     });
 }
@@ -121,13 +121,13 @@ fn a_release_that_panics_still_releases() {
     });
 }
 
-crate::blocking::everywhere! {
+crate::blocking::on_all_stores! {
     dropping_everything_in_async_code_does_not_panic,
     a_call_on_the_blocking_pool_works,
 }
 
-fn dropping_everything_in_async_code_does_not_panic(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn dropping_everything_in_async_code_does_not_panic(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let (mutex, lease) = (a.mutex("m"), guard.lease());
     runtime().block_on(async move {
@@ -138,8 +138,8 @@ fn dropping_everything_in_async_code_does_not_panic(bench: &Bench) {
     eventually("the lock is free", || !b.mutex("m").is_locked().unwrap());
 }
 
-fn a_call_on_the_blocking_pool_works(bench: &Bench) {
-    let mutex = bench.client().mutex("m");
+fn a_call_on_the_blocking_pool_works(fixture: &Fixture) {
+    let mutex = fixture.client().mutex("m");
     let runtime = runtime();
     let held = runtime.block_on(async {
         let locking = tokio::task::spawn_blocking(move || mutex.lock());
@@ -163,13 +163,13 @@ fn a_memory_client_can_be_built_in_async_code_and_shares_its_store() {
         let busy = runtime.block_on(async { tasks.mutex("m").try_lock().await });
         assert!(busy.unwrap().is_none());
         let held = runtime.block_on(async {
-            let releasing = work(move || guard.release());
+            let releasing = spawn(move || guard.release());
             let held = tasks.mutex("m").lock().await.unwrap();
-            releasing.soon().unwrap();
+            releasing.join().unwrap();
             held
         });
-        let waiting = work(move || mutex.lock());
+        let waiting = spawn(move || mutex.lock());
         runtime.block_on(held.release()).unwrap();
-        waiting.soon().unwrap().release().unwrap();
+        waiting.join().unwrap().release().unwrap();
     });
 }

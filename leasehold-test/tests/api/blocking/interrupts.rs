@@ -3,11 +3,11 @@
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
 
-use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench, SOON, eventually, now, work};
+use crate::blocking::on_all_stores;
+use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, now, spawn};
 use crate::timing::{LEASE, busy_timeout};
 
-everywhere! {
+on_all_stores! {
     ac_05_a_plain_lock_ignores_an_interrupt,
     ac_05_an_interrupted_wait_fails_and_holds_nothing,
     ac_06_a_multi_lock_wait_acquires_all_locks_or_fails,
@@ -19,95 +19,101 @@ everywhere! {
     an_interruptible_lock_honors_its_fixed_lease,
 }
 
-fn ac_05_a_plain_lock_ignores_an_interrupt(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn ac_05_a_plain_lock_ignores_an_interrupt(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
     let (mutex, seen) = (b.mutex("m"), interrupt.clone());
-    let waiting = work(move || (mutex.lock(), seen.is_interrupted()));
-    assert!(waiting.within(BRIEF).is_none());
+    let waiting = spawn(move || (mutex.lock(), seen.is_interrupted()));
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
-    assert!(waiting.within(BRIEF).is_none(), "the waiter keeps waiting");
+    assert!(
+        waiting.join_timeout(QUIET_PERIOD).is_none(),
+        "the waiter keeps waiting"
+    );
     guard.release().unwrap();
-    let (held, still_asked) = waiting.soon();
+    let (held, still_interrupted) = waiting.join();
     let held = held.expect("lock returns only after acquiring");
-    assert!(held.is_held() && still_asked);
+    assert!(held.is_held() && still_interrupted);
     held.release().unwrap();
 }
 
-fn ac_05_an_interrupted_wait_fails_and_holds_nothing(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn ac_05_an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
-    let (mutex, asked) = (b.mutex("m"), interrupt.clone());
-    let waiting = work(move || mutex.lock_interruptibly(&asked));
-    assert!(waiting.within(BRIEF).is_none());
+    let (mutex, signal) = (b.mutex("m"), interrupt.clone());
+    let waiting = spawn(move || mutex.lock_interruptibly(&signal));
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     let begun = now();
     interrupt.interrupt();
-    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
-    assert!(begun.elapsed() < SOON);
+    assert!(matches!(waiting.join(), Err(Error::Interrupted)));
+    assert!(begun.elapsed() < WAIT_TIMEOUT);
     guard.release().unwrap();
     eventually("the lock is free", || !a.mutex("m").is_locked().unwrap());
-    let next = a.mutex("m").try_lock_for(SOON).unwrap().unwrap();
+    let next = a.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap().unwrap();
     next.release().unwrap();
 }
 
-fn ac_06_a_multi_lock_wait_acquires_all_locks_or_fails(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn ac_06_a_multi_lock_wait_acquires_all_locks_or_fails(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let names = ["m1", "m2", "m3"];
     let busy = a.mutex("m2").lock().unwrap();
     let interrupt = Interrupt::new();
-    let (locks, asked) = (b.multi_lock(names), interrupt.clone());
-    let ended = work(move || locks.lock_interruptibly(&asked).map(drop));
+    let (locks, signal) = (b.multi_lock(names), interrupt.clone());
+    let ended = spawn(move || locks.lock_interruptibly(&signal).map(drop));
     let locks = b.multi_lock(names);
-    let plain = work(move || locks.lock());
-    assert!(ended.within(BRIEF).is_none());
+    let plain = spawn(move || locks.lock());
+    assert!(ended.join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
-    assert!(matches!(ended.soon(), Err(Error::Interrupted)));
-    assert!(plain.within(BRIEF).is_none(), "the waiter keeps waiting");
+    assert!(matches!(ended.join(), Err(Error::Interrupted)));
+    assert!(
+        plain.join_timeout(QUIET_PERIOD).is_none(),
+        "the waiter keeps waiting"
+    );
     for name in ["m1", "m3"] {
-        let free = a.mutex(name).try_lock_for(SOON).unwrap();
+        let free = a.mutex(name).try_lock_for(WAIT_TIMEOUT).unwrap();
         free.expect("the lock is free").release().unwrap();
     }
     busy.release().unwrap();
-    let guard = plain.soon().unwrap();
+    let guard = plain.join().unwrap();
     assert_eq!(guard.holds().len(), 3);
     guard.release().unwrap();
 }
 
-fn an_interrupted_waiter_does_not_block_the_next(bench: &Bench) {
-    let client = bench.client();
+fn an_interrupted_waiter_does_not_block_the_next(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
-    let (mutex, asked) = (client.mutex("m"), interrupt.clone());
-    let first = work(move || mutex.lock_interruptibly(&asked));
-    assert!(first.within(BRIEF).is_none());
+    let (mutex, signal) = (client.mutex("m"), interrupt.clone());
+    let first = spawn(move || mutex.lock_interruptibly(&signal));
+    assert!(first.join_timeout(QUIET_PERIOD).is_none());
     let mutex = client.mutex("m");
-    let second = work(move || mutex.lock_interruptibly(&Interrupt::new()));
-    assert!(second.within(BRIEF).is_none());
+    let second = spawn(move || mutex.lock_interruptibly(&Interrupt::new()));
+    assert!(second.join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
-    assert!(matches!(first.soon(), Err(Error::Interrupted)));
+    assert!(matches!(first.join(), Err(Error::Interrupted)));
     guard.release().unwrap();
-    second.soon().unwrap().release().unwrap();
+    second.join().unwrap().release().unwrap();
 }
 
-fn a_timed_wait_can_be_interrupted(bench: &Bench) {
-    let client = bench.client();
+fn a_timed_wait_can_be_interrupted(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
     let mutex = client.mutex("m");
-    let busy = mutex.try_lock_for_interruptibly(busy_timeout(bench.kind), &interrupt);
+    let busy = mutex.try_lock_for_interruptibly(busy_timeout(fixture.kind), &interrupt);
     assert!(busy.unwrap().is_none());
-    let asked = interrupt.clone();
-    let waiting = work(move || mutex.try_lock_for_interruptibly(10 * SOON, &asked));
-    assert!(waiting.within(BRIEF).is_none());
+    let signal = interrupt.clone();
+    let waiting = spawn(move || mutex.try_lock_for_interruptibly(10 * WAIT_TIMEOUT, &signal));
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
-    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    assert!(matches!(waiting.join(), Err(Error::Interrupted)));
     guard.release().unwrap();
 }
 
-fn a_pending_interrupt_aborts_the_wait_immediately(bench: &Bench) {
-    let client = bench.client();
+fn a_pending_interrupt_aborts_the_wait_immediately(fixture: &Fixture) {
+    let client = fixture.client();
     let interrupt = Interrupt::new();
     interrupt.interrupt();
     let mutex = client.mutex("m");
@@ -116,8 +122,8 @@ fn a_pending_interrupt_aborts_the_wait_immediately(bench: &Bench) {
     assert!(!mutex.is_locked().unwrap(), "no acquire was sent");
 }
 
-fn a_cleared_interrupt_has_no_effect(bench: &Bench) {
-    let client = bench.client();
+fn a_cleared_interrupt_has_no_effect(fixture: &Fixture) {
+    let client = fixture.client();
     let interrupt = Interrupt::new();
     interrupt.interrupt();
     assert!(interrupt.clear() && !interrupt.clear());
@@ -127,26 +133,26 @@ fn a_cleared_interrupt_has_no_effect(bench: &Bench) {
     guard.release().unwrap();
 }
 
-fn one_interrupt_aborts_many_waits(bench: &Bench) {
-    let client = bench.client();
+fn one_interrupt_aborts_many_waits(fixture: &Fixture) {
+    let client = fixture.client();
     let guard = client.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
     let waits: Vec<_> = (0..4)
         .map(|_| {
-            let (mutex, asked) = (client.mutex("m"), interrupt.clone());
-            work(move || mutex.lock_interruptibly(&asked))
+            let (mutex, signal) = (client.mutex("m"), interrupt.clone());
+            spawn(move || mutex.lock_interruptibly(&signal))
         })
         .collect();
-    assert!(waits[3].within(BRIEF).is_none());
+    assert!(waits[3].join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
     for wait in waits {
-        assert!(matches!(wait.soon(), Err(Error::Interrupted)));
+        assert!(matches!(wait.join(), Err(Error::Interrupted)));
     }
     guard.release().unwrap();
 }
 
-fn an_interruptible_lock_honors_its_fixed_lease(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn an_interruptible_lock_honors_its_fixed_lease(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let leased = a.mutex("m").fixed_lease(LEASE);
     let guard = leased.lock_interruptibly(&Interrupt::new()).unwrap();
     assert!(b.mutex("m").try_lock().unwrap().is_none());
@@ -155,10 +161,10 @@ fn an_interruptible_lock_honors_its_fixed_lease(bench: &Bench) {
     // A fixed lease does not change how a wait is interrupted.
     let held = b.mutex("m").lock().unwrap();
     let interrupt = Interrupt::new();
-    let asked = interrupt.clone();
-    let waiting = work(move || leased.lock_interruptibly(&asked));
-    assert!(waiting.within(BRIEF).is_none());
+    let signal = interrupt.clone();
+    let waiting = spawn(move || leased.lock_interruptibly(&signal));
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
-    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    assert!(matches!(waiting.join(), Err(Error::Interrupted)));
     held.release().unwrap();
 }

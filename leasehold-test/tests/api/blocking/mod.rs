@@ -14,15 +14,15 @@ mod thread_owners;
 /// Generates a test per function and store, in a module named after the store. `name in wrapper`
 /// passes the test to `wrapper` as a closure.
 macro_rules! on_stores {
-    ($($store:ident: $kind:ident [$($fact:ident $(in $wrapper:path)?),* $(,)?])*) => {$(
+    ($($store:ident: $kind:ident [$($name:ident $(in $wrapper:path)?),* $(,)?])*) => {$(
         mod $store {
             $(
                 #[test]
-                fn $fact() {
+                fn $name() {
                     let kind = leasehold_test::Kind::$kind;
-                    let bench = move || crate::blocking::support::Bench::new(kind);
-                    let body = move || super::$fact(&bench());
-                    let test = || leasehold_test::in_time(stringify!($fact), body);
+                    let fixture = move || crate::blocking::support::Fixture::new(kind);
+                    let body = move || super::$name(&fixture());
+                    let test = || leasehold_test::in_time(stringify!($name), body);
                     $(let test = || $wrapper(test);)?
                     test();
                 }
@@ -32,13 +32,13 @@ macro_rules! on_stores {
 }
 
 /// Like `on_stores!`, for every store.
-macro_rules! everywhere {
-    ($($facts:tt)*) => {
+macro_rules! on_all_stores {
+    ($($tests:tt)*) => {
         crate::blocking::on_stores! {
-            memory: Memory [$($facts)*]
-            local: Local [$($facts)*]
-            redis: Redis [$($facts)*]
+            memory: Memory [$($tests)*]
+            local: Local [$($tests)*]
+            redis: Redis [$($tests)*]
         }
     };
 }
-use {everywhere, on_stores};
+use {on_all_stores, on_stores};

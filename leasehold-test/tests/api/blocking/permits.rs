@@ -6,19 +6,19 @@ use std::thread;
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
 
-use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench, SOON, eventually, now, work};
+use crate::blocking::on_all_stores;
+use crate::blocking::support::{Fixture, QUIET_PERIOD, WAIT_TIMEOUT, eventually, now, spawn};
 use crate::timing::busy_timeout;
 
-everywhere! {
+on_all_stores! {
     threads_share_permits_and_never_exceed_them,
     try_acquire_for_times_out,
     an_interrupted_acquire_holds_no_permit,
     a_multi_permit_hold_can_be_adopted_by_another_client,
 }
 
-fn threads_share_permits_and_never_exceed_them(bench: &Bench) {
-    let client = bench.client();
+fn threads_share_permits_and_never_exceed_them(fixture: &Fixture) {
+    let client = fixture.client();
     let semaphore = client.permit_semaphore("s");
     assert!(semaphore.try_set_permits(2).unwrap());
     let inside = AtomicU32::new(0);
@@ -42,15 +42,15 @@ fn threads_share_permits_and_never_exceed_them(bench: &Bench) {
     assert_eq!(semaphore.available_permits().unwrap(), 2);
 }
 
-fn try_acquire_for_times_out(bench: &Bench) {
-    let semaphore = bench.client().permit_semaphore("s");
+fn try_acquire_for_times_out(fixture: &Fixture) {
+    let semaphore = fixture.client().permit_semaphore("s");
     semaphore.set_permits(1).unwrap();
     let permit = semaphore.acquire().unwrap();
-    let wait = busy_timeout(bench.kind);
+    let wait = busy_timeout(fixture.kind);
     let begun = now();
     assert!(semaphore.try_acquire_for(wait).unwrap().is_none());
     let waited = begun.elapsed();
-    assert!(waited >= wait / 2 && waited < SOON, "{waited:?}");
+    assert!(waited >= wait / 2 && waited < WAIT_TIMEOUT, "{waited:?}");
     assert!(semaphore.try_acquire().unwrap().is_none());
     permit.release().unwrap();
     semaphore
@@ -61,29 +61,29 @@ fn try_acquire_for_times_out(bench: &Bench) {
         .unwrap();
 }
 
-fn an_interrupted_acquire_holds_no_permit(bench: &Bench) {
-    let semaphore = bench.client().permit_semaphore("s");
+fn an_interrupted_acquire_holds_no_permit(fixture: &Fixture) {
+    let semaphore = fixture.client().permit_semaphore("s");
     let interrupt = Interrupt::new();
-    let (waiting, asked) = (semaphore.clone(), interrupt.clone());
-    let waiting = work(move || waiting.acquire_interruptibly(&asked));
-    assert!(waiting.within(BRIEF).is_none());
+    let (waiting, signal) = (semaphore.clone(), interrupt.clone());
+    let waiting = spawn(move || waiting.acquire_interruptibly(&signal));
+    assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     interrupt.interrupt();
-    assert!(matches!(waiting.soon(), Err(Error::Interrupted)));
+    assert!(matches!(waiting.join(), Err(Error::Interrupted)));
     semaphore.set_permits(1).unwrap();
     eventually("the permit is free", || {
         semaphore.available_permits().unwrap() == 1
     });
 }
 
-fn a_multi_permit_hold_can_be_adopted_by_another_client(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_multi_permit_hold_can_be_adopted_by_another_client(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let (a, b) = (a.permit_semaphore("s"), b.permit_semaphore("s"));
     a.set_permits(3).unwrap();
     b.add_permits(1).unwrap();
     let hold = a.acquire_many(3).unwrap().forget();
     assert!(b.try_acquire_many(2).unwrap().is_none());
     assert!(
-        b.try_acquire_many_for(2, busy_timeout(bench.kind))
+        b.try_acquire_many_for(2, busy_timeout(fixture.kind))
             .unwrap()
             .is_none()
     );

@@ -6,18 +6,18 @@ use std::thread;
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
 
-use crate::blocking::everywhere;
-use crate::blocking::support::{BRIEF, Bench};
+use crate::blocking::on_all_stores;
+use crate::blocking::support::{Fixture, QUIET_PERIOD};
 
-everywhere! {
+on_all_stores! {
     readers_share_the_lock_and_a_writer_is_exclusive,
     a_downgrade_admits_waiting_readers,
     an_interrupt_aborts_read_and_write_waits,
     a_reading_thread_cannot_upgrade_to_write,
 }
 
-fn readers_share_the_lock_and_a_writer_is_exclusive(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn readers_share_the_lock_and_a_writer_is_exclusive(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let together = Barrier::new(4);
     thread::scope(|scope| {
         for client in [&a, &a, &b, &b] {
@@ -35,12 +35,12 @@ fn readers_share_the_lock_and_a_writer_is_exclusive(bench: &Bench) {
     assert_eq!(b.rw_lock("m").status().unwrap(), None);
 }
 
-fn a_downgrade_admits_waiting_readers(bench: &Bench) {
-    let (a, b) = (bench.client(), bench.client());
+fn a_downgrade_admits_waiting_readers(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
     let writer = a.rw_lock("m").write().unwrap();
     thread::scope(|scope| {
         let reader = scope.spawn(|| b.rw_lock("m").read().unwrap());
-        assert!(!writer.lost_for(BRIEF));
+        assert!(!writer.lost_for(QUIET_PERIOD));
         assert!(!reader.is_finished());
         let first = writer.downgrade().unwrap();
         reader.join().unwrap().release().unwrap();
@@ -48,14 +48,14 @@ fn a_downgrade_admits_waiting_readers(bench: &Bench) {
     });
 }
 
-fn an_interrupt_aborts_read_and_write_waits(bench: &Bench) {
-    let client = bench.client();
+fn an_interrupt_aborts_read_and_write_waits(fixture: &Fixture) {
+    let client = fixture.client();
     let (lock, interrupt) = (client.rw_lock("m"), Interrupt::new());
     let writer = lock.write().unwrap();
     thread::scope(|scope| {
         let reads = scope.spawn(|| lock.read_interruptibly(&interrupt).err());
         let writes = scope.spawn(|| lock.write_interruptibly(&interrupt).err());
-        assert!(!writer.lost_for(BRIEF));
+        assert!(!writer.lost_for(QUIET_PERIOD));
         interrupt.interrupt();
         for waiting in [reads, writes] {
             assert!(matches!(waiting.join().unwrap(), Some(Error::Interrupted)));
@@ -65,8 +65,8 @@ fn an_interrupt_aborts_read_and_write_waits(bench: &Bench) {
     assert!(!lock.is_write_locked().unwrap() && !lock.is_read_locked().unwrap());
 }
 
-fn a_reading_thread_cannot_upgrade_to_write(bench: &Bench) {
-    let client = bench.client();
+fn a_reading_thread_cannot_upgrade_to_write(fixture: &Fixture) {
+    let client = fixture.client();
     let lock = client.rw_lock("m").owner(&client.thread_owner());
     let reader = lock.read().unwrap();
     assert!(matches!(lock.write(), Err(Error::Config(_))));

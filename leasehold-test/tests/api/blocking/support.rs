@@ -9,9 +9,9 @@ use leasehold_test::{Backend, HANG, Kind};
 use tokio::runtime::Runtime;
 
 /// Longer than any wake-up, but shorter than a lease whose expiry would hide a missed wake-up.
-pub(crate) const SOON: Duration = HANG;
+pub(crate) const WAIT_TIMEOUT: Duration = HANG;
 /// How long to wait before asserting that something has not happened.
-pub(crate) const BRIEF: Duration = Duration::from_millis(150);
+pub(crate) const QUIET_PERIOD: Duration = Duration::from_millis(150);
 
 pub(crate) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -26,13 +26,13 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     runtime: Runtime,
     store: Backend,
     pub(crate) kind: Kind,
 }
 
-impl Bench {
+impl Fixture {
     pub(crate) fn new(kind: Kind) -> Self {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
@@ -61,36 +61,38 @@ impl Bench {
 }
 
 /// A closure that runs on its own thread.
-pub(crate) struct Work<T> {
+pub(crate) struct Worker<T> {
     thread: JoinHandle<()>,
     done: mpsc::Receiver<T>,
 }
 
-pub(crate) fn work<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Work<T> {
-    let (tell, done) = mpsc::channel();
+pub(crate) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Worker<T> {
+    let (sender, done) = mpsc::channel();
     let thread = thread::spawn(move || {
-        let _ = tell.send(work());
+        let _ = sender.send(work());
     });
-    Work { thread, done }
+    Worker { thread, done }
 }
 
-impl<T> Work<T> {
+impl<T> Worker<T> {
     /// Returns the closure's result, or `None` if it has not finished within `wait`.
-    pub(crate) fn within(&self, wait: Duration) -> Option<T> {
+    pub(crate) fn join_timeout(&self, wait: Duration) -> Option<T> {
         self.done.recv_timeout(wait).ok()
     }
 
-    pub(crate) fn soon(self) -> T {
-        let done = self.within(SOON).expect("the thread finishes in time");
+    pub(crate) fn join(self) -> T {
+        let done = self
+            .join_timeout(WAIT_TIMEOUT)
+            .expect("the thread finishes in time");
         self.thread.join().unwrap();
         done
     }
 }
 
 /// Polls until `condition` is true.
-pub(crate) fn eventually(what: &str, fact: impl Fn() -> bool) {
+pub(crate) fn eventually(what: &str, condition: impl Fn() -> bool) {
     let begun = now();
-    while !fact() {
+    while !condition() {
         assert!(begun.elapsed() < HANG, "timed out waiting until {what}");
         thread::park_timeout(ms(2));
     }

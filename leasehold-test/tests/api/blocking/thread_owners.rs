@@ -3,17 +3,17 @@
 use leasehold::Error;
 use leasehold::blocking::Client;
 
-use crate::blocking::everywhere;
-use crate::blocking::support::{Bench, work};
+use crate::blocking::on_all_stores;
+use crate::blocking::support::{Fixture, spawn};
 
-everywhere! {
+on_all_stores! {
     only_the_owning_thread_can_reenter,
     thread_owners_are_specific_to_their_client,
     fencing_tokens_and_adoption_work_in_the_blocking_api,
 }
 
-fn only_the_owning_thread_can_reenter(bench: &Bench) {
-    let client = bench.client();
+fn only_the_owning_thread_can_reenter(fixture: &Fixture) {
+    let client = fixture.client();
     let mine = |client: &Client| client.mutex("m").owner(&client.thread_owner());
     let outer = mine(&client).lock().unwrap();
     let inner = mine(&client)
@@ -23,7 +23,7 @@ fn only_the_owning_thread_can_reenter(bench: &Bench) {
     let me = client.thread_owner();
     assert_eq!(mine(&client).hold_count(&me).unwrap(), 2);
     let other = client.clone();
-    let seen = work(move || {
+    let seen = spawn(move || {
         let mutex = other.mutex("m").owner(&other.thread_owner());
         let held = mutex.is_held_by(&other.thread_owner()).unwrap();
         (
@@ -32,7 +32,7 @@ fn only_the_owning_thread_can_reenter(bench: &Bench) {
             other.thread_owner(),
         )
     });
-    let (busy, held, another) = seen.soon();
+    let (busy, held, another) = seen.join();
     assert!(busy && !held && another != me);
     assert!(
         client.mutex("m").try_lock().unwrap().is_none(),
@@ -44,16 +44,16 @@ fn only_the_owning_thread_can_reenter(bench: &Bench) {
     assert!(!client.mutex("m").is_locked().unwrap());
 }
 
-fn thread_owners_are_specific_to_their_client(bench: &Bench) {
-    let (one, two) = (bench.client(), bench.client());
+fn thread_owners_are_specific_to_their_client(fixture: &Fixture) {
+    let (one, two) = (fixture.client(), fixture.client());
     assert_eq!(one.thread_owner(), one.thread_owner());
     assert_ne!(one.thread_owner(), two.thread_owner());
     let foreign = two.mutex("m").owner(&one.thread_owner()).lock();
     assert!(matches!(foreign, Err(Error::Config(_))), "{foreign:?}");
 }
 
-fn fencing_tokens_and_adoption_work_in_the_blocking_api(bench: &Bench) {
-    let client = bench.client();
+fn fencing_tokens_and_adoption_work_in_the_blocking_api(fixture: &Fixture) {
+    let client = fixture.client();
     let mutex = client.mutex("m").fenced();
     let first = mutex.lock().unwrap();
     let token = first.token().expect("the mutex is fenced");

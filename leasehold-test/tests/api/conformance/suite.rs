@@ -27,7 +27,7 @@ macro_rules! on {
 }
 
 /// Like `on!`, with the given key format and fencing setting for every mutex.
-macro_rules! on_flavour {
+macro_rules! on_variant {
     (
         $wire:ident $fenced:literal;
         $store:ident $kind:ident;

@@ -2,7 +2,7 @@
 
 use leasehold_test::{Backend, Kind, isolated_async};
 
-use super::{Heard, everything};
+use super::{Capture, trigger_all_telemetry};
 
 /// Name, type, and `label=value` pairs.
 const RELEASED: [(&str, &str, &str); 8] = [
@@ -48,8 +48,8 @@ const RELEASED: [(&str, &str, &str); 8] = [
 #[tokio::test]
 async fn the_released_metrics_are_still_recorded() {
     isolated_async(async {
-        let (heard, ()) = Heard::of(async |heard| {
-            everything(heard).await;
+        let (capture, ()) = Capture::run(async |capture| {
+            trigger_all_telemetry(capture).await;
             for kind in [Kind::Memory, Kind::Local] {
                 Backend::start(kind).await.client().await.close().await;
             }
@@ -58,8 +58,8 @@ async fn the_released_metrics_are_still_recorded() {
         for (name, kind, labels) in RELEASED {
             for label in labels.split(' ') {
                 let recorded =
-                    heard
-                        .measured
+                    capture
+                        .metrics
                         .has_series(name, kind, label.split_once('=').unwrap());
                 assert!(recorded, "no {kind} {name} with {label}");
             }

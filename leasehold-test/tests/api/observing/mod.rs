@@ -21,28 +21,28 @@ use subscriber::Subscriber;
 const PASSWORD: &str = "hunter2-is-secret";
 
 /// Captures the tracing output and metrics of the test's thread, and therefore of its runtime.
-struct Heard {
-    told: Subscriber,
-    measured: Recorder,
+struct Capture {
+    traces: Subscriber,
+    metrics: Recorder,
 }
 
-impl Heard {
-    async fn of<T>(script: impl AsyncFnOnce(&Self) -> T) -> (Self, T) {
-        let heard = Self {
-            told: Subscriber::default(),
-            measured: Recorder::default(),
+impl Capture {
+    async fn run<T>(script: impl AsyncFnOnce(&Self) -> T) -> (Self, T) {
+        let capture = Self {
+            traces: Subscriber::default(),
+            metrics: Recorder::default(),
         };
         let done = {
-            let _told = tracing::subscriber::set_default(heard.told.clone());
-            let _measured = metrics::set_default_local_recorder(&heard.measured);
-            within("the script", script(&heard)).await
+            let _subscriber = tracing::subscriber::set_default(capture.traces.clone());
+            let _recorder = metrics::set_default_local_recorder(&capture.metrics);
+            within("the script", script(&capture)).await
         };
-        (heard, done)
+        (capture, done)
     }
 
-    async fn event(&self, name: &str, having: &str) {
-        let told = async || self.told.has(name, having);
-        eventually(&format!("{name} {having} is emitted"), told).await;
+    async fn event(&self, name: &str, value: &str) {
+        let emitted = async || self.traces.has(name, value);
+        eventually(&format!("{name} {value} is emitted"), emitted).await;
     }
 }
 
@@ -56,7 +56,7 @@ fn waiter(client: &Client, name: &str) -> JoinHandle<Result<MutexGuard, Error>> 
     clippy::too_many_lines,
     reason = "one scenario that causes every event"
 )]
-async fn everything(heard: &Heard) {
+async fn trigger_all_telemetry(capture: &Capture) {
     let args = [
         "--user",
         "app",
@@ -78,29 +78,29 @@ async fn everything(heard: &Heard) {
     assert!(two.mutex("m").try_lock().await.unwrap().is_none());
     let waiting = waiter(&two, "m");
     eventually("the waiter is waiting", async || {
-        heard.measured.value("leasehold_waiters") == 1.0
+        capture.metrics.value("leasehold_waiters") == 1.0
     })
     .await;
     waiters_parked(&two).await;
-    heard.event("renewed", "m").await;
+    capture.event("renewed", "m").await;
     guard.release().await.unwrap();
     let guard = waiting.await.unwrap().unwrap();
-    heard.event("woken", "message").await;
+    capture.event("woken", "message").await;
 
     // A RedLock vote.
-    let several = RedLock::new([&one], "r").ttl(TTL).longest_lease(TTL);
-    let several = several.answer_timeout(REPLY_TIMEOUT);
-    several.lock().await.unwrap().release().await.unwrap();
+    let red_lock = RedLock::new([&one], "r").ttl(TTL).longest_lease(TTL);
+    let red_lock = red_lock.answer_timeout(REPLY_TIMEOUT);
+    red_lock.lock().await.unwrap().release().await.unwrap();
 
     // A cancelled call, and a dropped guard that the reaper releases.
     let waiting = waiter(&one, "m");
     eventually("the waiter is waiting", async || {
-        heard.measured.value("leasehold_waiters") == 1.0
+        capture.metrics.value("leasehold_waiters") == 1.0
     })
     .await;
     waiting.abort();
     drop(guard);
-    heard.event("released", "reaper").await;
+    capture.event("released", "reaper").await;
 
     // Losses detected by a renewal, by a release, and by lease expiry.
     let gone = mutex.lock().await.unwrap();
@@ -125,23 +125,23 @@ async fn everything(heard: &Heard) {
     let brief = one.mutex("brief").ttl(2 * TTL).lock().await.unwrap();
     let waiting = waiter(&two, "held");
     eventually("the waiter is waiting", async || {
-        heard.measured.value("leasehold_waiters") == 1.0
+        capture.metrics.value("leasehold_waiters") == 1.0
     })
     .await;
     waiters_parked(&two).await;
     server.pause();
-    heard.event("uncertain", "").await;
-    heard.event("silent", "").await;
+    capture.event("uncertain", "").await;
+    capture.event("silent", "").await;
     server.kill();
-    heard.event("disconnected", "announcements").await;
-    heard.event("unreachable", "commands").await;
+    capture.event("disconnected", "announcements").await;
+    capture.event("unreachable", "commands").await;
     let failed = mutex.clone().outage(Duration::from_millis(50)).lock().await;
     assert!(matches!(failed, Err(Error::Unavailable { .. })));
     brief.lost().await;
     drop(brief);
     server.restart().await;
-    heard.event("reconnected", "commands").await;
-    heard.event("reconnected", "announcements").await;
+    capture.event("reconnected", "commands").await;
+    capture.event("reconnected", "announcements").await;
     held.lost().await;
     drop(held);
     waiting.await.unwrap().unwrap().release().await.unwrap();
@@ -156,11 +156,11 @@ async fn everything(heard: &Heard) {
 #[tokio::test]
 async fn spans_events_and_metrics_match_the_manual() {
     isolated_async(async {
-        let (heard, ()) = Heard::of(everything).await;
-        assert_eq!(heard.told.spans(), page::told("## Spans"));
-        assert_eq!(heard.told.events(), page::told("## Events"));
-        assert_eq!(heard.measured.measurements(), page::measured());
-        assert_eq!(heard.measured.described(), heard.measured.units());
+        let (capture, ()) = Capture::run(trigger_all_telemetry).await;
+        assert_eq!(capture.traces.spans(), page::traces("## Spans"));
+        assert_eq!(capture.traces.events(), page::traces("## Events"));
+        assert_eq!(capture.metrics.registered(), page::metrics());
+        assert_eq!(capture.metrics.described(), capture.metrics.units());
 
         let values = [
             ("acquire", "outcome", "held busy failed cancelled"),
@@ -172,26 +172,31 @@ async fn spans_events_and_metrics_match_the_manual() {
         ];
         for (name, field, all) in values {
             let all: BTreeSet<_> = all.split(' ').map(str::to_owned).collect();
-            let seen = heard.told.values(name, field);
+            let seen = capture.traces.values(name, field);
             assert!(all.is_subset(&seen), "{name} {field}: {seen:?}");
         }
         for gauge in ["leasehold_waiters", "leasehold_holds"] {
             assert_eq!(
-                heard.measured.value(gauge),
+                capture.metrics.value(gauge),
                 0.0,
                 "{gauge} does not return to zero"
             );
         }
         for counter in ["losses", "wakes", "votes", "reconnects"] {
             let name = format!("leasehold_{counter}_total");
-            assert!(heard.measured.value(&name) > 0.0, "{name}");
+            assert!(capture.metrics.value(&name) > 0.0, "{name}");
         }
-        for text in heard.told.texts().into_iter().chain(heard.measured.texts()) {
+        for text in capture
+            .traces
+            .texts()
+            .into_iter()
+            .chain(capture.metrics.texts())
+        {
             assert!(!text.contains(PASSWORD), "{text}");
         }
         assert!(
-            heard
-                .told
+            capture
+                .traces
                 .texts()
                 .iter()
                 .any(|text| text.contains("127.0.0.1"))
@@ -203,7 +208,7 @@ async fn spans_events_and_metrics_match_the_manual() {
 #[tokio::test(start_paused = true)]
 async fn metrics_track_a_hold_from_wait_to_end() {
     isolated_async(async {
-        let (heard, ()) = Heard::of(async |heard: &Heard| {
+        let (capture, ()) = Capture::run(async |capture: &Capture| {
             let memory = Memory::new();
             let one = Client::builder().memory(&memory);
             let two = Client::builder().memory(&memory);
@@ -212,24 +217,24 @@ async fn metrics_track_a_hold_from_wait_to_end() {
             let mutex = two.mutex("m");
             let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
             tokio::time::sleep(lease).await;
-            assert_eq!(heard.measured.value("leasehold_holds"), 1.0);
-            assert_eq!(heard.measured.value("leasehold_waiters"), 1.0);
+            assert_eq!(capture.metrics.value("leasehold_holds"), 1.0);
+            assert_eq!(capture.metrics.value("leasehold_waiters"), 1.0);
             guard.release().await.unwrap();
             let guard = waiting.await.unwrap();
-            assert_eq!(heard.measured.value("leasehold_waiters"), 0.0);
+            assert_eq!(capture.metrics.value("leasehold_waiters"), 0.0);
             assert_eq!(guard.reenter().hold_id(), guard.hold_id());
-            assert_eq!(heard.measured.value("leasehold_holds"), 1.0);
+            assert_eq!(capture.metrics.value("leasehold_holds"), 1.0);
             let _ = guard.forget();
-            assert_eq!(heard.measured.value("leasehold_holds"), 0.0);
-            assert_eq!(heard.measured.value("leasehold_losses_total"), 0.0);
+            assert_eq!(capture.metrics.value("leasehold_holds"), 0.0);
+            assert_eq!(capture.metrics.value("leasehold_losses_total"), 0.0);
             one.close().await;
             two.close().await;
         })
         .await;
-        let waits = heard.measured.samples("leasehold_wait_seconds");
+        let waits = capture.metrics.samples("leasehold_wait_seconds");
         assert_eq!(waits.len(), 2);
         assert!(waits[0] < 1.0 && waits[1] >= 30.0, "{waits:?}");
-        let margins = heard.measured.samples("leasehold_renewal_margin_seconds");
+        let margins = capture.metrics.samples("leasehold_renewal_margin_seconds");
         assert!(margins.len() >= 2, "{margins:?}");
         for margin in margins {
             // Two thirds of the TTL, minus the drift margin of 1% and 2 ms.
@@ -242,7 +247,7 @@ async fn metrics_track_a_hold_from_wait_to_end() {
 #[tokio::test(start_paused = true)]
 async fn every_vote_is_counted() {
     isolated_async(async {
-        let (heard, ()) = Heard::of(async |heard: &Heard| {
+        let (capture, ()) = Capture::run(async |capture: &Capture| {
             let memories = [(); 3].map(|()| Memory::new());
             let clients = memories
                 .each_ref()
@@ -255,8 +260,8 @@ async fn every_vote_is_counted() {
             let lock = RedLock::new(&clients, "x");
             assert!(lock.try_lock().await.unwrap().is_none());
             let busy = |server| {
-                heard
-                    .measured
+                capture
+                    .metrics
                     .labelled("leasehold_votes_total", &[server, "busy"])
             };
             assert_eq!(["1", "2", "3"].map(busy), [0.0, 1.0, 1.0]);
@@ -264,11 +269,13 @@ async fn every_vote_is_counted() {
                 other.release().await.unwrap();
             }
             lock.lock().await.unwrap().release().await.unwrap();
-            let given = heard.measured.labelled("leasehold_votes_total", &["given"]);
+            let given = capture
+                .metrics
+                .labelled("leasehold_votes_total", &["given"]);
             assert!(given >= 2.0, "{given}");
         })
         .await;
-        assert_eq!(heard.measured.value("leasehold_holds"), 0.0);
+        assert_eq!(capture.metrics.value("leasehold_holds"), 0.0);
     })
     .await;
 }
@@ -276,16 +283,16 @@ async fn every_vote_is_counted() {
 #[tokio::test(start_paused = true)]
 async fn an_uncontended_lock_does_not_wait() {
     isolated_async(async {
-        let (heard, ()) = Heard::of(async |_: &Heard| {
+        let (capture, ()) = Capture::run(async |_: &Capture| {
             let client = Client::memory();
             let guard = client.mutex("m").lock().await.unwrap();
             guard.release().await.unwrap();
             client.close().await;
         })
         .await;
-        assert!(!heard.told.spans().keys().any(|name| name == "wait"));
-        assert_eq!(heard.told.events().len(), 2, "acquired and released");
-        assert_eq!(heard.measured.value("leasehold_wakes_total"), 0.0);
+        assert!(!capture.traces.spans().keys().any(|name| name == "wait"));
+        assert_eq!(capture.traces.events().len(), 2, "acquired and released");
+        assert_eq!(capture.metrics.value("leasehold_wakes_total"), 0.0);
     })
     .await;
 }
@@ -294,13 +301,13 @@ async fn an_uncontended_lock_does_not_wait() {
 #[tokio::test(start_paused = true)]
 async fn every_multi_lock_member_emits_its_own_events() {
     isolated_async(async {
-        let (heard, holds) = Heard::of(async |_: &Heard| {
+        let (capture, holds) = Capture::run(async |_: &Capture| {
             let client = Client::memory();
             let busy = client.mutex("b").lock().await.unwrap();
             let locks = client.multi_lock(["a", "b", "c"]);
-            let taking = async { locks.lock().await.unwrap() };
+            let acquiring = async { locks.lock().await.unwrap() };
             let releasing = async { busy.release().await.unwrap() };
-            let (guard, ()) = tokio::join!(taking, releasing);
+            let (guard, ()) = tokio::join!(acquiring, releasing);
             let holds = guard.holds().to_vec();
             guard.release().await.unwrap();
             client.close().await;
@@ -310,10 +317,10 @@ async fn every_multi_lock_member_emits_its_own_events() {
         for hold in holds {
             let id = hold.hold.as_str();
             assert_eq!(
-                heard.told.locks("acquired", id),
+                capture.traces.locks("acquired", id),
                 std::slice::from_ref(&hold.name)
             );
-            assert_eq!(heard.told.locks("released", id), [hold.name]);
+            assert_eq!(capture.traces.locks("released", id), [hold.name]);
         }
     })
     .await;
@@ -322,7 +329,7 @@ async fn every_multi_lock_member_emits_its_own_events() {
 #[tokio::test(start_paused = true)]
 async fn dropping_an_inner_guard_emits_no_released_event() {
     isolated_async(async {
-        let (heard, ()) = Heard::of(async |_: &Heard| {
+        let (capture, ()) = Capture::run(async |_: &Capture| {
             let client = Client::memory();
             let mutex = client.mutex("m").owner(&client.owner());
             let guard = mutex.lock().await.unwrap();
@@ -335,7 +342,7 @@ async fn dropping_an_inner_guard_emits_no_released_event() {
             assert_eq!(client.close().await.unreleased, 0);
         })
         .await;
-        let by = heard.told.values("released", "by");
+        let by = capture.traces.values("released", "by");
         assert_eq!(by.into_iter().collect::<Vec<_>>(), ["caller"]);
     })
     .await;

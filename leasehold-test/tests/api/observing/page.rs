@@ -13,7 +13,7 @@ fn rows(section: &str) -> Vec<Vec<&'static str>> {
     rows.map(cells).collect()
 }
 
-fn words(cell: &str) -> BTreeSet<String> {
+fn code_spans(cell: &str) -> BTreeSet<String> {
     cell.split('`')
         .skip(1)
         .step_by(2)
@@ -22,21 +22,25 @@ fn words(cell: &str) -> BTreeSet<String> {
 }
 
 /// Returns the level and fields of each span or event in `section`.
-pub(crate) fn told(section: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
+pub(crate) fn traces(section: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
     let row = |cells: Vec<&str>| {
-        let name = words(cells[0]).pop_first().expect("a name");
-        (name, (cells[1].to_owned(), words(cells[2])))
+        let name = code_spans(cells[0]).pop_first().expect("a name");
+        (name, (cells[1].to_owned(), code_spans(cells[2])))
     };
     rows(section).into_iter().map(row).collect()
 }
 
 /// Returns the type, unit and labels of each metric.
-pub(crate) fn measured() -> BTreeMap<String, (String, String, BTreeSet<String>)> {
+pub(crate) fn metrics() -> BTreeMap<String, (String, String, BTreeSet<String>)> {
     let row = |cells: Vec<&str>| {
-        let name = words(cells[0]).pop_first().expect("a name");
+        let name = code_spans(cells[0]).pop_first().expect("a name");
         (
             name,
-            (cells[1].to_owned(), cells[2].to_owned(), words(cells[3])),
+            (
+                cells[1].to_owned(),
+                cells[2].to_owned(),
+                code_spans(cells[3]),
+            ),
         )
     };
     rows("## Metrics").into_iter().map(row).collect()

@@ -89,7 +89,7 @@ impl Recorder {
     }
 
     /// Returns the type, unit and labels of each registered metric.
-    pub(crate) fn measurements(&self) -> BTreeMap<String, (String, String, BTreeSet<String>)> {
+    pub(crate) fn registered(&self) -> BTreeMap<String, (String, String, BTreeSet<String>)> {
         let described = self.described();
         let all = self.series.lock().unwrap();
         let row = |series: &Arc<Series>| {
@@ -107,7 +107,7 @@ impl Recorder {
 
     /// Returns the type and unit of each registered metric.
     pub(crate) fn units(&self) -> BTreeMap<String, (String, String)> {
-        let rows = self.measurements().into_iter();
+        let rows = self.registered().into_iter();
         rows.map(|(name, (kind, unit, _))| (name, (kind, unit)))
             .collect()
     }
@@ -131,8 +131,8 @@ impl Recorder {
         let all = self.series.lock().unwrap();
         let has = |series: &Series, label: &&str| series.labels.values().any(|one| one == label);
         let named = all.values().filter(|series| series.name == name);
-        let meant = named.filter(|series| labels.iter().all(|label| has(series, label)));
-        meant
+        let matching = named.filter(|series| labels.iter().all(|label| has(series, label)));
+        matching
             .flat_map(|series| series.values.lock().unwrap().clone())
             .sum()
     }

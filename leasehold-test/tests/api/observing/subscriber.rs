@@ -11,12 +11,12 @@ use tracing::{Event, Metadata};
 
 #[derive(Clone, Default)]
 pub(crate) struct Subscriber {
-    heard: Arc<Mutex<Vec<Heard>>>,
+    entries: Arc<Mutex<Vec<Entry>>>,
     serial: Arc<AtomicU64>,
 }
 
 /// A span or an event.
-struct Heard {
+struct Entry {
     metadata: &'static Metadata<'static>,
     /// `None` for an event.
     id: Option<u64>,
@@ -35,13 +35,13 @@ impl Visit for Values<'_> {
     }
 }
 
-type Told = BTreeMap<String, (String, BTreeSet<String>)>;
+type Schema = BTreeMap<String, (String, BTreeSet<String>)>;
 
 impl Subscriber {
-    fn documented(&self, spans: bool) -> Told {
-        let mut told = Told::new();
-        for heard in &*self.heard.lock().unwrap() {
-            let metadata = heard.metadata;
+    fn documented(&self, spans: bool) -> Schema {
+        let mut schema = Schema::new();
+        for entry in &*self.entries.lock().unwrap() {
+            let metadata = entry.metadata;
             if metadata.target() != "leasehold" || metadata.is_span() != spans {
                 continue;
             }
@@ -51,54 +51,54 @@ impl Subscriber {
                 .map(|field| field.name().to_owned());
             let fields = fields.filter(|name| name != "message").collect();
             let level = metadata.level().to_string().to_lowercase();
-            let before = told.insert(metadata.name().to_owned(), (level.clone(), fields));
-            assert!(before.is_none_or(|before| before == told[metadata.name()]));
+            let before = schema.insert(metadata.name().to_owned(), (level.clone(), fields));
+            assert!(before.is_none_or(|before| before == schema[metadata.name()]));
         }
-        told
+        schema
     }
 
     /// Returns the level and fields of each span name.
-    pub(crate) fn spans(&self) -> Told {
+    pub(crate) fn spans(&self) -> Schema {
         self.documented(true)
     }
 
     /// Returns the level and fields of each event name.
-    pub(crate) fn events(&self) -> Told {
+    pub(crate) fn events(&self) -> Schema {
         self.documented(false)
     }
 
     /// Returns the distinct values of `field` in spans or events called `name`.
     pub(crate) fn values(&self, name: &str, field: &str) -> BTreeSet<String> {
-        let heard = self.heard.lock().unwrap();
-        let named = heard.iter().filter(|heard| heard.metadata.name() == name);
+        let entries = self.entries.lock().unwrap();
+        let named = entries.iter().filter(|entry| entry.metadata.name() == name);
         named
-            .filter_map(|heard| heard.values.get(field).cloned())
+            .filter_map(|entry| entry.values.get(field).cloned())
             .collect()
     }
 
     /// Returns the `lock` field of each event called `name` that refers to `hold`.
     pub(crate) fn locks(&self, name: &str, hold: &str) -> Vec<String> {
-        let all = self.heard.lock().unwrap();
-        let of = |heard: &&Heard| {
-            heard.metadata.name() == name && heard.values.get("hold").is_some_and(|id| id == hold)
+        let all = self.entries.lock().unwrap();
+        let of = |entry: &&Entry| {
+            entry.metadata.name() == name && entry.values.get("hold").is_some_and(|id| id == hold)
         };
         let events = all.iter().filter(of);
-        events.map(|heard| heard.values["lock"].clone()).collect()
+        events.map(|entry| entry.values["lock"].clone()).collect()
     }
 
     /// Returns `true` if an event called `name` has a field equal to `value`. An empty `value`
     /// matches any event with that name.
     pub(crate) fn has(&self, name: &str, value: &str) -> bool {
-        let heard = self.heard.lock().unwrap();
-        let mut named = heard.iter().filter(|heard| heard.metadata.name() == name);
-        named.any(|heard| value.is_empty() || heard.values.values().any(|text| text == value))
+        let entries = self.entries.lock().unwrap();
+        let mut named = entries.iter().filter(|entry| entry.metadata.name() == name);
+        named.any(|entry| value.is_empty() || entry.values.values().any(|text| text == value))
     }
 
     /// Returns the name and values of every span and event, for all captured targets.
     pub(crate) fn texts(&self) -> Vec<String> {
-        let heard = self.heard.lock().unwrap();
-        let text = |heard: &Heard| format!("{} {:?}", heard.metadata.name(), heard.values);
-        heard.iter().map(text).collect()
+        let entries = self.entries.lock().unwrap();
+        let text = |entry: &Entry| format!("{} {:?}", entry.metadata.name(), entry.values);
+        entries.iter().map(text).collect()
     }
 }
 
@@ -111,7 +111,7 @@ impl tracing::Subscriber for Subscriber {
         let id = 1 + self.serial.fetch_add(1, Ordering::SeqCst);
         let mut values = BTreeMap::new();
         span.record(&mut Values(&mut values));
-        self.heard.lock().unwrap().push(Heard {
+        self.entries.lock().unwrap().push(Entry {
             metadata: span.metadata(),
             id: Some(id),
             values,
@@ -120,10 +120,10 @@ impl tracing::Subscriber for Subscriber {
     }
 
     fn record(&self, span: &Id, values: &Record<'_>) {
-        let mut heard = self.heard.lock().unwrap();
-        let span = heard
+        let mut entries = self.entries.lock().unwrap();
+        let span = entries
             .iter_mut()
-            .find(|heard| heard.id == Some(span.into_u64()));
+            .find(|entry| entry.id == Some(span.into_u64()));
         values.record(&mut Values(&mut span.expect("the span is known").values));
     }
 
@@ -132,7 +132,7 @@ impl tracing::Subscriber for Subscriber {
     fn event(&self, event: &Event<'_>) {
         let mut values = BTreeMap::new();
         event.record(&mut Values(&mut values));
-        self.heard.lock().unwrap().push(Heard {
+        self.entries.lock().unwrap().push(Entry {
             metadata: event.metadata(),
             id: None,
             values,

@@ -3,10 +3,10 @@
 use leasehold::{Error, LockKind, Wire};
 use leasehold_test::{Backend, Kind};
 
-use super::looking::{A, A_WRITES, B, C, FIRST, SECOND, strangers};
+use super::looking::{A, A_WRITES, B, C, FIRST_PERMIT, SECOND_PERMIT, write_non_lock_keys};
 
 /// 2100-01-01 as Unix time in milliseconds.
-const FAR: &str = "4102444800000";
+const FAR_FUTURE: &str = "4102444800000";
 
 pub(super) async fn force_unlock_removes_a_mutex_of_either_format(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -33,11 +33,11 @@ pub(super) async fn an_invalid_name_is_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for name in ["", "a}b", "{}x"] {
-        let (seen, broken) = (client.status(name).await, client.force_unlock(name).await);
+        let (seen, unlocked) = (client.status(name).await, client.force_unlock(name).await);
         assert!(matches!(seen, Err(Error::Config(_))), "{name}: {seen:?}");
         assert!(
-            matches!(broken, Err(Error::Config(_))),
-            "{name}: {broken:?}"
+            matches!(unlocked, Err(Error::Config(_))),
+            "{name}: {unlocked:?}"
         );
     }
 }
@@ -58,8 +58,8 @@ pub(super) async fn force_unlock_removes_every_kind_of_lock(kind: Kind) {
     }
     store.write(&["HSET", "x", A, "1"]).await;
     store.write(&["RPUSH", "redisson_lock_queue:{x}", B]).await;
-    let lives = ["ZADD", "redisson_lock_timeout:{x}", FAR, B];
-    store.write(&lives).await;
+    let timeout_entry = ["ZADD", "redisson_lock_timeout:{x}", FAR_FUTURE, B];
+    store.write(&timeout_entry).await;
     assert!(client.force_unlock("x").await.unwrap());
     // Waiters keep their queue positions.
     let status = client.status("x").await.unwrap().unwrap();
@@ -77,7 +77,7 @@ pub(super) async fn force_unlock_removes_every_kind_of_lock(kind: Kind) {
 pub(super) async fn force_unlock_leaves_non_lock_keys_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let mut names = strangers(&store).await;
+    let mut names = write_non_lock_keys(&store).await;
     store.plant("number", "7").await;
     names.push("number");
     for name in names {
@@ -96,7 +96,14 @@ pub(super) async fn force_unlock_reclaims_the_permits_of_a_semaphore(kind: Kind)
     let store = Backend::start(kind).await;
     let client = store.client().await;
     store.plant("x", "3").await;
-    let permits = ["ZADD", "{x}:timeout", "922337203685477", FIRST, "0", SECOND];
+    let permits = [
+        "ZADD",
+        "{x}:timeout",
+        "922337203685477",
+        FIRST_PERMIT,
+        "0",
+        SECOND_PERMIT,
+    ];
     store.write(&permits).await;
     assert!(client.force_unlock("x").await.unwrap());
     let status = client.status("x").await.unwrap().unwrap();

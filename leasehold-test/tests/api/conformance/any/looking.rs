@@ -11,9 +11,9 @@ pub(super) const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
 pub(super) const C: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:-7";
 pub(super) const A_WRITES: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
 /// Permit IDs are stored as 16 raw bytes and reported in hex.
-pub(super) const FIRST: &str = "sixteen bytes, 1";
-pub(super) const SECOND: &str = "sixteen bytes, 7";
-const SHOWN: &str = "7369787465656e2062797465732c2031";
+pub(super) const FIRST_PERMIT: &str = "sixteen bytes, 1";
+pub(super) const SECOND_PERMIT: &str = "sixteen bytes, 7";
+const FIRST_HEX: &str = "7369787465656e2062797465732c2031";
 /// The score that Redisson writes for a permit that never expires.
 const NEVER: &str = "922337203685477";
 
@@ -36,9 +36,9 @@ pub(super) async fn status_reports_a_mutex_and_its_holder(kind: Kind) {
         assert_eq!(holder.pid, Some(std::process::id()));
         assert_eq!(holder.label.as_deref(), Some("nightly"));
         assert!(status.remaining.unwrap() > Duration::from_secs(20));
-        let asked = two.mutex(name).wire(wire).status().await.unwrap().unwrap();
-        assert_eq!(asked.holders, status.holders);
-        assert_eq!(asked.kind, found);
+        let via_handle = two.mutex(name).wire(wire).status().await.unwrap().unwrap();
+        assert_eq!(via_handle.holders, status.holders);
+        assert_eq!(via_handle.kind, found);
         guard.release().await.unwrap();
     }
 }
@@ -91,8 +91,8 @@ pub(super) async fn a_free_name_has_no_status(kind: Kind) {
 /// Formats each holder as its mode (`W` for exclusive, `R` for shared), hold ID and count.
 fn holders(status: &Status) -> Vec<String> {
     let shown = status.holders.iter().map(|holder| {
-        let side = if holder.exclusive { "W" } else { "R" };
-        format!("{side} {} {}", holder.hold, holder.count)
+        let mode = if holder.exclusive { "W" } else { "R" };
+        format!("{mode} {} {}", holder.hold, holder.count)
     });
     shown.collect()
 }
@@ -108,7 +108,14 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
         &["HSET", "read", "mode", "read", A, "2", C, "1"],
         &["HSET", "write", "mode", "write", A_WRITES, "1", A, "4"],
         &["PEXPIRE", "write", "60000"],
-        &["ZADD", "{permits}:timeout", NEVER, FIRST, "0", SECOND],
+        &[
+            "ZADD",
+            "{permits}:timeout",
+            NEVER,
+            FIRST_PERMIT,
+            "0",
+            SECOND_PERMIT,
+        ],
     ] {
         store.write(command).await;
     }
@@ -120,7 +127,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
     ] {
         store.plant(key, text).await;
     }
-    let hold = |side: &str, hold: &str, count: u64| format!("{side} {hold} {count}");
+    let hold = |mode: &str, hold: &str, count: u64| format!("{mode} {hold} {count}");
     for (name, found, held) in [
         ("mutex", LockKind::Mutex, vec![hold("W", C, 3)]),
         ("fair", LockKind::Fair, vec![hold("W", A, 1)]),
@@ -135,7 +142,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
             LockKind::ReadWrite,
             vec![hold("R", A, 4), hold("W", A, 1)],
         ),
-        ("permits", LockKind::Permits, vec![hold("R", SHOWN, 1)]),
+        ("permits", LockKind::Permits, vec![hold("R", FIRST_HEX, 1)]),
         ("number", LockKind::Number, vec![]),
         ("part", LockKind::Number, vec![]),
         ("plain", LockKind::Plain, vec![hold("W", A, 1)]),
@@ -154,20 +161,20 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
         assert_eq!(status.number.as_deref(), number, "{name}");
         assert_eq!(status.remaining.is_some(), name == "write", "{name}");
         let waiters: Vec<_> = status.waiters.iter().map(|it| it.hold.as_str()).collect();
-        let line = match name {
+        let queue = match name {
             "fair" => &[C, B][..],
             "next" => &[B],
             _ => &[],
         };
         assert_eq!(
             (waiters.as_slice(), status.waiting),
-            (line, line.len() as u64)
+            (queue, queue.len() as u64)
         );
     }
 }
 
 /// Writes keys that are not locks or cannot be identified as locks, and returns their names.
-pub(super) async fn strangers(store: &Backend) -> Vec<&'static str> {
+pub(super) async fn write_non_lock_keys(store: &Backend) -> Vec<&'static str> {
     for command in [
         &["HSET", "field", "field", "1"][..],
         &["HSET", "count", A, "x"],
@@ -189,7 +196,7 @@ pub(super) async fn strangers(store: &Backend) -> Vec<&'static str> {
 pub(super) async fn status_rejects_non_lock_keys(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    for name in strangers(&store).await {
+    for name in write_non_lock_keys(&store).await {
         let refused = client.status(name).await;
         assert!(
             matches!(refused, Err(Error::Protocol(_))),
@@ -209,9 +216,9 @@ pub(super) async fn status_truncates_large_locks_but_reports_full_counts(kind: K
     readers.extend(ids.iter().flat_map(|id| [id.as_str(), "1"]));
     store.write(&readers).await;
     store.write(&["HSET", "fair", A, "1"]).await;
-    let mut line = vec!["RPUSH", "redisson_lock_queue:{fair}"];
-    line.extend(ids.iter().map(String::as_str));
-    store.write(&line).await;
+    let mut queue = vec!["RPUSH", "redisson_lock_queue:{fair}"];
+    queue.extend(ids.iter().map(String::as_str));
+    store.write(&queue).await;
     let read = client.status("read").await.unwrap().unwrap();
     assert_eq!((read.kind, read.holding), (LockKind::ReadWrite, MANY));
     assert!(
@@ -231,8 +238,8 @@ pub(super) async fn list_includes_every_kind_of_held_lock(kind: Kind) {
     for command in [
         &["HSET", "a:mutex", C, "3"][..],
         &["HSET", "a:read", "mode", "read", A, "2"],
-        &["ZADD", "{a:permits}:timeout", NEVER, FIRST],
-        &["ZADD", "a:{b}:permits:timeout", NEVER, FIRST],
+        &["ZADD", "{a:permits}:timeout", NEVER, FIRST_PERMIT],
+        &["ZADD", "a:{b}:permits:timeout", NEVER, FIRST_PERMIT],
         &["HSET", "b:mutex", A, "1"],
     ] {
         store.write(command).await;

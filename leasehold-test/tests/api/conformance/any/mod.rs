@@ -3,7 +3,7 @@
 mod breaking;
 mod looking;
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -11,7 +11,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     looking::status_reports_a_mutex_and_its_holder,
     looking::a_free_name_has_no_status,
     looking::handles_report_permit_holders_and_fair_waiters,
@@ -23,14 +23,14 @@ everywhere! {
 mod foreign {
     use super::{breaking, looking};
 
-    macro_rules! where_others_write {
+    macro_rules! on_writable_stores {
         ($($tests:tt)*) => {
             on!(memory Memory; $($tests)*);
             on!(redis Redis; $($tests)*);
         };
     }
 
-    where_others_write! {
+    on_writable_stores! {
         looking::status_detects_the_kind_from_the_stored_keys,
         looking::status_rejects_non_lock_keys,
         looking::status_truncates_large_locks_but_reports_full_counts,

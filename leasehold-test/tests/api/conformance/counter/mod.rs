@@ -3,7 +3,7 @@
 mod float;
 mod whole;
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -11,7 +11,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     whole::a_missing_integer_is_zero,
     whole::fetch_add_and_fetch_sub_return_the_previous_value,
     whole::compare_exchange_requires_the_expected_value,

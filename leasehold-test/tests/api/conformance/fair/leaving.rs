@@ -7,11 +7,11 @@ use leasehold::{Backoff, Error, Wait};
 use leasehold_test::{Backend, HANG, Kind, Random, eventually, limit};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{nothing_is_left, settle, waiter};
+use super::{assert_no_leaks, settle, waiter};
 use crate::timing::{at_once, busy_timeout, settles};
 
 /// The shortest waiter TTL that is reliable on a busy machine.
-const PLACE: Duration = Duration::from_secs(2);
+const WAITER_TTL: Duration = Duration::from_secs(2);
 
 pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     let store = Backend::start(kind).await;
@@ -27,7 +27,7 @@ pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     guard.release().await.unwrap();
     let guard = one.fair_mutex("m").try_lock().await.unwrap();
     guard.expect("the queue is empty").release().await.unwrap();
-    nothing_is_left(&store, &two).await;
+    assert_no_leaks(&store, &two).await;
 }
 
 pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kind) {
@@ -35,11 +35,11 @@ pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kin
     let (one, two) = store.clients().await;
     let mut random = Random::seeded("a_dropped_waiter_is_dequeued_and_the_next_acquires");
     // An abandoned queue entry would outlast the hang guard.
-    let place = 30 * HANG;
+    let waiter_ttl = 30 * HANG;
     for _ in 0..10 {
         let guard = one.fair_mutex("m").lock().await.unwrap();
-        let first = waiter(&two, &two.fair_mutex("m").keep_place(place)).await;
-        let second = waiter(&one, &one.fair_mutex("m").keep_place(place)).await;
+        let first = waiter(&two, &two.fair_mutex("m").keep_place(waiter_ttl)).await;
+        let second = waiter(&one, &one.fair_mutex("m").keep_place(waiter_ttl)).await;
         let release = tokio::spawn(guard.release());
         sleep(random.up_to(Duration::from_millis(2))).await;
         first.abort();
@@ -48,7 +48,7 @@ pub(super) async fn a_dropped_waiter_is_dequeued_and_the_next_acquires(kind: Kin
         let second = timeout(at_once(kind), second).await;
         let second = second.expect("the next waiter acquires").unwrap();
         second.release().await.unwrap();
-        nothing_is_left(&store, &two).await;
+        assert_no_leaks(&store, &two).await;
     }
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
-    let mutex = two.fair_mutex("m").keep_place(PLACE);
+    let mutex = two.fair_mutex("m").keep_place(WAITER_TTL);
     let begun = Instant::now();
     let mut idle = Box::pin(mutex.lock());
     tokio::select! {
@@ -64,30 +64,30 @@ pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
         _ = &mut idle => unreachable!("the lock is held"),
         () = eventually("the waiter subscribes", async || stats(&two).listening == 1) => {}
     }
-    let next = waiter(&one, &one.fair_mutex("m").keep_place(PLACE)).await;
+    let next = waiter(&one, &one.fair_mutex("m").keep_place(WAITER_TTL)).await;
     guard.release().await.unwrap();
     // The unpolled waiter is at the head of the queue, so `try_lock` must not overtake it.
     assert!(one.fair_mutex("m").try_lock().await.unwrap().is_none());
-    let next = timeout(limit(kind, PLACE * 5 / 3), next).await;
+    let next = timeout(limit(kind, WAITER_TTL * 5 / 3), next).await;
     let next = next.expect("the next waiter acquires").unwrap();
-    assert!(begun.elapsed() >= PLACE / 3, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() >= WAITER_TTL / 3, "{:?}", begun.elapsed());
     // Polling the waiter again puts it back in the queue.
     let (idle, ()) = tokio::join!(idle, async {
         settle().await;
         next.release().await.unwrap();
     });
     idle.unwrap().release().await.unwrap();
-    nothing_is_left(&store, &two).await;
+    assert_no_leaks(&store, &two).await;
 }
 
 pub(super) async fn a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.fair_mutex("m").lock().await.unwrap();
-    let first = waiter(&two, &two.fair_mutex("m").keep_place(PLACE)).await;
-    sleep(PLACE * 7 / 4).await;
-    let second = waiter(&one, &one.fair_mutex("m").keep_place(PLACE)).await;
-    sleep(PLACE / 2).await;
+    let first = waiter(&two, &two.fair_mutex("m").keep_place(WAITER_TTL)).await;
+    sleep(WAITER_TTL * 7 / 4).await;
+    let second = waiter(&one, &one.fair_mutex("m").keep_place(WAITER_TTL)).await;
+    sleep(WAITER_TTL / 2).await;
     guard.release().await.unwrap();
     let first = first.await.unwrap();
     settle().await;
@@ -111,7 +111,7 @@ pub(super) async fn close_dequeues_the_clients_waiters(kind: Kind) {
     guard.release().await.unwrap();
     let guard = one.fair_mutex("m").try_lock().await.unwrap();
     guard.expect("the queue is empty").release().await.unwrap();
-    nothing_is_left(&store, &one).await;
+    assert_no_leaks(&store, &one).await;
 }
 
 pub(super) async fn an_invalid_waiter_ttl_is_rejected(kind: Kind) {
@@ -128,6 +128,6 @@ pub(super) async fn an_invalid_waiter_ttl_is_rejected(kind: Kind) {
         let error = bad.lock().await.unwrap_err();
         assert!(matches!(error, Error::Config(_)), "{error:?}");
     }
-    let patient = mutex().wait(slow).keep_place(second * 6);
-    patient.lock().await.unwrap().release().await.unwrap();
+    let valid = mutex().wait(slow).keep_place(second * 6);
+    valid.lock().await.unwrap().release().await.unwrap();
 }

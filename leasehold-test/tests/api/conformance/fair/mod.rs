@@ -28,7 +28,7 @@ async fn settle() {
 }
 
 /// Waits until no lock keys or client state remain. The local store cannot list its keys.
-async fn nothing_is_left(store: &Backend, client: &Client) {
+async fn assert_no_leaks(store: &Backend, client: &Client) {
     eventually("no state remains", async || {
         let mut keys = match store {
             Backend::Memory(_) => testing::keys(client).unwrap(),
@@ -41,7 +41,7 @@ async fn nothing_is_left(store: &Backend, client: &Client) {
     .await;
 }
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -49,7 +49,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     order::waiters_of_several_clients_acquire_in_fifo_order,
     order::a_release_wakes_only_the_next_waiter,
     order::an_owner_reenters_while_others_wait,

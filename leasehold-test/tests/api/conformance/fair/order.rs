@@ -6,7 +6,7 @@ use leasehold::testing::stats;
 use leasehold_test::{Backend, Kind, LONG, limit};
 use tokio::time::{Instant, timeout};
 
-use super::{nothing_is_left, settle, waiter};
+use super::{assert_no_leaks, settle, waiter};
 use crate::timing::{LEASE, assert_no_timer_wake, at_once};
 
 pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind) {
@@ -36,7 +36,7 @@ pub(super) async fn waiters_of_several_clients_acquire_in_fifo_order(kind: Kind)
     }
     assert_eq!(*order.lock().unwrap(), (0..WAITERS).collect::<Vec<_>>());
     for client in &clients {
-        nothing_is_left(&store, client).await;
+        assert_no_leaks(&store, client).await;
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) async fn a_release_wakes_only_the_next_waiter(kind: Kind) {
         assert_eq!((seen.woken_by_timer, seen.woken_by_gap), (0, 0));
     }
     guard.release().await.unwrap();
-    nothing_is_left(&store, &two).await;
+    assert_no_leaks(&store, &two).await;
 }
 
 pub(super) async fn an_owner_reenters_while_others_wait(kind: Kind) {
@@ -79,7 +79,7 @@ pub(super) async fn an_owner_reenters_while_others_wait(kind: Kind) {
     assert!(!waiting.is_finished());
     outer.release().await.unwrap();
     waiting.await.unwrap().release().await.unwrap();
-    nothing_is_left(&store, &two).await;
+    assert_no_leaks(&store, &two).await;
 }
 
 pub(super) async fn force_unlock_passes_the_lock_to_the_first_waiter(kind: Kind) {
@@ -100,7 +100,7 @@ pub(super) async fn force_unlock_passes_the_lock_to_the_first_waiter(kind: Kind)
     second.await.unwrap().release().await.unwrap();
     assert!(guard.release().await.is_err());
     assert!(!one.fair_mutex("m").force_unlock().await.unwrap());
-    nothing_is_left(&store, &one).await;
+    assert_no_leaks(&store, &one).await;
 }
 
 pub(super) async fn a_fenced_lock_is_fair_and_its_tokens_increase(kind: Kind) {

@@ -59,10 +59,10 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
 pub(super) async fn the_largest_count_is_exact(kind: Kind) {
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
-    let most = i64::MAX.unsigned_abs();
-    latch.try_set(most).await.unwrap();
+    let max = i64::MAX.unsigned_abs();
+    latch.try_set(max).await.unwrap();
     latch.count_down().await.unwrap();
-    assert_eq!(latch.count().await.unwrap(), most - 1);
+    assert_eq!(latch.count().await.unwrap(), max - 1);
 }
 
 pub(super) async fn a_dropped_count_down_still_decrements(kind: Kind) {

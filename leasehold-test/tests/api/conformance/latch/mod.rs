@@ -3,7 +3,7 @@
 mod counting;
 mod waiting;
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -11,7 +11,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     counting::a_latch_is_set_once,
     counting::a_latch_counts_down_to_zero_and_no_further,
     counting::a_missing_latch_has_a_count_of_zero,

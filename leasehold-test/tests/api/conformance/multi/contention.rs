@@ -11,14 +11,14 @@ use leasehold_test::{Backend, HANG, Kind, Random, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::{NAMES, held};
+use super::{NAMES, held_count};
 use crate::timing::at_once;
 
 /// The number of tasks in each lock's critical section.
-type Inside = Arc<[AtomicU64; 3]>;
+type Occupancy = Arc<[AtomicU64; 3]>;
 
 /// Returns the indices of two or three locks in random order.
-fn some(random: &mut Random) -> Vec<usize> {
+fn random_members(random: &mut Random) -> Vec<usize> {
     let mut all = vec![0, 1, 2];
     let count = random.between(2, 4);
     let mut chosen = vec![];
@@ -31,18 +31,18 @@ fn some(random: &mut Random) -> Vec<usize> {
 
 /// Groups of strategies for `locks`: unfair (atomic or sequential) and fair. Concurrent users of a
 /// lock must be all fair or all unfair.
-const WAYS: [Range<u64>; 2] = [0..2, 2..3];
+const STRATEGIES: [Range<u64>; 2] = [0..2, 2..3];
 
-fn locks(client: &Client, numbers: &[usize], way: u64) -> MultiLock {
+fn locks(client: &Client, numbers: &[usize], strategy: u64) -> MultiLock {
     let names = numbers.iter().map(|number| NAMES[*number]);
-    match way {
+    match strategy {
         0 => client.multi_lock(names),
-        1 => super::one_by_one(client, &names.collect::<Vec<_>>()),
+        1 => super::sequential(client, &names.collect::<Vec<_>>()),
         _ => MultiLock::of(names.map(|name| client.fair_mutex(name))),
     }
 }
 
-async fn alone(inside: &Inside, numbers: &[usize]) {
+async fn assert_exclusive(inside: &Occupancy, numbers: &[usize]) {
     for number in numbers {
         assert_eq!(inside[*number].fetch_add(1, Ordering::SeqCst), 0);
     }
@@ -52,18 +52,18 @@ async fn alone(inside: &Inside, numbers: &[usize]) {
     }
 }
 
-async fn take_some(
+async fn lock_random_members(
     client: Client,
-    ways: Range<u64>,
+    strategies: Range<u64>,
     mut random: Random,
-    inside: Inside,
+    inside: Occupancy,
     rounds: u32,
 ) {
     for _ in 0..rounds {
-        let numbers = some(&mut random);
-        let way = random.between(ways.start, ways.end);
-        let guard = locks(&client, &numbers, way).lock().await.unwrap();
-        alone(&inside, &numbers).await;
+        let numbers = random_members(&mut random);
+        let strategy = random.between(strategies.start, strategies.end);
+        let guard = locks(&client, &numbers, strategy).lock().await.unwrap();
+        assert_exclusive(&inside, &numbers).await;
         guard.release().await.unwrap();
     }
 }
@@ -77,22 +77,22 @@ async fn finish(mut tasks: JoinSet<()>) {
 pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("opposite_lock_orders_do_not_deadlock");
-    let inside = Inside::default();
+    let inside = Occupancy::default();
     let (one, two) = store.clients().await;
-    for ways in WAYS {
+    for strategies in STRATEGIES {
         let mut tasks = JoinSet::new();
         for client in [&one, &two, &one, &two, &one, &two] {
             let (client, random) = (client.clone(), Random::fixed(random.number()));
-            tasks.spawn(take_some(
+            tasks.spawn(lock_random_members(
                 client,
-                ways.clone(),
+                strategies.clone(),
                 random,
                 Arc::clone(&inside),
                 5,
             ));
         }
         finish(tasks).await;
-        assert_eq!(held(&one).await, 0);
+        assert_eq!(held_count(&one).await, 0);
     }
     for client in [one, two] {
         eventually("no state remains", async || stats(&client).left() == 0).await;
@@ -102,11 +102,11 @@ pub(super) async fn opposite_lock_orders_do_not_deadlock(kind: Kind) {
 pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for way in [0, 1, 2] {
+    for strategy in [0, 1, 2] {
         let begun = Instant::now();
         let mut tasks = JoinSet::new();
         for client in [&one, &two].into_iter().cycle().take(10) {
-            let locks = super::ways(client)[way].clone();
+            let locks = super::variants(client)[strategy].clone();
             let locks = locks.fixed_lease(3 * HANG);
             tasks.spawn(async move { locks.try_lock().await.unwrap() });
         }
@@ -124,17 +124,17 @@ pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
 pub(super) async fn single_lock_contention_does_not_starve_a_multi_lock(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("single_lock_contention");
-    for ways in WAYS {
-        let (inside, done) = (Inside::default(), Arc::new(AtomicBool::new(false)));
+    for strategies in STRATEGIES {
+        let (inside, done) = (Occupancy::default(), Arc::new(AtomicBool::new(false)));
         let client = store.client().await;
         let (mut others, mut tasks) = (JoinSet::new(), JoinSet::new());
         for number in [0, 1, 2, 0, 1, 2] {
-            let single = locks(&client, &[number], ways.start);
+            let single = locks(&client, &[number], strategies.start);
             let (inside, done) = (Arc::clone(&inside), Arc::clone(&done));
             others.spawn(async move {
                 while !done.load(Ordering::SeqCst) {
                     let guard = single.lock().await.unwrap();
-                    alone(&inside, &[number]).await;
+                    assert_exclusive(&inside, &[number]).await;
                     sleep(Duration::from_millis(10)).await;
                     guard.release().await.unwrap();
                 }
@@ -143,11 +143,17 @@ pub(super) async fn single_lock_contention_does_not_starve_a_multi_lock(kind: Ki
         for _ in 0..2 {
             let random = Random::fixed(random.number());
             let inside = Arc::clone(&inside);
-            tasks.spawn(take_some(client.clone(), ways.clone(), random, inside, 3));
+            tasks.spawn(lock_random_members(
+                client.clone(),
+                strategies.clone(),
+                random,
+                inside,
+                3,
+            ));
         }
         finish(tasks).await;
         done.store(true, Ordering::SeqCst);
         finish(others).await;
-        assert_eq!(held(&client).await, 0);
+        assert_eq!(held_count(&client).await, 0);
     }
 }

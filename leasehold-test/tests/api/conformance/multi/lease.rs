@@ -6,7 +6,7 @@ use leasehold::{Error, LeaseState};
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, eventually, limit};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{NAMES, each, held, ways};
+use super::{NAMES, held_count, mutexes, variants};
 use crate::timing::may_have_expired;
 
 fn is_lost(released: &leasehold::Result<()>) -> bool {
@@ -16,7 +16,7 @@ fn is_lost(released: &leasehold::Result<()>) -> bool {
 pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for locks in ways(&one) {
+    for locks in variants(&one) {
         let guard = locks.ttl(TTL).lock().await.unwrap();
         let lease = guard.lease();
         store.remove(NAMES[1]).await;
@@ -25,7 +25,7 @@ pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest
         assert_eq!(lease.remaining(), Duration::ZERO);
         // The other members are released before the guard is dropped.
         eventually("the other members are released", async || {
-            held(&two).await == 0
+            held_count(&two).await == 0
         })
         .await;
         let next = two.multi_lock(NAMES).try_lock().await.unwrap().unwrap();
@@ -40,19 +40,19 @@ pub(super) async fn release_unlocks_all_members_even_if_one_is_lost(kind: Kind) 
     let store = Backend::start(kind).await;
     let client = store.client().await;
     for name in NAMES {
-        for locks in ways(&client) {
+        for locks in variants(&client) {
             let guard = locks.lock().await.unwrap();
             store.remove(name).await;
             assert!(is_lost(&guard.release().await), "{name}");
-            assert_eq!(held(&client).await, 0, "{name}");
+            assert_eq!(held_count(&client).await, 0, "{name}");
         }
     }
 }
 
 pub(super) async fn all_members_are_renewed(kind: Kind) {
-    let renewed = async |way: usize| {
+    let renewed = async |variant: usize| {
         let store = Backend::start(kind).await;
-        let locks = ways(&store.client().await)[way].clone();
+        let locks = variants(&store.client().await)[variant].clone();
         let guard = locks.ttl(TTL).lock().await.unwrap();
         sleep(PAST_TTL).await;
         assert!(guard.is_held());
@@ -64,12 +64,12 @@ pub(super) async fn all_members_are_renewed(kind: Kind) {
 pub(super) async fn a_fixed_lease_expires_for_all_members(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for locks in ways(&one) {
+    for locks in variants(&one) {
         let lease = Duration::from_millis(400);
         let begun = Instant::now();
         let guard = locks.fixed_lease(lease).lock().await.unwrap();
         assert!(guard.lease().remaining() <= lease);
-        for mutex in each(&two) {
+        for mutex in mutexes(&two) {
             match mutex.remaining().await.unwrap() {
                 Some(left) => assert!(left <= lease, "{left:?}"),
                 None => assert!(may_have_expired(begun, lease)),
@@ -86,17 +86,20 @@ pub(super) async fn a_fixed_lease_expires_for_all_members(kind: Kind) {
 pub(super) async fn with_cancels_its_closure_when_a_member_is_lost(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    for locks in ways(&client) {
+    for locks in variants(&client) {
         let locks = locks.ttl(TTL);
         let remove = async {
-            eventually("all members are held", async || held(&client).await == 3).await;
+            eventually("all members are held", async || {
+                held_count(&client).await == 3
+            })
+            .await;
             store.remove(NAMES[2]).await;
         };
         let work = locks.with(async |_lease| std::future::pending::<()>().await);
         let (ended, ()) = tokio::join!(timeout(limit(kind, TTL / 3), work), remove);
         assert_lost_at_renewal(ended.unwrap());
         eventually("the other members are released", async || {
-            held(&client).await == 0
+            held_count(&client).await == 0
         })
         .await;
         assert_eq!(locks.with(async |_lease| 7).await.unwrap(), 7);

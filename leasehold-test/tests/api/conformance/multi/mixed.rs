@@ -12,7 +12,7 @@ use leasehold_test::{
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::held;
+use super::held_count;
 use crate::timing::{at_once, busy_timeout};
 
 /// The names of a mutex, a fair mutex, a read lock and a write lock.
@@ -29,7 +29,7 @@ fn members(one: &Client, two: &Client) -> [Member; 4] {
 }
 
 /// Returns one conflicting lock for each member.
-fn rivals(client: &Client) -> [MultiLock; 4] {
+fn conflicting_locks(client: &Client) -> [MultiLock; 4] {
     let [mutex, fair, read, write] = NAMES;
     [
         MultiLock::of([client.mutex(mutex)]),
@@ -52,8 +52,11 @@ pub(super) async fn members_of_every_kind_are_acquired_and_released(kind: Kind) 
             .collect();
         names.sort_by_key(|name| NAMES.iter().position(|have| have == name));
         assert_eq!(names, NAMES);
-        for rival in rivals(&two) {
-            assert!(rival.try_lock().await.unwrap().is_none(), "{rival:?}");
+        for conflicting in conflicting_locks(&two) {
+            assert!(
+                conflicting.try_lock().await.unwrap().is_none(),
+                "{conflicting:?}"
+            );
         }
         // A read member does not exclude other readers.
         let reader = two.rw_lock(NAMES[2]).try_read().await.unwrap();
@@ -63,7 +66,7 @@ pub(super) async fn members_of_every_kind_are_acquired_and_released(kind: Kind) 
             .await
             .unwrap();
         guard.release().await.unwrap();
-        assert_eq!(held(&two).await, 0);
+        assert_eq!(held_count(&two).await, 0);
     }
     assert_eq!(stats(&one).left() + stats(&two).left(), 0);
 }
@@ -73,10 +76,10 @@ pub(super) async fn a_busy_member_of_any_kind_leaves_the_others_unlocked(kind: K
     let (one, two) = store.clients().await;
     let locks = MultiLock::of(members(&one, &one));
     let wait = busy_timeout(kind);
-    for rival in rivals(&two) {
-        let busy = rival.lock().await.unwrap();
+    for conflicting in conflicting_locks(&two) {
+        let busy = conflicting.lock().await.unwrap();
         assert!(locks.try_lock().await.unwrap().is_none());
-        assert_eq!(held(&two).await, 1, "{rival:?}");
+        assert_eq!(held_count(&two).await, 1, "{conflicting:?}");
         let begun = Instant::now();
         assert!(locks.try_lock_for(wait).await.unwrap().is_none());
         assert_timed_out(kind, begun, wait);
@@ -85,7 +88,10 @@ pub(super) async fn a_busy_member_of_any_kind_leaves_the_others_unlocked(kind: K
                 .await
                 .is_err()
         );
-        eventually("only the busy lock is held", async || held(&two).await == 1).await;
+        eventually("only the busy lock is held", async || {
+            held_count(&two).await == 1
+        })
+        .await;
         eventually("the fair queue is empty", async || {
             let fair = two.status(NAMES[1]).await.unwrap();
             fair.is_none_or(|status| status.waiters.is_empty())
@@ -99,8 +105,8 @@ pub(super) async fn a_busy_member_of_any_kind_leaves_the_others_unlocked(kind: K
 pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for rival in rivals(&two) {
-        let busy = rival.lock().await.unwrap();
+    for conflicting in conflicting_locks(&two) {
+        let busy = conflicting.lock().await.unwrap();
         let locks = MultiLock::of(members(&one, &one));
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
         eventually("the waiter subscribes", async || stats(&one).listening > 0).await;
@@ -109,7 +115,7 @@ pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released
         busy.release().await.unwrap();
         waiting.await.unwrap().release().await.unwrap();
         // The release woke the waiter, long before any lease could expire.
-        assert!(begun.elapsed() < at_once(kind), "{rival:?}");
+        assert!(begun.elapsed() < at_once(kind), "{conflicting:?}");
     }
     assert_eq!(stats(&one).woken_by_timer, 0);
     assert_eq!(stats(&one).left(), 0);
@@ -128,7 +134,7 @@ pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_and_release
         assert_eq!(guard.lease().state(), LeaseState::Lost);
         // The other members are released before the guard is dropped.
         eventually("the other members are released", async || {
-            held(&two).await == 0
+            held_count(&two).await == 0
         })
         .await;
         let next = locks
@@ -145,15 +151,18 @@ pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = |client: &Client| client.rw_lock("{t}:r");
-    let itself = [
+    let deadlocking = [
         MultiLock::of([Member::Read(lock(&one)), Member::Write(lock(&one))]),
         MultiLock::of([Member::from(one.mutex("m")), one.fair_mutex("m").into()]),
         MultiLock::of([Member::Read(lock(&one)), Member::Write(lock(&two))]),
         MultiLock::of([one.fair_mutex("m"), two.fair_mutex("m")]),
     ];
-    for locks in itself {
-        let told = timeout(at_once(kind), locks.lock()).await.unwrap();
-        assert!(matches!(told, Err(Error::Config(_))), "{locks:?}: {told:?}");
+    for locks in deadlocking {
+        let result = timeout(at_once(kind), locks.lock()).await.unwrap();
+        assert!(
+            matches!(result, Err(Error::Config(_))),
+            "{locks:?}: {result:?}"
+        );
     }
     // An owner that holds the read lock would also deadlock. `try_lock` reports the lock as busy.
     let mine = lock(&one).owner(&one.owner());
@@ -168,14 +177,14 @@ pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
     let guard = both.lock().await.unwrap();
     assert_eq!(guard.holds().len(), 2);
     guard.release().await.unwrap();
-    assert_eq!(held(&two).await, 0);
+    assert_eq!(held_count(&two).await, 0);
 }
 
 /// The occupancy of each lock. A reader adds 1 and an exclusive holder adds 1000.
-type Inside = Arc<[AtomicU64; 4]>;
+type Occupancy = Arc<[AtomicU64; 4]>;
 
 /// Picks members in random order, each from a random client. Returns `(index, weight, member)`.
-fn some(clients: &[Client; 2], random: &mut Random) -> Vec<(usize, u64, Member)> {
+fn random_members(clients: &[Client; 2], random: &mut Random) -> Vec<(usize, u64, Member)> {
     let mut left = vec![0, 1, 2, 3];
     let mut chosen = vec![];
     for _ in 0..random.between(2, 5) {
@@ -197,7 +206,7 @@ fn some(clients: &[Client; 2], random: &mut Random) -> Vec<(usize, u64, Member)>
 pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind) {
     let store = Backend::start(kind).await;
     let mut random = Random::seeded("opposite_orders_of_mixed_members");
-    let inside = Inside::default();
+    let inside = Occupancy::default();
     let clients: [Client; 2] = store.clients().await.into();
     let mut tasks = JoinSet::new();
     for _ in 0..8 {
@@ -205,7 +214,7 @@ pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind)
         let (clients, inside) = (clients.clone(), Arc::clone(&inside));
         tasks.spawn(async move {
             for _ in 0..6 {
-                let chosen = some(&clients, &mut random);
+                let chosen = random_members(&clients, &mut random);
                 let members = chosen.iter().map(|(.., member)| member.clone());
                 let guard = MultiLock::of(members).lock().await.unwrap();
                 for (number, count, _) in &chosen {
@@ -226,7 +235,7 @@ pub(super) async fn opposite_orders_of_mixed_members_do_not_deadlock(kind: Kind)
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
-    assert_eq!(held(&clients[0]).await, 0);
+    assert_eq!(held_count(&clients[0]).await, 0);
     for client in &clients {
         eventually("no state remains", async || stats(client).left() == 0).await;
     }

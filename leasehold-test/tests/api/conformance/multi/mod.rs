@@ -15,27 +15,27 @@ use leasehold::{Client, MultiLock, Mutex};
 const NAMES: [&str; 3] = ["{t}:a", "{t}:b", "{t}:c"];
 
 /// Returns three multi-locks over `NAMES`: atomic, sequential and fair.
-fn ways(client: &Client) -> [MultiLock; 3] {
+fn variants(client: &Client) -> [MultiLock; 3] {
     let fair = NAMES.map(|name| client.fair_mutex(name));
-    let single = one_by_one(client, &NAMES);
+    let single = sequential(client, &NAMES);
     [client.multi_lock(NAMES), single, MultiLock::of(fair)]
 }
 
 /// Returns a multi-lock of fenced mutexes, which are acquired sequentially.
-fn one_by_one(client: &Client, names: &[&str]) -> MultiLock {
+fn sequential(client: &Client, names: &[&str]) -> MultiLock {
     MultiLock::of(names.iter().map(|name| client.mutex(name).fenced()))
 }
 
-fn each(client: &Client) -> [Mutex; 3] {
+fn mutexes(client: &Client) -> [Mutex; 3] {
     NAMES.map(|name| client.mutex(name))
 }
 
 /// Returns how many of the locks are held by any client.
-async fn held(client: &Client) -> usize {
+async fn held_count(client: &Client) -> usize {
     client.list("{t}:*").await.unwrap().len()
 }
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -43,7 +43,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     together::all_members_are_acquired_and_released,
     together::a_busy_member_leaves_the_others_unlocked,
     together::a_waiter_acquires_when_the_last_member_is_released,

@@ -6,17 +6,17 @@ use leasehold::testing::stats;
 use leasehold::{Error, MultiLock, Result, Wire};
 use leasehold_test::{Backend, Kind};
 
-use super::{NAMES, held, one_by_one};
+use super::{NAMES, held_count, sequential};
 
 pub(super) async fn a_duplicate_member_is_acquired_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let twice = ["{t}:a", "{t}:b", "{t}:a", "{t}:a"];
-    for locks in [client.multi_lock(twice), one_by_one(&client, &twice)] {
+    for locks in [client.multi_lock(twice), sequential(&client, &twice)] {
         let guard = locks.lock().await.unwrap();
         assert_eq!(guard.holds().len(), 2);
         guard.release().await.unwrap();
-        assert_eq!(held(&client).await, 0);
+        assert_eq!(held_count(&client).await, 0);
     }
 }
 
@@ -64,16 +64,16 @@ pub(super) async fn an_owner_reenters_a_member_that_it_holds(kind: Kind) {
     assert_eq!(all[0].hold_count(&owner).await.unwrap(), 2);
     inner.release().await.unwrap();
     guard.release().await.unwrap();
-    assert_eq!(held(&client).await, 1);
+    assert_eq!(held_count(&client).await, 1);
     assert!(outer.is_held());
     outer.release().await.unwrap();
-    assert_eq!(held(&client).await, 0);
+    assert_eq!(held_count(&client).await, 0);
 }
 
 pub(super) async fn each_fenced_member_has_its_own_token(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let locks = one_by_one(&client, &NAMES);
+    let locks = sequential(&client, &NAMES);
     let first = locks.lock().await.unwrap();
     let tokens = first.holds().to_vec();
     first.release().await.unwrap();

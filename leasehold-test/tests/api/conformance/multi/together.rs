@@ -7,24 +7,24 @@ use leasehold::{Backoff, Client, Member, MultiLock, Wait};
 use leasehold_test::{Backend, Kind, assert_timed_out, eventually, limit};
 use tokio::time::Instant;
 
-use super::{NAMES, each, held, ways};
+use super::{NAMES, held_count, mutexes, variants};
 use crate::timing::busy_timeout;
 
 pub(super) async fn all_members_are_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for locks in ways(&one) {
+    for locks in variants(&one) {
         let guard = locks.lock().await.unwrap();
         assert!(guard.is_held());
         let names: Vec<_> = guard.holds().iter().map(|hold| &hold.name).collect();
         assert_eq!(names, NAMES);
-        for (mutex, hold) in each(&two).iter().zip(guard.holds()) {
+        for (mutex, hold) in mutexes(&two).iter().zip(guard.holds()) {
             assert!(mutex.is_held_by(&hold.hold).await.unwrap());
             assert!(mutex.try_lock().await.unwrap().is_none());
         }
         assert!(two.multi_lock(NAMES).try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
-        assert_eq!(held(&two).await, 0);
+        assert_eq!(held_count(&two).await, 0);
     }
     assert_eq!(stats(&one).left(), 0);
 }
@@ -32,11 +32,11 @@ pub(super) async fn all_members_are_acquired_and_released(kind: Kind) {
 pub(super) async fn a_busy_member_leaves_the_others_unlocked(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for busy in each(&one) {
+    for busy in mutexes(&one) {
         let guard = busy.lock().await.unwrap();
-        for locks in ways(&two) {
+        for locks in variants(&two) {
             assert!(locks.try_lock().await.unwrap().is_none());
-            assert_eq!(held(&two).await, 1, "{busy:?}");
+            assert_eq!(held_count(&two).await, 1, "{busy:?}");
         }
         guard.release().await.unwrap();
     }
@@ -49,8 +49,11 @@ pub(super) async fn a_waiter_acquires_when_the_last_member_is_released(kind: Kin
     // After a rollback the waiter backs off for up to 100 ms. A release by an unfair holder does
     // not notify a fair waiter, which finds the lock free at its next heartbeat.
     let (backoff, heartbeat) = (Duration::from_millis(100), Duration::from_secs(5) / 3);
-    for (locks, delay) in ways(&two).into_iter().zip([backoff, backoff, heartbeat]) {
-        let [a, b, c] = each(&one);
+    for (locks, delay) in variants(&two)
+        .into_iter()
+        .zip([backoff, backoff, heartbeat])
+    {
+        let [a, b, c] = mutexes(&one);
         let (a, b, c) = tokio::join!(a.lock(), b.lock(), c.lock());
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
         for busy in [b, a, c] {
@@ -71,7 +74,7 @@ pub(super) async fn a_waiter_acquires_when_the_last_member_is_released(kind: Kin
 pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    for locks in ways(&two) {
+    for locks in variants(&two) {
         let busy = one.mutex(NAMES[1]).lock().await.unwrap();
         let locks = locks.wait(Wait::Poll(Backoff::default()));
         let waiting = tokio::spawn(async move { locks.lock().await.unwrap() });
@@ -88,11 +91,14 @@ pub(super) async fn try_lock_for_times_out_and_leaks_nothing(kind: Kind) {
     let (one, two) = store.clients().await;
     let _busy = one.mutex(NAMES[1]).lock().await.unwrap();
     let wait = busy_timeout(kind);
-    for locks in ways(&two) {
+    for locks in variants(&two) {
         let begun = Instant::now();
         assert!(locks.try_lock_for(wait).await.unwrap().is_none());
         assert_timed_out(kind, begun, wait);
-        eventually("only the busy lock is held", async || held(&one).await == 1).await;
+        eventually("only the busy lock is held", async || {
+            held_count(&one).await == 1
+        })
+        .await;
     }
     eventually("no state remains", async || stats(&two).left() == 0).await;
 }
@@ -101,12 +107,15 @@ pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _busy = one.mutex(NAMES[2]).lock().await.unwrap();
-    for locks in ways(&two) {
+    for locks in variants(&two) {
         for millis in [0, 1, 2, 5, 20] {
             let wait = Duration::from_millis(millis);
             assert!(tokio::time::timeout(wait, locks.lock()).await.is_err());
         }
-        eventually("only the busy lock is held", async || held(&one).await == 1).await;
+        eventually("only the busy lock is held", async || {
+            held_count(&one).await == 1
+        })
+        .await;
     }
     eventually("no state remains", async || stats(&two).left() == 0).await;
 }
@@ -114,9 +123,12 @@ pub(super) async fn a_dropped_wait_leaks_nothing(kind: Kind) {
 pub(super) async fn dropping_the_guard_releases_all_members(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    for locks in ways(&client) {
+    for locks in variants(&client) {
         drop(locks.lock().await.unwrap());
-        eventually("all members are free", async || held(&client).await == 0).await;
+        eventually("all members are free", async || {
+            held_count(&client).await == 0
+        })
+        .await;
     }
 }
 
@@ -126,7 +138,7 @@ pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     let Some(before) = store.scripts_run().await else {
         // This store does not count commands, so check only that every member is held.
         let guard = client.multi_lock(NAMES).lock().await.unwrap();
-        assert_eq!(held(&client).await, NAMES.len());
+        assert_eq!(held_count(&client).await, NAMES.len());
         return guard.release().await.unwrap();
     };
     let guard = client.multi_lock(NAMES).lock().await.unwrap();

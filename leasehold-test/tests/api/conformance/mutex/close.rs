@@ -44,7 +44,7 @@ pub(super) async fn calls_after_close_return_closed(kind: Kind) {
     let guard = client.mutex("f").fixed_lease(Duration::from_secs(60));
     let guard = guard.lock().await.unwrap();
     client.clone().close().await;
-    let answers = [
+    let errors = [
         mutex.lock().await.err(),
         mutex.try_lock().await.err(),
         mutex.try_lock_for(Duration::from_secs(1)).await.err(),
@@ -57,10 +57,10 @@ pub(super) async fn calls_after_close_return_closed(kind: Kind) {
         guard.extend(Duration::from_secs(60)).await.err(),
         guard.release().await.err(),
     ];
-    for (number, answer) in answers.iter().enumerate() {
+    for (number, error) in errors.iter().enumerate() {
         assert!(
-            matches!(answer, Some(Error::Closed(_))),
-            "{number} {answer:?}"
+            matches!(error, Some(Error::Closed(_))),
+            "{number} {error:?}"
         );
     }
 }
@@ -72,8 +72,8 @@ pub(super) async fn close_flushes_queued_releases(kind: Kind) {
         drop(one.mutex(&format!("m:{number}")).lock().await.unwrap());
     }
     let report = one.close().await;
-    let told = (report.released, report.unreleased, report.outstanding);
-    assert_eq!(told, (10, 0, 0));
+    let counts = (report.released, report.unreleased, report.outstanding);
+    assert_eq!(counts, (10, 0, 0));
     assert_eq!(two.list("*").await.unwrap(), []);
 }
 
@@ -83,8 +83,8 @@ pub(super) async fn close_reports_outstanding_holds_without_releasing_them(kind:
     let guard = one.mutex("m").lock().await.unwrap();
     let other = one.mutex("n").lock().await.unwrap();
     let report = one.close().await;
-    let told = (report.released, report.unreleased, report.outstanding);
-    assert_eq!(told, (0, 0, 2));
+    let counts = (report.released, report.unreleased, report.outstanding);
+    assert_eq!(counts, (0, 0, 2));
     assert_eq!(guard.lease().state(), LeaseState::Held);
     assert!(guard.is_held());
     let status = two.mutex("m").status().await.unwrap().unwrap();

@@ -8,24 +8,27 @@ use leasehold_test::{Backend, Kind};
 
 use crate::timing::busy_timeout;
 
-const NAMES: [&str; 7] = ["", "{", "{x", "{}x", "a}b", "}{", "{}{a}"];
+const INVALID_NAMES: [&str; 7] = ["", "{", "{x", "{}x", "a}b", "}{", "{}{a}"];
 
 /// Returns mutexes with an invalid name or setting.
 fn bad_mutexes(client: &Client) -> Vec<Mutex> {
     let zero = Duration::ZERO;
     let (ms, second) = (Duration::from_millis(1), Duration::from_secs(1));
     let good = || client.mutex("m");
-    let poll = |first, most, factor| {
-        let backoff = Backoff::exponential(first, most, factor);
+    let poll = |first, max, factor| {
+        let backoff = Backoff::exponential(first, max, factor);
         good().wait(Wait::Poll(backoff))
     };
-    let mut bad: Vec<_> = NAMES.iter().map(|name| client.mutex(name)).collect();
+    let mut bad: Vec<_> = INVALID_NAMES
+        .iter()
+        .map(|name| client.mutex(name))
+        .collect();
     for lease in [zero, Duration::from_nanos(1), 9 * ms, Duration::MAX] {
         bad.push(good().fixed_lease(lease));
     }
     // Millisecond counts at and near the limits of `i64` and `u64`.
-    let most = i64::MAX.unsigned_abs();
-    for millis in [most / 2, most - 1, most, u64::MAX] {
+    let max = i64::MAX.unsigned_abs();
+    for millis in [max / 2, max - 1, max, u64::MAX] {
         bad.push(good().fixed_lease(Duration::from_millis(millis)));
         bad.push(good().ttl(Duration::from_millis(millis)));
     }
@@ -47,25 +50,25 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let client = store.client().await;
     let before = store.scripts_run().await;
     for mutex in bad_mutexes(&client) {
-        let answers = [
+        let errors = [
             mutex.lock().await.err(),
             mutex.try_lock().await.err(),
             mutex.try_lock_for(Duration::from_secs(1)).await.err(),
             mutex.with(async |_| ()).await.err(),
         ];
-        for answer in answers {
-            assert!(matches!(answer, Some(Error::Config(_))), "{mutex:?}");
+        for error in errors {
+            assert!(matches!(error, Some(Error::Config(_))), "{mutex:?}");
         }
     }
-    for name in NAMES {
+    for name in INVALID_NAMES {
         let mutex = client.mutex(name);
-        let answers = [
+        let errors = [
             mutex.force_unlock().await.err(),
             mutex.status().await.err(),
             mutex.remaining().await.err(),
         ];
-        for answer in answers {
-            assert!(matches!(answer, Some(Error::Config(_))), "{name:?}");
+        for error in errors {
+            assert!(matches!(error, Some(Error::Config(_))), "{name:?}");
         }
     }
     assert_eq!(store.scripts_run().await, before);

@@ -146,7 +146,7 @@ pub(super) async fn a_lock_can_be_reacquired_after_a_loss(kind: Kind) {
 pub(super) async fn force_unlock_frees_the_lock_and_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let broken = one.mutex("m").ttl(TTL).lock().await.unwrap();
+    let evicted = one.mutex("m").ttl(TTL).lock().await.unwrap();
     let mutex = two.mutex("m");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter subscribes", async || stats(&two).listening == 1).await;
@@ -161,8 +161,8 @@ pub(super) async fn force_unlock_frees_the_lock_and_wakes_a_waiter(kind: Kind) {
     );
     let next = waiter.await.unwrap();
     assert_eq!(stats(&two).woken_by_timer, 0);
-    broken.lost().await;
-    assert!(matches!(broken.release().await, Err(Error::Lost(_))));
+    evicted.lost().await;
+    assert!(matches!(evicted.release().await, Err(Error::Lost(_))));
     next.release().await.unwrap();
 }
 

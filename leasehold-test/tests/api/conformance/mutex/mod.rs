@@ -12,7 +12,7 @@ mod runtime;
 mod waiting;
 
 /// Tests that apply to every mutex variant: either key format, fenced, and fair.
-macro_rules! of_every_mutex {
+macro_rules! common_mutex_tests {
     ($run:ident) => {
         $run! {
             exclusion::two_clients_exclude_each_other,
@@ -76,7 +76,7 @@ macro_rules! of_every_mutex {
 }
 
 /// Tests that require every holder to publish its release.
-macro_rules! of_announced_mutexes {
+macro_rules! pubsub_mutex_tests {
     ($run:ident) => {
         $run! {
             waiting::a_waiter_is_woken_by_a_release,
@@ -86,7 +86,7 @@ macro_rules! of_announced_mutexes {
     };
 }
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -94,40 +94,40 @@ macro_rules! everywhere {
     };
 }
 
-of_every_mutex!(everywhere);
+common_mutex_tests!(on_all_stores);
 
-mod announced {
+mod pubsub {
     use super::{queries, waiting};
-    of_announced_mutexes!(everywhere);
+    pubsub_mutex_tests!(on_all_stores);
 }
 
 /// Skips the local store, which executes the same operations as the memory store.
-macro_rules! fenced_everywhere {
+macro_rules! run_fenced {
     ($($tests:tt)*) => {
-        on_flavour!(Redisson true; memory Memory; $($tests)*);
-        on_flavour!(Redisson true; redis Redis; $($tests)*);
+        on_variant!(Redisson true; memory Memory; $($tests)*);
+        on_variant!(Redisson true; redis Redis; $($tests)*);
     };
 }
 
 mod fenced {
     use super::{close, config, exclusion, lease, loss, queries, runtime, waiting};
-    of_every_mutex!(fenced_everywhere);
+    common_mutex_tests!(run_fenced);
 }
 
-macro_rules! plain_everywhere {
+macro_rules! run_plain {
     ($($tests:tt)*) => {
-        on_flavour!(Plain false; memory Memory; $($tests)*);
-        on_flavour!(Plain false; local Local; $($tests)*);
-        on_flavour!(Plain false; redis Redis; $($tests)*);
+        on_variant!(Plain false; memory Memory; $($tests)*);
+        on_variant!(Plain false; local Local; $($tests)*);
+        on_variant!(Plain false; redis Redis; $($tests)*);
     };
 }
 
 mod plain {
     use super::{close, config, exclusion, lease, loss, queries, runtime, waiting};
-    of_every_mutex!(plain_everywhere);
+    common_mutex_tests!(run_plain);
 }
 
-macro_rules! fair_everywhere {
+macro_rules! run_fair {
     ($($tests:tt)*) => {
         on_fair!(memory Memory; $($tests)*);
         on_fair!(local Local; $($tests)*);
@@ -137,13 +137,13 @@ macro_rules! fair_everywhere {
 
 mod fair {
     use super::{close, config, exclusion, lease, loss, queries, runtime, waiting};
-    of_every_mutex!(fair_everywhere);
+    common_mutex_tests!(run_fair);
 }
 
 /// Tests that run only with the default mutex settings.
-mod named {
+mod defaults {
     use super::{exclusion, owners, records};
-    everywhere! {
+    on_all_stores! {
         exclusion::a_hundred_clients_each_acquire_once,
         exclusion::mixed_timed_and_untimed_waits_on_many_names_all_finish,
         owners::an_owner_reenters_and_the_store_counts_each_acquisition,
@@ -172,7 +172,7 @@ mod named {
     }
 }
 
-macro_rules! everywhere_on_threads {
+macro_rules! on_all_stores_sync {
     ($($tests:tt)*) => {
         mod threads {
             use super::runtime;
@@ -183,7 +183,7 @@ macro_rules! everywhere_on_threads {
     };
 }
 
-everywhere_on_threads! {
+on_all_stores_sync! {
     runtime::dropping_a_guard_on_a_plain_thread_releases_the_lock,
     runtime::dropping_a_guard_while_unwinding_releases_the_lock,
     runtime::dropping_a_guard_after_runtime_shutdown_is_harmless,

@@ -20,7 +20,7 @@ async fn count(mutex: &Mutex) -> u64 {
     status.map_or(0, |status| status.holders[0].count)
 }
 
-async fn entered(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
+async fn lock_times(mutex: &Mutex, times: usize) -> Vec<MutexGuard> {
     let mut guards = vec![];
     for _ in 0..times {
         guards.push(mutex.lock().await.unwrap());
@@ -47,7 +47,7 @@ pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind
     let waited = mutex.try_lock_for(Duration::from_secs(9)).await.unwrap();
     assert_eq!(count(&seen).await, 4);
     // Re-entering through a guard sends no request.
-    let shown = inner.reenter();
+    let nested = inner.reenter();
     assert_eq!(count(&seen).await, 4);
     if let Backend::Redis(server) = &store {
         let fields: Vec<String> = server.query(&["HGETALL", "m"]).await;
@@ -58,7 +58,7 @@ pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind
     waited.unwrap().release().await.unwrap();
     inner.release().await.unwrap();
     assert_eq!(count(&seen).await, 2);
-    shown.release().await.unwrap();
+    nested.release().await.unwrap();
     assert_eq!(count(&seen).await, 1);
     assert!(seen.try_lock().await.unwrap().is_none());
     outer.release().await.unwrap();
@@ -130,7 +130,7 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
         stats(&client).listening == 1
     })
     .await;
-    let strangers: Vec<_> = (0..3)
+    let other_waiters: Vec<_> = (0..3)
         .map(|_| {
             let mutex = client.mutex("m");
             tokio::spawn(async move { mutex.lock().await.unwrap().release().await.unwrap() })
@@ -146,8 +146,8 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
         5
     );
     drop(inside);
-    for stranger in strangers {
-        stranger.await.unwrap();
+    for other_waiter in other_waiters {
+        other_waiter.await.unwrap();
     }
 }
 
@@ -209,7 +209,7 @@ pub(super) async fn guards_can_be_dropped_in_any_order(kind: Kind) {
         let client = store.client().await;
         let mutex = client.mutex("m").owner(&client.owner());
         for order in [[0, 0, 0], [2, 1, 0], [1, 0, 0], [0, 1, 0]] {
-            let mut guards = entered(&mutex, 3).await;
+            let mut guards = lock_times(&mutex, 3).await;
             for (gone, at) in order.into_iter().enumerate() {
                 drop(guards.remove(at));
                 let left = 2 - gone as u64;
@@ -223,7 +223,7 @@ pub(super) async fn guards_can_be_dropped_in_any_order(kind: Kind) {
             }
         }
         // Dropping many guards at once releases the lock too.
-        drop(entered(&mutex, 50).await);
+        drop(lock_times(&mutex, 50).await);
         eventually("the lock is free", async || count(&mutex).await == 0).await;
         eventually("no release is pending", async || stats(&client).owed == 0).await;
         assert_eq!((stats(&client).owners, stats(&client).watched), (0, 0));
@@ -239,7 +239,7 @@ pub(super) async fn a_lost_hold_is_lost_for_every_reentrant_guard(kind: Kind) {
         .mutex("m")
         .owner(&owner)
         .ttl(Duration::from_secs(600));
-    let guards = entered(&mutex, 3).await;
+    let guards = lock_times(&mutex, 3).await;
     store.remove("m").await;
     // The next acquisition detects the loss and starts a new hold instead of re-entering.
     let fresh = timeout(at_once(kind), mutex.lock()).await;
@@ -270,7 +270,7 @@ pub(super) async fn releasing_an_inner_guard_detects_a_loss(kind: Kind) {
         .mutex("m")
         .owner(&client.owner())
         .ttl(Duration::from_secs(60));
-    let mut guards = entered(&mutex, 3).await;
+    let mut guards = lock_times(&mutex, 3).await;
     store.remove("m").await;
     let released = guards.pop().unwrap().release().await;
     assert!(matches!(released, Err(Error::Lost(_))));
@@ -296,7 +296,7 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
             random,
         )));
     }
-    let strange = tokio::spawn(async move {
+    let competitor = tokio::spawn(async move {
         let mutex = other.mutex("m");
         while !tasks.iter().all(tokio::task::JoinHandle::is_finished) {
             let Some(guard) = mutex.try_lock().await.unwrap() else {
@@ -310,7 +310,7 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
         }
         tasks
     });
-    for task in strange.await.unwrap() {
+    for task in competitor.await.unwrap() {
         task.await.unwrap();
     }
     eventually("no release is pending", async || stats(&client).owed == 0).await;
@@ -330,11 +330,11 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
 async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
     let mut guards: Vec<MutexGuard> = vec![];
     for _ in 0..150 {
-        let cut = random.up_to(Duration::from_micros(700));
+        let delay = random.up_to(Duration::from_micros(700));
         match random.between(0, 8) {
             // Drop the future at a random point.
             0 | 1 => {
-                if let Ok(guard) = timeout(cut, mutex.lock()).await {
+                if let Ok(guard) = timeout(delay, mutex.lock()).await {
                     inside.fetch_add(1, Ordering::SeqCst);
                     guards.push(guard.unwrap());
                 }
@@ -351,13 +351,13 @@ async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random) {
             }
             5 if !guards.is_empty() => {
                 inside.fetch_sub(1, Ordering::SeqCst);
-                let _ = timeout(cut, guards.remove(0).release()).await;
+                let _ = timeout(delay, guards.remove(0).release()).await;
             }
             6 => {
                 inside.fetch_sub(guards.len() as u64, Ordering::SeqCst);
                 guards.clear();
             }
-            _ => sleep(cut).await,
+            _ => sleep(delay).await,
         }
         for guard in &guards {
             assert_eq!(guard.lease().state(), LeaseState::Held);
@@ -450,7 +450,7 @@ pub(super) async fn close_and_release_unlocks_reentered_holds(kind: Kind) {
     let mut guards = vec![];
     for number in 0..5 {
         let mutex = one.mutex(&format!("m:{number}")).owner(&one.owner());
-        guards.extend(entered(&mutex, number + 1).await);
+        guards.extend(lock_times(&mutex, number + 1).await);
     }
     let report = one.close_and_release().await;
     assert_eq!(
@@ -481,7 +481,7 @@ pub(super) async fn a_closed_client_rejects_reentry(kind: Kind) {
 }
 
 /// Acquires `name` three times with the hold ID of a Java thread.
-async fn foreign(client: &Client, name: &str) -> leasehold::HoldId {
+async fn acquire_as_java_thread(client: &Client, name: &str) -> leasehold::HoldId {
     let hold: leasehold::HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-12".parse().unwrap();
     for count in 1..=3 {
         let call = leasehold::testing::Call::Acquire {
@@ -524,8 +524,8 @@ pub(super) async fn a_java_threads_hold_is_adopted_with_its_full_count(kind: Kin
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     // A Java thread uses the same hash field for every lock that it holds.
-    let hold = foreign(&one, "m").await;
-    foreign(&one, "n").await;
+    let hold = acquire_as_java_thread(&one, "m").await;
+    acquire_as_java_thread(&one, "n").await;
     assert_eq!(two.mutex("m").hold_count(&hold).await.unwrap(), 3);
     let m = two.mutex("m").adopt(hold.clone()).await.unwrap();
     let n = two.mutex("n").ttl(TTL).adopt(hold.clone()).await.unwrap();
@@ -545,7 +545,7 @@ pub(super) async fn a_java_threads_hold_is_adopted_with_its_full_count(kind: Kin
 pub(super) async fn adopting_with_a_fixed_lease_keeps_the_remaining_ttl(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let hold = foreign(&one, "m").await;
+    let hold = acquire_as_java_thread(&one, "m").await;
     let mutex = two.mutex("m").fixed_lease(Duration::from_secs(3600));
     let guard = mutex.adopt(hold.clone()).await.unwrap();
     let left = guard.lease().remaining();

@@ -15,8 +15,8 @@ pub(super) async fn status_reports_the_hold_count_and_remaining_ttl(kind: Kind) 
     assert_eq!(&status.holders[0].hold, guard.hold_id());
     assert_eq!(status.holders[0].count, 1);
     let left = status.remaining.unwrap();
-    let whole = Duration::from_secs(30);
-    assert!(left > whole - Duration::from_secs(10) && left <= whole);
+    let default_ttl = Duration::from_secs(30);
+    assert!(left > default_ttl - Duration::from_secs(10) && left <= default_ttl);
     assert!(mutex.is_locked().await.unwrap());
     assert!(mutex.remaining().await.unwrap().unwrap() <= left);
     assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
@@ -77,10 +77,10 @@ pub(super) async fn a_key_of_another_type_is_rejected_and_left_unchanged(kind: K
     protocol(mutex.force_unlock().await.err());
     protocol(mutex.status().await.err());
     protocol(mutex.is_locked().await.err());
-    left_alone(&store, &client).await;
+    assert_unchanged(&store, &client).await;
 }
 
-async fn left_alone(store: &Backend, client: &Client) {
+async fn assert_unchanged(store: &Backend, client: &Client) {
     match store {
         Backend::Redis(server) => {
             let text: String = server.query(&["GET", "m"]).await;
@@ -106,12 +106,12 @@ pub(super) async fn list_skips_non_lock_keys(kind: Kind) {
 pub(super) async fn a_key_overwritten_with_another_type_is_a_loss(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let odd = client.mutex("odd").ttl(TTL).lock().await.unwrap();
-    let sound = client.mutex("sound").ttl(TTL).lock().await.unwrap();
+    let overwritten = client.mutex("odd").ttl(TTL).lock().await.unwrap();
+    let intact = client.mutex("sound").ttl(TTL).lock().await.unwrap();
     store.plant("odd", "text").await;
-    let lost = tokio::time::timeout(limit(kind, TTL / 3), odd.lost()).await;
+    let lost = tokio::time::timeout(limit(kind, TTL / 3), overwritten.lost()).await;
     lost.expect("the next renewal detects the loss");
     tokio::time::sleep(PAST_TTL).await;
-    sound.release().await.unwrap();
-    assert_lost_at_renewal(odd.release().await);
+    intact.release().await.unwrap();
+    assert_lost_at_renewal(overwritten.release().await);
 }

@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 use leasehold::{Client, Holder};
 use leasehold_test::{Backend, Kind};
 
-const HOST: &str = "/proc/sys/kernel/hostname";
+const HOSTNAME_PATH: &str = "/proc/sys/kernel/hostname";
 
-fn is_this_process(holder: &Holder, label: Option<&str>) {
-    let host = std::fs::read_to_string(HOST).unwrap();
+fn assert_is_this_process(holder: &Holder, label: Option<&str>) {
+    let host = std::fs::read_to_string(HOSTNAME_PATH).unwrap();
     assert_eq!(holder.host.as_deref(), Some(host.trim()));
     assert_eq!(holder.pid, Some(std::process::id()));
     let program = std::env::current_exe().unwrap();
@@ -31,13 +31,13 @@ pub(super) async fn a_holder_is_identified_by_host_process_and_label(kind: Kind)
     assert_eq!(holders.len(), 1);
     assert_eq!(&holders[0].hold, guard.hold_id());
     assert_eq!(holders[0].count, 1);
-    is_this_process(&holders[0], Some("night ly"));
+    assert_is_this_process(&holders[0], Some("night ly"));
     let status = other.mutex("n").status().await.unwrap().unwrap();
-    is_this_process(&status.holders[0], None);
+    assert_is_this_process(&status.holders[0], None);
     let listed = other.list("*").await.unwrap();
     let names: Vec<_> = listed.iter().map(|status| status.name.as_str()).collect();
     assert_eq!(names, ["m", "n"], "records are not listed");
-    is_this_process(&listed[0].holders[0], Some("night ly"));
+    assert_is_this_process(&listed[0].holders[0], Some("night ly"));
     guard.release().await.unwrap();
     plain.release().await.unwrap();
 }
@@ -61,7 +61,7 @@ pub(super) async fn a_hold_that_outlives_its_client_keeps_its_record(kind: Kind)
     one.close().await;
     let holders = two.mutex("m").holders().await.unwrap();
     assert_eq!(holders[0].hold, hold);
-    is_this_process(&holders[0], None);
+    assert_is_this_process(&holders[0], None);
     two.mutex("m").force_unlock().await.unwrap();
 }
 

@@ -17,7 +17,7 @@ fn runtime() -> Runtime {
 }
 
 /// Returns a store, a client, and another client's guard for the lock `m`.
-fn held(runtime: &Runtime, kind: Kind) -> (Backend, Client, MutexGuard) {
+fn store_with_held_lock(runtime: &Runtime, kind: Kind) -> (Backend, Client, MutexGuard) {
     runtime.block_on(async {
         let store = Backend::start(kind).await;
         let (one, two) = store.clients().await;
@@ -26,7 +26,7 @@ fn held(runtime: &Runtime, kind: Kind) -> (Backend, Client, MutexGuard) {
     })
 }
 
-fn takes_over(runtime: &Runtime, client: &Client) {
+fn assert_acquirable(runtime: &Runtime, client: &Client) {
     let mutex = client.mutex("m");
     let next = runtime.block_on(mutex.try_lock_for(HANG));
     runtime.block_on(next.unwrap().unwrap().release()).unwrap();
@@ -34,20 +34,20 @@ fn takes_over(runtime: &Runtime, client: &Client) {
 
 pub(super) fn dropping_a_guard_on_a_plain_thread_releases_the_lock(kind: Kind) {
     let runtime = runtime();
-    let (_store, two, guard) = held(&runtime, kind);
+    let (_store, two, guard) = store_with_held_lock(&runtime, kind);
     std::thread::spawn(move || drop(guard)).join().unwrap();
-    takes_over(&runtime, &two);
+    assert_acquirable(&runtime, &two);
 }
 
 pub(super) fn dropping_a_guard_while_unwinding_releases_the_lock(kind: Kind) {
     let runtime = runtime();
-    let (_store, two, guard) = held(&runtime, kind);
+    let (_store, two, guard) = store_with_held_lock(&runtime, kind);
     let panicked = catch_unwind(AssertUnwindSafe(move || {
         let _held = guard;
         std::panic::resume_unwind(Box::new("the work failed"));
     }));
     assert!(panicked.is_err());
-    takes_over(&runtime, &two);
+    assert_acquirable(&runtime, &two);
 
     let mutex = two.mutex("m");
     let task = runtime.spawn(async move {
@@ -55,7 +55,7 @@ pub(super) fn dropping_a_guard_while_unwinding_releases_the_lock(kind: Kind) {
         mutex.with(work).await
     });
     assert!(runtime.block_on(task).unwrap_err().is_panic());
-    takes_over(&runtime, &two);
+    assert_acquirable(&runtime, &two);
 }
 
 pub(super) fn dropping_a_guard_after_runtime_shutdown_is_harmless(kind: Kind) {
@@ -71,19 +71,19 @@ pub(super) fn dropping_a_guard_after_runtime_shutdown_is_harmless(kind: Kind) {
     // No release was sent, so the lock expires with its TTL. The `Lease` does not keep it alive.
     let second = runtime();
     let client = second.block_on(store.client());
-    takes_over(&second, &client);
+    assert_acquirable(&second, &client);
     drop(lease);
 }
 
 pub(super) fn a_client_returns_closed_after_runtime_shutdown(kind: Kind) {
     let first = runtime();
-    let (_store, client, guard) = held(&first, kind);
+    let (_store, client, guard) = store_with_held_lock(&first, kind);
     drop(first);
     let second = runtime();
     second.block_on(async {
         let begun = Instant::now();
         let mutex = client.mutex("n");
-        let answers = [
+        let errors = [
             mutex.lock().await.err(),
             mutex.try_lock().await.err(),
             mutex.try_lock_for(Duration::from_secs(50)).await.err(),
@@ -91,10 +91,10 @@ pub(super) fn a_client_returns_closed_after_runtime_shutdown(kind: Kind) {
             client.list("*").await.err(),
             guard.release().await.err(),
         ];
-        for (number, answer) in answers.iter().enumerate() {
+        for (number, error) in errors.iter().enumerate() {
             assert!(
-                matches!(answer, Some(Error::Closed(_))),
-                "{number} {answer:?}"
+                matches!(error, Some(Error::Closed(_))),
+                "{number} {error:?}"
             );
         }
         client.close().await;

@@ -12,16 +12,16 @@ use tokio::time::Instant;
 use crate::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 
 /// Spawns a waiter for `m` and returns once it is subscribed, so the next release must wake it.
-async fn listening_waiter(client: &Client) -> JoinHandle<MutexGuard> {
+async fn subscribed_waiter(client: &Client) -> JoinHandle<MutexGuard> {
     let before = stats(client).listening;
     let mutex = client.mutex("m");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    listens(client, before + 1).await;
+    wait_subscribed(client, before + 1).await;
     waiter
 }
 
 /// Waits for `channels` subscriptions. A waiter retries once after subscribing, then parks.
-async fn listens(client: &Client, channels: usize) {
+async fn wait_subscribed(client: &Client, channels: usize) {
     eventually("the waiter subscribes", async || {
         stats(client).listening == channels
     })
@@ -29,7 +29,7 @@ async fn listens(client: &Client, channels: usize) {
     waiters_parked(client).await;
 }
 
-fn no_timer_woke(client: &Client) {
+fn assert_no_fallback_wake(client: &Client) {
     let Stats {
         woken_by_timer,
         woken_by_gap,
@@ -39,7 +39,7 @@ fn no_timer_woke(client: &Client) {
 }
 
 /// Asserts that the client has no leftover waiter state.
-fn nothing_is_left(client: &Client) {
+fn assert_no_leaks(client: &Client) {
     let seen = stats(client);
     assert_eq!(seen.left(), 0, "{seen:?}");
 }
@@ -48,43 +48,43 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
-    let waiter = listening_waiter(&two).await;
+    let waiter = subscribed_waiter(&two).await;
     let begun = Instant::now();
     guard.release().await.unwrap();
     let guard = waiter.await.unwrap();
     assert!(begun.elapsed() < at_once(kind));
     assert_eq!(stats(&two).woken_by_message, 1);
-    no_timer_woke(&two);
+    assert_no_fallback_wake(&two);
     guard.release().await.unwrap();
-    nothing_is_left(&two);
+    assert_no_leaks(&two);
 }
 
 pub(super) async fn a_waiter_of_the_same_client_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let guard = client.mutex("m").lock().await.unwrap();
-    let waiter = listening_waiter(&client).await;
+    let waiter = subscribed_waiter(&client).await;
     let begun = Instant::now();
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
     assert!(begun.elapsed() < at_once(kind));
-    no_timer_woke(&client);
-    nothing_is_left(&client);
+    assert_no_fallback_wake(&client);
+    assert_no_leaks(&client);
 }
 
 pub(super) async fn dropping_a_guard_releases_the_lock_and_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
-    let waiter = listening_waiter(&two).await;
+    let waiter = subscribed_waiter(&two).await;
     let begun = Instant::now();
     drop(guard);
     let guard = waiter.await.unwrap();
     assert!(begun.elapsed() < at_once(kind));
-    no_timer_woke(&two);
+    assert_no_fallback_wake(&two);
     let probe = one.clone();
     assert_eq!(one.close().await.released, 1);
-    nothing_is_left(&probe);
+    assert_no_leaks(&probe);
     drop(guard);
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn lease_expiry_wakes_a_waiter(kind: Kind) {
     let lease = Duration::from_millis(400);
     let begun = Instant::now();
     let guard = one.mutex("m").fixed_lease(lease).lock().await.unwrap();
-    let _left_alone = guard.forget();
+    let _forgotten = guard.forget();
     let guard = two.mutex("m").lock().await.unwrap();
     let took = begun.elapsed();
     assert!(took >= lease - Duration::from_millis(5), "{took:?}");
@@ -114,7 +114,7 @@ pub(super) async fn an_uncontended_lock_never_subscribes(kind: Kind) {
     if let (Some(before), Some(after)) = (before, store.scripts_run().await) {
         assert_eq!(after - before, 40, "one command to lock, one to release");
     }
-    nothing_is_left(&client);
+    assert_no_leaks(&client);
 }
 
 pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscription(kind: Kind) {
@@ -134,7 +134,7 @@ pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscript
         // The runtime is single-threaded, so yielding queues this waiter before the next one.
         tokio::task::yield_now().await;
     }
-    listens(&two, 1).await;
+    wait_subscribed(&two, 1).await;
     assert_eq!((stats(&two).listening, stats(&two).lines), (1, 1));
     if let Backend::Redis(server) = &store {
         let channel = "redisson_lock__channel:{m}";
@@ -145,8 +145,8 @@ pub(super) async fn waiters_of_one_client_acquire_in_order_and_share_a_subscript
         waiter.await.unwrap();
     }
     assert_eq!(*order.lock().unwrap(), (0..WAITERS).collect::<Vec<_>>());
-    no_timer_woke(&two);
-    nothing_is_left(&two);
+    assert_no_fallback_wake(&two);
+    assert_no_leaks(&two);
 }
 
 pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
@@ -162,7 +162,7 @@ pub(super) async fn a_polling_waiter_acquires_without_subscribing(kind: Kind) {
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
     assert!(begun.elapsed() < limit(kind, Duration::from_millis(10)));
-    nothing_is_left(&two);
+    assert_no_leaks(&two);
 }
 
 pub(super) async fn a_timed_out_waiter_does_not_affect_the_next(kind: Kind) {
@@ -175,18 +175,18 @@ pub(super) async fn a_timed_out_waiter_does_not_affect_the_next(kind: Kind) {
         assert!(two.mutex("m").try_lock_for(wait).await.unwrap().is_none());
         settles(kind, "no state remains", || stats(&two).left() == 0).await;
     }
-    let waiter = listening_waiter(&two).await;
+    let waiter = subscribed_waiter(&two).await;
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
-    no_timer_woke(&two);
-    nothing_is_left(&two);
+    assert_no_fallback_wake(&two);
+    assert_no_leaks(&two);
 }
 
 pub(super) async fn a_cancelled_waiter_passes_its_wakeup_to_the_next(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
-    let first = listening_waiter(&two).await;
+    let first = subscribed_waiter(&two).await;
     let mutex = two.mutex("m");
     let second = tokio::spawn(async move { mutex.lock().await.unwrap() });
     tokio::task::yield_now().await;
@@ -202,7 +202,7 @@ pub(super) async fn a_cancelled_waiter_passes_its_wakeup_to_the_next(kind: Kind)
     assert_no_timer_wake(&two);
     let probe = two.clone();
     two.close().await;
-    nothing_is_left(&probe);
+    assert_no_leaks(&probe);
     assert!(!one.mutex("m").is_locked().await.unwrap());
 }
 
@@ -210,7 +210,7 @@ pub(super) async fn try_lock_does_not_queue_behind_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
-    let waiter = listening_waiter(&two).await;
+    let waiter = subscribed_waiter(&two).await;
     let begun = Instant::now();
     assert!(two.mutex("m").try_lock().await.unwrap().is_none());
     assert!(begun.elapsed() < at_once(kind));
@@ -229,8 +229,8 @@ pub(super) async fn a_dropped_lock_future_leaks_nothing(kind: Kind) {
             _ => Some(one.mutex("m").lock().await.unwrap()),
         };
         let mutex = two.mutex("m");
-        let soon = random.up_to(Duration::from_millis(3));
-        let taken = tokio::time::timeout(soon, mutex.lock()).await;
+        let delay = random.up_to(Duration::from_millis(3));
+        let taken = tokio::time::timeout(delay, mutex.lock()).await;
         if let Ok(got) = taken {
             assert!(guard.is_none());
             got.unwrap().release().await.unwrap();
@@ -239,7 +239,7 @@ pub(super) async fn a_dropped_lock_future_leaks_nothing(kind: Kind) {
             guard.release().await.unwrap();
         }
         eventually("no release is pending", async || stats(&two).owed == 0).await;
-        nothing_is_left(&two);
+        assert_no_leaks(&two);
         let free = one.mutex("m").try_lock().await.unwrap();
         free.expect("the lock is free").release().await.unwrap();
     }
@@ -251,8 +251,8 @@ pub(super) async fn a_dropped_release_future_still_releases(kind: Kind) {
     let mut random = Random::seeded("a_dropped_release_future_still_releases");
     for _ in 0..10 {
         let guard = one.mutex("m").lock().await.unwrap();
-        let soon = random.up_to(Duration::from_millis(1));
-        let _ = tokio::time::timeout(soon, guard.release()).await;
+        let delay = random.up_to(Duration::from_millis(1));
+        let _ = tokio::time::timeout(delay, guard.release()).await;
         let wait = at_once(kind);
         let guard = two.mutex("m").try_lock_for(wait).await.unwrap();
         guard
@@ -280,5 +280,5 @@ pub(super) async fn a_release_during_the_subscription_is_not_missed(kind: Kind) 
         assert!(begun.elapsed() < limit(kind, pause));
         got.unwrap().release().await.unwrap();
     }
-    no_timer_woke(&two);
+    assert_no_fallback_wake(&two);
 }

@@ -6,57 +6,61 @@ use leasehold::Error;
 use leasehold_test::{Kind, PAST_TTL, TTL, eventually};
 use tokio::time::sleep;
 
-use super::{of, semaphore};
+use super::{handle, setup};
 use crate::timing::LEASE;
 
 const MILLI: Duration = Duration::from_millis(1);
 
 pub(super) async fn an_expired_permit_becomes_available(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 2).await;
-    let held = of(&one).fixed_lease(LEASE).acquire().await.unwrap();
-    let kept = of(&one).acquire().await.unwrap();
-    assert!(of(&two).try_acquire().await.unwrap().is_none());
+    let (_store, one, two) = setup(kind, 2).await;
+    let held = handle(&one).fixed_lease(LEASE).acquire().await.unwrap();
+    let kept = handle(&one).acquire().await.unwrap();
+    assert!(handle(&two).try_acquire().await.unwrap().is_none());
     held.lost().await;
-    let back = async || of(&two).available_permits().await.unwrap() == 1;
-    eventually("the permit is available", back).await;
-    assert_eq!(of(&two).acquired_permits().await.unwrap(), 1);
-    assert_eq!(of(&two).permits().await.unwrap(), 2);
-    let next = of(&two).try_acquire().await.unwrap().unwrap();
-    assert!(of(&two).try_acquire().await.unwrap().is_none());
+    let available = async || handle(&two).available_permits().await.unwrap() == 1;
+    eventually("the permit is available", available).await;
+    assert_eq!(handle(&two).acquired_permits().await.unwrap(), 1);
+    assert_eq!(handle(&two).permits().await.unwrap(), 2);
+    let next = handle(&two).try_acquire().await.unwrap().unwrap();
+    assert!(handle(&two).try_acquire().await.unwrap().is_none());
     next.release().await.unwrap();
     kept.release().await.unwrap();
 }
 
 pub(super) async fn a_late_release_returns_lost_and_adds_no_permit(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 1).await;
-    let late = of(&one).fixed_lease(300 * MILLI).acquire().await.unwrap();
-    let next = of(&two).acquire().await.unwrap();
+    let (_store, one, two) = setup(kind, 1).await;
+    let late = handle(&one)
+        .fixed_lease(300 * MILLI)
+        .acquire()
+        .await
+        .unwrap();
+    let next = handle(&two).acquire().await.unwrap();
     let released = late.release().await;
     assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
-    let paid = async || leasehold::testing::stats(&one).owed == 0;
-    eventually("no release is pending", paid).await;
-    assert_eq!(of(&one).available_permits().await.unwrap(), 0);
+    let drained = async || leasehold::testing::stats(&one).owed == 0;
+    eventually("no release is pending", drained).await;
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 0);
     next.release().await.unwrap();
-    assert_eq!(of(&one).available_permits().await.unwrap(), 1);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 1);
 }
 
 pub(super) async fn a_renewed_permit_outlives_its_ttl(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 3).await;
-    let semaphore = of(&one).ttl(TTL);
+    let (_store, one, two) = setup(kind, 3).await;
+    let semaphore = handle(&one).ttl(TTL);
     let (held, two_more) = (
         semaphore.acquire().await.unwrap(),
         semaphore.acquire_many(2).await.unwrap(),
     );
     sleep(PAST_TTL).await;
     assert!(held.is_held() && two_more.is_held());
-    assert!(of(&two).try_acquire().await.unwrap().is_none());
+    assert!(handle(&two).try_acquire().await.unwrap().is_none());
     held.release().await.unwrap();
     two_more.release().await.unwrap();
 }
 
 pub(super) async fn extend_affects_only_its_own_permit(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 2).await;
-    let short = of(&one).fixed_lease(LEASE);
+    let (_store, one, two) = setup(kind, 2).await;
+    let short = handle(&one).fixed_lease(LEASE);
     let (kept, left) = (
         short.acquire().await.unwrap(),
         short.acquire().await.unwrap(),
@@ -64,35 +68,35 @@ pub(super) async fn extend_affects_only_its_own_permit(kind: Kind) {
     kept.extend(Duration::from_secs(30)).await.unwrap();
     kept.extend(10 * MILLI).await.unwrap();
     left.lost().await;
-    let back = async || of(&two).available_permits().await.unwrap() == 1;
-    eventually("the other permit is available", back).await;
+    let available = async || handle(&two).available_permits().await.unwrap() == 1;
+    eventually("the other permit is available", available).await;
     let late = left.extend(Duration::from_secs(30)).await;
     assert!(matches!(late, Err(Error::Lost(_))), "{late:?}");
     assert!(kept.is_held());
     kept.release().await.unwrap();
-    assert_eq!(of(&two).available_permits().await.unwrap(), 2);
+    assert_eq!(handle(&two).available_permits().await.unwrap(), 2);
 }
 
 pub(super) async fn permits_of_one_hold_expire_together(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 10).await;
-    let short = of(&one).fixed_lease(300 * MILLI);
+    let (_store, one, two) = setup(kind, 10).await;
+    let short = handle(&one).fixed_lease(300 * MILLI);
     let six = short.acquire_many(6).await.unwrap();
     six.lost().await;
-    let back = async || of(&two).available_permits().await.unwrap() == 10;
-    eventually("all permits are available", back).await;
-    let next = of(&two).acquire().await.unwrap();
-    assert_eq!(of(&two).available_permits().await.unwrap(), 9);
+    let available = async || handle(&two).available_permits().await.unwrap() == 10;
+    eventually("all permits are available", available).await;
+    let next = handle(&two).acquire().await.unwrap();
+    assert_eq!(handle(&two).available_permits().await.unwrap(), 9);
     assert!(matches!(six.release().await, Err(Error::Lost(_))));
     next.release().await.unwrap();
-    assert_eq!(of(&two).available_permits().await.unwrap(), 10);
+    assert_eq!(handle(&two).available_permits().await.unwrap(), 10);
 }
 
 pub(super) async fn a_permit_of_a_deleted_semaphore_is_lost(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 1).await;
-    let held = of(&one).ttl(900 * MILLI).acquire().await.unwrap();
-    assert!(of(&two).delete().await.unwrap());
+    let (_store, one, two) = setup(kind, 1).await;
+    let held = handle(&one).ttl(900 * MILLI).acquire().await.unwrap();
+    assert!(handle(&two).delete().await.unwrap());
     held.lost().await;
     // The renewal did not recreate the semaphore.
-    assert_eq!(of(&two).permits().await.unwrap(), 0);
-    assert_eq!(of(&two).acquired_permits().await.unwrap(), 0);
+    assert_eq!(handle(&two).permits().await.unwrap(), 0);
+    assert_eq!(handle(&two).acquired_permits().await.unwrap(), 0);
 }

@@ -9,18 +9,18 @@ use leasehold::{Client, PermitSemaphore};
 use leasehold_test::{Backend, Kind};
 
 /// Starts a store with two clients and a semaphore with `permits` permits.
-async fn semaphore(kind: Kind, permits: u64) -> (Backend, Client, Client) {
+async fn setup(kind: Kind, permits: u64) -> (Backend, Client, Client) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    assert!(of(&one).try_set_permits(permits).await.unwrap());
+    assert!(handle(&one).try_set_permits(permits).await.unwrap());
     (store, one, two)
 }
 
-fn of(client: &Client) -> PermitSemaphore {
+fn handle(client: &Client) -> PermitSemaphore {
     client.permit_semaphore("s")
 }
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -28,7 +28,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     taking::no_more_permits_are_granted_than_exist,
     taking::several_permits_are_acquired_and_released_atomically,
     taking::concurrent_holders_never_exceed_the_permit_count,

@@ -7,43 +7,43 @@ use std::time::Duration;
 use leasehold::{Error, testing};
 use leasehold_test::{Backend, Kind, Random, eventually};
 
-use super::{of, semaphore};
+use super::{handle, setup};
 
 pub(super) async fn no_more_permits_are_granted_than_exist(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 2).await;
-    let first = of(&one).acquire().await.unwrap();
+    let (_store, one, two) = setup(kind, 2).await;
+    let first = handle(&one).acquire().await.unwrap();
     assert_eq!(first.hold_id().as_str().len(), 32);
-    let second = of(&two).try_acquire().await.unwrap().unwrap();
-    assert!(of(&one).try_acquire().await.unwrap().is_none());
-    assert!(of(&two).try_acquire().await.unwrap().is_none());
+    let second = handle(&two).try_acquire().await.unwrap().unwrap();
+    assert!(handle(&one).try_acquire().await.unwrap().is_none());
+    assert!(handle(&two).try_acquire().await.unwrap().is_none());
     first.release().await.unwrap();
-    let third = of(&two).try_acquire().await.unwrap().unwrap();
-    assert!(of(&one).try_acquire().await.unwrap().is_none());
+    let third = handle(&two).try_acquire().await.unwrap().unwrap();
+    assert!(handle(&one).try_acquire().await.unwrap().is_none());
     second.release().await.unwrap();
     third.release().await.unwrap();
-    assert_eq!(of(&one).available_permits().await.unwrap(), 2);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 2);
 }
 
 pub(super) async fn several_permits_are_acquired_and_released_atomically(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 5).await;
-    let three = of(&one).acquire_many(3).await.unwrap();
-    assert_eq!(of(&two).available_permits().await.unwrap(), 2);
-    assert!(of(&two).try_acquire_many(3).await.unwrap().is_none());
+    let (_store, one, two) = setup(kind, 5).await;
+    let three = handle(&one).acquire_many(3).await.unwrap();
+    assert_eq!(handle(&two).available_permits().await.unwrap(), 2);
+    assert!(handle(&two).try_acquire_many(3).await.unwrap().is_none());
     // A failed attempt acquires no permits.
-    assert_eq!(of(&two).available_permits().await.unwrap(), 2);
-    let two_more = of(&two).try_acquire_many(2).await.unwrap().unwrap();
-    assert_eq!(of(&one).acquired_permits().await.unwrap(), 5);
+    assert_eq!(handle(&two).available_permits().await.unwrap(), 2);
+    let two_more = handle(&two).try_acquire_many(2).await.unwrap().unwrap();
+    assert_eq!(handle(&one).acquired_permits().await.unwrap(), 5);
     three.release().await.unwrap();
-    assert_eq!(of(&one).available_permits().await.unwrap(), 3);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 3);
     two_more.release().await.unwrap();
-    assert_eq!(of(&one).available_permits().await.unwrap(), 5);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 5);
 }
 
 /// Runs clients that each acquire a random entry of `wants`, and asserts that they never hold more
 /// than `permits` in total.
-async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
+async fn contend(kind: Kind, permits: u64, wants: &'static [u16]) {
     const ROUNDS: usize = 8;
-    let (store, one, _two) = semaphore(kind, permits).await;
+    let (store, one, _two) = setup(kind, permits).await;
     let inside = Arc::new(AtomicU64::new(0));
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..4 {
@@ -53,7 +53,7 @@ async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
         tasks.spawn(async move {
             for _ in 0..ROUNDS {
                 let want = *random.one_of(wants);
-                let held = of(&client).acquire_many(want).await.unwrap();
+                let held = handle(&client).acquire_many(want).await.unwrap();
                 let now = inside.fetch_add(want.into(), Ordering::SeqCst) + u64::from(want);
                 assert!(now <= permits, "{now} of {permits}");
                 tokio::task::yield_now().await;
@@ -66,38 +66,38 @@ async fn crowd(kind: Kind, permits: u64, wants: &'static [u16]) {
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
-    let left = of(&one).available_permits().await.unwrap();
+    let left = handle(&one).available_permits().await.unwrap();
     assert_eq!(u64::try_from(left).unwrap(), permits);
 }
 
 pub(super) async fn concurrent_holders_never_exceed_the_permit_count(kind: Kind) {
-    crowd(kind, 3, &[1]).await;
+    contend(kind, 3, &[1]).await;
 }
 
 pub(super) async fn a_single_permit_provides_mutual_exclusion(kind: Kind) {
-    crowd(kind, 1, &[1]).await;
+    contend(kind, 1, &[1]).await;
 }
 
 pub(super) async fn concurrent_multi_permit_holders_never_exceed_the_permit_count(kind: Kind) {
-    crowd(kind, 3, &[1, 2, 3]).await;
+    contend(kind, 3, &[1, 2, 3]).await;
 }
 
 pub(super) async fn dropping_a_permit_releases_it(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 1).await;
-    drop(of(&one).acquire().await.unwrap());
-    let permit = of(&two).acquire().await.unwrap();
+    let (_store, one, two) = setup(kind, 1).await;
+    drop(handle(&one).acquire().await.unwrap());
+    let permit = handle(&two).acquire().await.unwrap();
     permit.release().await.unwrap();
-    assert_eq!(of(&one).available_permits().await.unwrap(), 1);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 1);
 }
 
 pub(super) async fn a_dropped_acquire_leaks_nothing(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 3).await;
+    let (_store, one, two) = setup(kind, 3).await;
     let mut random = Random::seeded("a_dropped_acquire_leaks_nothing");
     for _ in 0..40 {
-        let patience = Duration::from_micros(random.between(0, 1500));
-        let _ = tokio::time::timeout(patience, of(&one).acquire_many(2)).await;
+        let delay = Duration::from_micros(random.between(0, 1500));
+        let _ = tokio::time::timeout(delay, handle(&one).acquire_many(2)).await;
     }
-    let all = async || of(&two).available_permits().await.unwrap() == 3;
+    let all = async || handle(&two).available_permits().await.unwrap() == 3;
     eventually("all permits are available", all).await;
     let left = async || testing::stats(&one).left() == 0;
     eventually("no state remains", left).await;
@@ -108,39 +108,42 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let client = store.client().await;
     let before = store.scripts_run().await;
     let bad = |result: leasehold::Result<()>| assert!(matches!(result, Err(Error::Config(_))));
-    bad(of(&client).acquire_many(0).await.map(drop));
-    bad(of(&client).acquire_many(1001).await.map(drop));
+    bad(handle(&client).acquire_many(0).await.map(drop));
+    bad(handle(&client).acquire_many(1001).await.map(drop));
     bad(client.permit_semaphore("").acquire().await.map(drop));
     bad(client.permit_semaphore("a{").set_permits(1).await);
-    bad(of(&client).set_permits(1 << 53).await);
-    bad(of(&client).try_set_permits(u64::MAX).await.map(drop));
-    bad(of(&client).add_permits(i64::MIN).await);
-    let short = of(&client).ttl(Duration::from_millis(1));
+    bad(handle(&client).set_permits(1 << 53).await);
+    bad(handle(&client).try_set_permits(u64::MAX).await.map(drop));
+    bad(handle(&client).add_permits(i64::MIN).await);
+    let short = handle(&client).ttl(Duration::from_millis(1));
     bad(short.acquire().await.map(drop));
     assert_eq!(store.scripts_run().await, before);
 }
 
 pub(super) async fn a_permit_can_be_adopted_by_its_id(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 4).await;
-    let hold = of(&one).acquire_many(3).await.unwrap().forget();
+    let (_store, one, two) = setup(kind, 4).await;
+    let hold = handle(&one).acquire_many(3).await.unwrap().forget();
     let text = hold.to_string();
-    let adopted = of(&two).adopt(text.parse().unwrap()).await.unwrap();
-    let again = of(&two).adopt(hold).await;
+    let adopted = handle(&two).adopt(text.parse().unwrap()).await.unwrap();
+    let again = handle(&two).adopt(hold).await;
     assert!(matches!(again, Err(Error::Config(_))), "{again:?}");
-    assert_eq!(of(&one).available_permits().await.unwrap(), 1);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 1);
     adopted.release().await.unwrap();
-    assert_eq!(of(&one).available_permits().await.unwrap(), 4);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 4);
 }
 
 pub(super) async fn adopt_rejects_an_id_that_is_not_a_held_permit(kind: Kind) {
-    let (_store, one, _two) = semaphore(kind, 2).await;
+    let (_store, one, _two) = setup(kind, 2).await;
     let unknown = "71b96ce827464f0c9d6e0d7c1f3a5b11";
-    for semaphore in [of(&one), of(&one).fixed_lease(Duration::from_secs(9))] {
+    for semaphore in [
+        handle(&one),
+        handle(&one).fixed_lease(Duration::from_secs(9)),
+    ] {
         let adopted = semaphore.adopt(unknown.parse().unwrap()).await;
         assert!(matches!(adopted, Err(Error::Lost(_))), "{adopted:?}");
     }
     let lock = one.mutex("m").lock().await.unwrap();
-    let adopted = of(&one).adopt(lock.hold_id().clone()).await;
+    let adopted = handle(&one).adopt(lock.hold_id().clone()).await;
     assert!(matches!(adopted, Err(Error::Config(_))), "{adopted:?}");
-    assert_eq!(of(&one).available_permits().await.unwrap(), 2);
+    assert_eq!(handle(&one).available_permits().await.unwrap(), 2);
 }

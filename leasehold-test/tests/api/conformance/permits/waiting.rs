@@ -8,14 +8,14 @@ use leasehold_test::{Backend, HANG, Kind, assert_timed_out, eventually, limit, w
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{of, semaphore};
+use super::{handle, setup};
 use crate::timing::{assert_no_timer_wake, at_once, busy_timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Spawns a waiter for `permits` permits and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u16) -> JoinHandle<Permit> {
-    let (semaphore, before) = (of(client), stats(client).lines);
+    let (semaphore, before) = (handle(client), stats(client).lines);
     let waiter = tokio::spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
     let waits = async || stats(client).lines > before && stats(client).listening > 0;
     eventually("the waiter subscribes", waits).await;
@@ -24,9 +24,9 @@ async fn waiter(client: &Client, permits: u16) -> JoinHandle<Permit> {
 }
 
 pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 1).await;
+    let (_store, one, two) = setup(kind, 1).await;
     for waiting in [&one, &two] {
-        let held = of(&one).acquire().await.unwrap();
+        let held = handle(&one).acquire().await.unwrap();
         let waiter = waiter(waiting, 1).await;
         let begun = Instant::now();
         held.release().await.unwrap();
@@ -38,31 +38,31 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
 }
 
 pub(super) async fn a_waiter_acquires_a_permit_when_a_lease_expires(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 2).await;
-    let _long = of(&one).acquire().await.unwrap();
+    let (_store, one, two) = setup(kind, 2).await;
+    let _long = handle(&one).acquire().await.unwrap();
     let begun = Instant::now();
-    let _short = of(&one).fixed_lease(SECOND).acquire().await.unwrap();
-    let next = of(&two).acquire().await.unwrap();
+    let _short = handle(&one).fixed_lease(SECOND).acquire().await.unwrap();
+    let next = handle(&two).acquire().await.unwrap();
     let took = begun.elapsed();
     assert!(took >= SECOND && took < limit(kind, SECOND), "{took:?}");
     next.release().await.unwrap();
 }
 
 pub(super) async fn try_acquire_for_times_out(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 1).await;
-    let held = of(&one).acquire().await.unwrap();
+    let (_store, one, two) = setup(kind, 1).await;
+    let held = handle(&one).acquire().await.unwrap();
     let (begun, wait) = (Instant::now(), busy_timeout(kind));
-    assert!(of(&two).try_acquire_for(wait).await.unwrap().is_none());
+    assert!(handle(&two).try_acquire_for(wait).await.unwrap().is_none());
     assert_timed_out(kind, begun, wait);
-    let none = of(&two).try_acquire_for(Duration::ZERO).await.unwrap();
+    let none = handle(&two).try_acquire_for(Duration::ZERO).await.unwrap();
     assert!(none.is_none());
     held.release().await.unwrap();
 }
 
 pub(super) async fn try_acquire_for_acquires_a_permit_that_is_released_in_time(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 1).await;
-    let held = of(&one).acquire().await.unwrap();
-    let semaphore = of(&two);
+    let (_store, one, two) = setup(kind, 1).await;
+    let held = handle(&one).acquire().await.unwrap();
+    let semaphore = handle(&two);
     let (got, ()) = tokio::join!(semaphore.try_acquire_for(HANG), async {
         waiters_parked(&two).await;
         held.release().await.unwrap();
@@ -74,13 +74,13 @@ pub(super) async fn setting_or_adding_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let first = waiter(&one, 1).await;
-    assert!(of(&two).try_set_permits(1).await.unwrap());
+    assert!(handle(&two).try_set_permits(1).await.unwrap());
     let first = first.await.unwrap();
     let second = waiter(&one, 1).await;
-    of(&two).add_permits(1).await.unwrap();
+    handle(&two).add_permits(1).await.unwrap();
     let second = second.await.unwrap();
     let third = waiter(&one, 1).await;
-    of(&two).set_permits(3).await.unwrap();
+    handle(&two).set_permits(3).await.unwrap();
     let third = third.await.unwrap();
     assert_no_timer_wake(&one);
     for permit in [first, second, third] {
@@ -89,11 +89,11 @@ pub(super) async fn setting_or_adding_permits_wakes_a_waiter(kind: Kind) {
 }
 
 pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 3).await;
+    let (_store, one, two) = setup(kind, 3).await;
     for wants in [&[1, 1, 1][..], &[2, 1], &[1, 2], &[3]] {
-        let held = of(&one).acquire_many(3).await.unwrap();
+        let held = handle(&one).acquire_many(3).await.unwrap();
         let tasks = wants.iter().map(|&want| {
-            let semaphore = of(&two);
+            let semaphore = handle(&two);
             tokio::spawn(async move { semaphore.acquire_many(want).await.unwrap() })
         });
         let tasks: Vec<_> = tasks.collect();
@@ -106,7 +106,7 @@ pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) 
         }
         assert!(begun.elapsed() < at_once(kind), "{wants:?}");
         assert_no_timer_wake(&two);
-        assert_eq!(of(&one).available_permits().await.unwrap(), 0);
+        assert_eq!(handle(&one).available_permits().await.unwrap(), 0);
         for permit in permits {
             permit.release().await.unwrap();
         }
@@ -114,9 +114,9 @@ pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) 
 }
 
 pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind: Kind) {
-    let (_store, one, two) = semaphore(kind, 3).await;
-    let (x, y) = (of(&one).acquire().await, of(&one).acquire().await);
-    let short = of(&one).fixed_lease(2 * SECOND);
+    let (_store, one, two) = setup(kind, 3).await;
+    let (x, y) = (handle(&one).acquire().await, handle(&one).acquire().await);
+    let short = handle(&one).fixed_lease(2 * SECOND);
     let z = short.acquire().await.unwrap();
     let many = waiter(&two, 3).await;
     let single = waiter(&two, 1).await;
@@ -134,9 +134,9 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
 }
 
 pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
-    let (store, one, _two) = semaphore(kind, 2).await;
+    let (store, one, _two) = setup(kind, 2).await;
     let before = store.scripts_run().await;
-    let permit = of(&one).acquire().await.unwrap();
+    let permit = handle(&one).acquire().await.unwrap();
     permit.release().await.unwrap();
     assert_eq!(stats(&one).listening, 0);
     assert_eq!(store.scripts_run().await, before.map(|calls| calls + 2));

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Asserts that the lock expires with a lease of `longest` that was acquired after `begun`.
-async fn lasts(lock: &RwLock, begun: Instant, longest: Duration) {
+async fn assert_expires_with(lock: &RwLock, begun: Instant, longest: Duration) {
     let left = lock.remaining().await.unwrap().unwrap();
     let about = longest.saturating_sub(begun.elapsed() + SECOND / 100)..=longest + SECOND / 2;
     assert!(about.contains(&left), "{left:?} is not about {longest:?}");
@@ -23,13 +23,13 @@ pub(super) async fn a_short_read_lease_does_not_shorten_a_longer_one(kind: Kind)
     let begun = Instant::now();
     let reader = long.read().await.unwrap();
     let _ = short.read().await.unwrap().forget();
-    lasts(&long, begun, SECOND * 20).await;
+    assert_expires_with(&long, begun, SECOND * 20).await;
     // One short hold expires, and another is released early.
     sleep(SECOND * 3 / 5).await;
     let short = short.fixed_lease(SECOND * 5);
     short.read().await.unwrap().release().await.unwrap();
     assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
-    lasts(&long, begun, SECOND * 20).await;
+    assert_expires_with(&long, begun, SECOND * 20).await;
     reader.release().await.unwrap();
     assert_eq!(long.status().await.unwrap(), None);
 }
@@ -43,9 +43,9 @@ pub(super) async fn the_lock_expires_with_its_longest_remaining_lease(kind: Kind
     let longest = lease(60).read().await.unwrap();
     let _ = lease(1).read().await.unwrap().forget();
     let _ = lease(3).read().await.unwrap().forget();
-    lasts(&lock, begun, SECOND * 60).await;
+    assert_expires_with(&lock, begun, SECOND * 60).await;
     longest.release().await.unwrap();
-    lasts(&lock, begun, SECOND * 3).await;
+    assert_expires_with(&lock, begun, SECOND * 3).await;
     two.rw_lock("m")
         .write()
         .await
@@ -89,7 +89,7 @@ pub(super) async fn releasing_a_read_hold_does_not_affect_the_owners_write_hold(
     let writer = lock.clone().fixed_lease(SECOND * 20).write().await.unwrap();
     let short = lock.clone().fixed_lease(SECOND * 2);
     short.read().await.unwrap().release().await.unwrap();
-    lasts(&lock, begun, SECOND * 20).await;
+    assert_expires_with(&lock, begun, SECOND * 20).await;
     assert!(two.rw_lock("m").try_read().await.unwrap().is_none());
     writer.release().await.unwrap();
     assert_eq!(lock.status().await.unwrap(), None);

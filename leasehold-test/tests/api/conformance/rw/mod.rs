@@ -6,7 +6,7 @@ mod queries;
 mod sharing;
 mod waiting;
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -14,7 +14,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     sharing::readers_share_the_lock_and_exclude_writers,
     sharing::a_writer_excludes_readers_and_writers,
     sharing::random_readers_and_writers_never_overlap,

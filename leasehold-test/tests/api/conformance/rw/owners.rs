@@ -30,8 +30,8 @@ pub(super) async fn an_owner_that_acquires_the_write_lock_admits_its_waiting_rea
     let lock = one.rw_lock("m").owner(&one.owner());
     let foreign = two.rw_lock("m").write().await.unwrap();
     // The reader polls so rarely that the writer acquires first.
-    let seldom = Wait::Poll(Backoff::constant(30 * HANG));
-    let reads = lock.clone().wait(seldom);
+    let slow_poll = Wait::Poll(Backoff::constant(30 * HANG));
+    let reads = lock.clone().wait(slow_poll);
     let reader = tokio::spawn(async move { reads.read().await.unwrap() });
     eventually("the reader waits", async || stats(&one).owners > 0).await;
     // This query follows the reader's first request on the same connection.

@@ -9,7 +9,7 @@ pub(super) async fn queries_report_readers_and_writers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let lock = one.rw_lock("m").owner(&one.owner());
-    let sides = async || {
+    let modes = async || {
         let locks = [one.rw_lock("m"), two.rw_lock("m")];
         let mut seen = vec![];
         for lock in locks {
@@ -20,20 +20,20 @@ pub(super) async fn queries_report_readers_and_writers(kind: Kind) {
         seen[0]
     };
     let writer = lock.write().await.unwrap();
-    assert_eq!(sides().await, (false, true));
+    assert_eq!(modes().await, (false, true));
     let reader = lock.read().await.unwrap();
-    assert_eq!(sides().await, (true, true));
+    assert_eq!(modes().await, (true, true));
     let status = two.rw_lock("m").status().await.unwrap().unwrap();
     assert_eq!(&status.holders[0].hold, writer.hold_id());
     assert_eq!(&status.holders[1].hold, reader.hold_id());
     assert_eq!(status.holders[1].pid, Some(std::process::id()));
     assert_eq!(two.rw_lock("m").holders().await.unwrap().len(), 2);
     writer.release().await.unwrap();
-    assert_eq!(sides().await, (true, false));
+    assert_eq!(modes().await, (true, false));
     assert_eq!(lock.read_hold_count(reader.hold_id()).await.unwrap(), 1);
     assert_eq!(lock.write_hold_count(reader.hold_id()).await.unwrap(), 0);
     reader.release().await.unwrap();
-    assert_eq!(sides().await, (false, false));
+    assert_eq!(modes().await, (false, false));
 }
 
 pub(super) async fn a_free_lock_has_no_status(kind: Kind) {
@@ -72,12 +72,12 @@ pub(super) async fn a_hold_can_be_adopted_only_in_its_own_mode(kind: Kind) {
     assert!(mine.try_write().await.unwrap().is_none());
     reader.release().await.unwrap();
     let hold = mine.write().await.unwrap().forget();
-    let looking = lock.clone().fixed_lease(lease);
+    let fixed = lock.clone().fixed_lease(lease);
     assert!(matches!(
-        looking.adopt_read(hold.clone()).await,
+        fixed.adopt_read(hold.clone()).await,
         Err(Error::Lost(_))
     ));
-    let writer = looking.adopt_write(hold).await.unwrap();
+    let writer = fixed.adopt_write(hold).await.unwrap();
     writer.extend(lease * 3).await.unwrap();
     assert!(lock.remaining().await.unwrap() > Some(lease * 2));
     writer.release().await.unwrap();

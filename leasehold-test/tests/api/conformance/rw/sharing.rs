@@ -35,8 +35,8 @@ pub(super) async fn a_writer_excludes_readers_and_writers(kind: Kind) {
     for lock in [&one, &two] {
         assert!(lock.try_read().await.unwrap().is_none());
         assert!(lock.try_write().await.unwrap().is_none());
-        let soon = busy_timeout(kind);
-        let (read, write) = tokio::join!(lock.try_read_for(soon), lock.try_write_for(soon));
+        let wait = busy_timeout(kind);
+        let (read, write) = tokio::join!(lock.try_read_for(wait), lock.try_write_for(wait));
         assert!(read.unwrap().is_none());
         assert!(write.unwrap().is_none());
     }
@@ -106,8 +106,8 @@ pub(super) async fn a_former_reader_does_not_weaken_the_next_write_lock(kind: Ki
     let (one, two) = store.clients().await;
     let (one, two) = (one.rw_lock("m"), two.rw_lock("m"));
     // The read hold is released, expires, or is released after a downgrade.
-    for way in 0..3 {
-        match way {
+    for case in 0..3 {
+        match case {
             0 => one.read().await.unwrap().release().await.unwrap(),
             1 => {
                 let short = one.clone().fixed_lease(Duration::from_millis(50));
@@ -119,7 +119,7 @@ pub(super) async fn a_former_reader_does_not_weaken_the_next_write_lock(kind: Ki
             }
         }
         let writer = one.write().await.unwrap();
-        assert!(two.try_read().await.unwrap().is_none(), "{way}");
+        assert!(two.try_read().await.unwrap().is_none(), "{case}");
         writer.release().await.unwrap();
     }
 }

@@ -9,19 +9,19 @@ use leasehold_test::{Backend, Kind, eventually, limit, waiters_parked};
 use tokio::sync::Barrier;
 use tokio::time::Instant;
 
-fn woken_by_messages_alone(client: &Client) {
+fn assert_woken_only_by_messages(client: &Client) {
     let seen = stats(client);
     assert_eq!((seen.woken_by_timer, seen.woken_by_gap), (0, 0), "{seen:?}");
     assert_eq!(seen.left(), 0, "{seen:?}");
 }
 
 /// Spawns `count` readers that each hold the lock until all reach the barrier.
-fn readers_that_meet(lock: &RwLock, meet: &Arc<Barrier>, count: usize) -> Vec<Task> {
+fn spawn_readers(lock: &RwLock, barrier: &Arc<Barrier>, count: usize) -> Vec<Task> {
     let reader = |_| {
-        let (lock, meet) = (lock.clone(), Arc::clone(meet));
+        let (lock, barrier) = (lock.clone(), Arc::clone(barrier));
         tokio::spawn(async move {
             let guard = lock.read().await.unwrap();
-            meet.wait().await;
+            barrier.wait().await;
             guard.release().await.unwrap();
         })
     };
@@ -41,41 +41,41 @@ pub(super) async fn a_writer_is_woken_by_the_last_reader(kind: Kind) {
     assert!(!writer.is_finished());
     last.unwrap().release().await.unwrap();
     writer.await.unwrap().release().await.unwrap();
-    woken_by_messages_alone(&two);
+    assert_woken_only_by_messages(&two);
 }
 
 pub(super) async fn all_waiting_readers_acquire_together(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let writer = one.rw_lock("m").write().await.unwrap();
-    let meet = Arc::new(Barrier::new(40));
-    let mut readers = readers_that_meet(&one.rw_lock("m"), &meet, 20);
-    readers.extend(readers_that_meet(&two.rw_lock("m"), &meet, 20));
+    let barrier = Arc::new(Barrier::new(40));
+    let mut readers = spawn_readers(&one.rw_lock("m"), &barrier, 20);
+    readers.extend(spawn_readers(&two.rw_lock("m"), &barrier, 20));
     waiters_parked(&one).await;
     waiters_parked(&two).await;
     writer.release().await.unwrap();
     for reader in readers {
         reader.await.unwrap();
     }
-    woken_by_messages_alone(&one);
-    woken_by_messages_alone(&two);
+    assert_woken_only_by_messages(&one);
+    assert_woken_only_by_messages(&two);
 }
 
 pub(super) async fn a_downgrade_admits_waiting_readers(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let writer = one.rw_lock("m").write().await.unwrap();
-    let meet = Arc::new(Barrier::new(4));
-    let readers = readers_that_meet(&two.rw_lock("m"), &meet, 3);
+    let barrier = Arc::new(Barrier::new(4));
+    let readers = spawn_readers(&two.rw_lock("m"), &barrier, 3);
     waiters_parked(&two).await;
     let reader = writer.downgrade().await.unwrap();
-    meet.wait().await;
+    barrier.wait().await;
     for reader in readers {
         reader.await.unwrap();
     }
     assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
     reader.release().await.unwrap();
-    woken_by_messages_alone(&two);
+    assert_woken_only_by_messages(&two);
 }
 
 pub(super) async fn writers_of_one_client_share_a_queue_and_acquire_in_turn(kind: Kind) {
@@ -94,7 +94,7 @@ pub(super) async fn writers_of_one_client_share_a_queue_and_acquire_in_turn(kind
     for writer in writers {
         writer.await.unwrap();
     }
-    woken_by_messages_alone(&two);
+    assert_woken_only_by_messages(&two);
 }
 
 pub(super) async fn a_waiting_writer_notices_when_the_longest_reader_releases(kind: Kind) {
@@ -119,11 +119,11 @@ pub(super) async fn cancelled_waiters_leak_nothing(kind: Kind) {
     let (one, two) = store.clients().await;
     let (mine, lock) = (one.rw_lock("m"), two.rw_lock("m"));
     let writer = mine.write().await.unwrap();
-    let soon = Duration::from_millis(50);
+    let wait = Duration::from_millis(50);
     for _ in 0..3 {
         let (reading, writing) = (lock.read(), lock.write());
         let both = async { tokio::join!(reading, writing) };
-        assert!(tokio::time::timeout(soon, both).await.is_err());
+        assert!(tokio::time::timeout(wait, both).await.is_err());
     }
     writer.release().await.unwrap();
     eventually("no client state remains", async || stats(&two).left() == 0).await;

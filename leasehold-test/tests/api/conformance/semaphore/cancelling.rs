@@ -54,16 +54,16 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
             workers.spawn(async move {
                 for _ in 0..15 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
-                    let patience = random.up_to(Duration::from_millis(3));
-                    let got = timeout(patience, semaphore.acquire_many(permits)).await;
+                    let delay = random.up_to(Duration::from_millis(3));
+                    let got = timeout(delay, semaphore.acquire_many(permits)).await;
                     if let Ok(got) = got {
                         got.unwrap();
                         let free = semaphore.available_permits().await.unwrap();
                         assert!((0..=3 - i64::from(permits)).contains(&free), "{free} free");
-                        let patience = random.up_to(Duration::from_millis(1));
+                        let delay = random.up_to(Duration::from_millis(1));
                         // The release takes effect even if its reply is not awaited.
                         let mut release = Box::pin(semaphore.release_many(permits));
-                        let _ = timeout(patience, release.as_mut()).await;
+                        let _ = timeout(delay, release.as_mut()).await;
                     }
                 }
             });

@@ -4,7 +4,7 @@ mod cancelling;
 mod permits;
 mod waiting;
 
-macro_rules! everywhere {
+macro_rules! on_all_stores {
     ($($tests:tt)*) => {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
@@ -12,7 +12,7 @@ macro_rules! everywhere {
     };
 }
 
-everywhere! {
+on_all_stores! {
     permits::permits_are_set_once,
     permits::a_semaphore_with_a_ttl_expires,
     permits::released_permits_can_be_acquired_without_initialization,

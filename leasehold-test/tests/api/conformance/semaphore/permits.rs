@@ -8,7 +8,7 @@ use leasehold_test::{Backend, Kind, eventually};
 use crate::timing::LEASE;
 
 /// The largest count that Redisson can read, as a Java `int`.
-const MOST: u32 = i32::MAX.unsigned_abs();
+const MAX_PERMITS: u32 = i32::MAX.unsigned_abs();
 
 async fn free(semaphore: &Semaphore) -> i64 {
     semaphore.available_permits().await.unwrap()
@@ -137,7 +137,7 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
         let error = result.expect_err("the input is invalid");
         assert!(matches!(error, Error::Config(_)), "{error:?}");
     };
-    let (wait, long) = (Duration::from_millis(1), MOST + 1);
+    let (wait, long) = (Duration::from_millis(1), MAX_PERMITS + 1);
     for permits in [0, long] {
         refused(semaphore.acquire_many(permits).await);
         refused(semaphore.try_acquire_many(permits).await.map(drop));
@@ -161,13 +161,13 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
 pub(super) async fn i32_max_permits_can_be_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
     let semaphore = store.client().await.semaphore("s");
-    semaphore.try_set_permits(MOST).await.unwrap();
-    semaphore.acquire_many(MOST).await.unwrap();
+    semaphore.try_set_permits(MAX_PERMITS).await.unwrap();
+    semaphore.acquire_many(MAX_PERMITS).await.unwrap();
     assert!(!semaphore.try_acquire().await.unwrap());
-    semaphore.release_many(MOST).await.unwrap();
+    semaphore.release_many(MAX_PERMITS).await.unwrap();
     // The available count can exceed the limit for a single call.
-    semaphore.release_many(MOST).await.unwrap();
-    assert_eq!(free(&semaphore).await, i64::from(MOST) * 2);
+    semaphore.release_many(MAX_PERMITS).await.unwrap();
+    assert_eq!(free(&semaphore).await, i64::from(MAX_PERMITS) * 2);
 }
 
 pub(super) async fn names_do_not_share_permits(kind: Kind) {

@@ -24,13 +24,13 @@ async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
     waiting
 }
 
-async fn notified(kind: Kind, client: &Client, waiting: JoinHandle<()>) {
+async fn assert_notified(kind: Kind, client: &Client, waiting: JoinHandle<()>) {
     let done = timeout(at_once(kind), waiting).await;
     done.expect("the waiter was woken").unwrap();
     assert_no_timer_wake(client);
 }
 
-fn nothing_is_left(client: &Client) {
+fn assert_no_leaks(client: &Client) {
     let seen = testing::stats(client);
     assert_eq!(seen.left(), 0, "{seen:?}");
 }
@@ -43,11 +43,11 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     semaphore.acquire().await.unwrap();
     let waiting = waiter(&two, 1).await;
     semaphore.release().await.unwrap();
-    notified(kind, &two, waiting).await;
+    assert_notified(kind, &two, waiting).await;
     assert!(!semaphore.try_acquire().await.unwrap());
     assert_eq!(testing::stats(&two).woken_by_timer, 0);
-    nothing_is_left(&one);
-    nothing_is_left(&two);
+    assert_no_leaks(&one);
+    assert_no_leaks(&two);
 }
 
 pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_available(kind: Kind) {
@@ -60,7 +60,7 @@ pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_availa
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
     semaphore.release().await.unwrap();
-    notified(kind, &two, waiting).await;
+    assert_notified(kind, &two, waiting).await;
     assert_eq!(semaphore.available_permits().await.unwrap(), 0);
 }
 
@@ -76,7 +76,7 @@ pub(super) async fn adding_permits_wakes_a_waiter(kind: Kind) {
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
     semaphore.add_permits(1).await.unwrap();
-    notified(kind, &two, waiting).await;
+    assert_notified(kind, &two, waiting).await;
 }
 
 pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
@@ -84,7 +84,7 @@ pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
     let (one, two) = store.clients().await;
     let waiting = waiter(&two, 1).await;
     assert!(one.semaphore("s").try_set_permits(1).await.unwrap());
-    notified(kind, &two, waiting).await;
+    assert_notified(kind, &two, waiting).await;
 }
 
 pub(super) async fn try_acquire_for_times_out(kind: Kind) {
@@ -95,15 +95,15 @@ pub(super) async fn try_acquire_for_times_out(kind: Kind) {
     assert!(!semaphore.try_acquire_for(wait).await.unwrap());
     assert_timed_out(kind, begun, wait);
     assert!(!semaphore.try_acquire_for(Duration::ZERO).await.unwrap());
-    nothing_is_left(&client);
+    assert_no_leaks(&client);
 }
 
 pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
-    let wanting = two.semaphore("s");
-    let waiting = tokio::spawn(async move { wanting.try_acquire_many_for(4, 3 * HANG).await });
+    let acquiring = two.semaphore("s");
+    let waiting = tokio::spawn(async move { acquiring.try_acquire_many_for(4, 3 * HANG).await });
     eventually("the waiter subscribes", async || {
         testing::stats(&two).listening == 1
     })
@@ -135,7 +135,7 @@ pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) 
         assert_no_timer_wake(&two);
         assert_eq!(semaphore.available_permits().await.unwrap(), 0);
     }
-    nothing_is_left(&two);
+    assert_no_leaks(&two);
 }
 
 pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind: Kind) {
@@ -145,14 +145,14 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
     let less = waiter(&two, 1).await;
     let semaphore = one.semaphore("s");
     semaphore.release().await.unwrap();
-    notified(kind, &two, less).await;
+    assert_notified(kind, &two, less).await;
     semaphore.release_many(3).await.unwrap();
-    notified(kind, &two, more).await;
+    assert_notified(kind, &two, more).await;
 }
 
 /// Runs workers that acquire `takes(turn)` permits, and asserts that they never hold more than
 /// `permits` in total.
-async fn exclusive(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
+async fn contend(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
     let first = store.client().await.semaphore("s");
     first.try_set_permits(permits).await.unwrap();
     let taken = Arc::new(AtomicU32::new(0));
@@ -180,11 +180,11 @@ async fn exclusive(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
 }
 
 pub(super) async fn a_single_permit_provides_mutual_exclusion(kind: Kind) {
-    exclusive(&Backend::start(kind).await, 1, |_| 1).await;
+    contend(&Backend::start(kind).await, 1, |_| 1).await;
 }
 
 pub(super) async fn acquiring_all_permits_excludes_single_permit_holders(kind: Kind) {
-    let most = i32::MAX.unsigned_abs();
+    let max = i32::MAX.unsigned_abs();
     let takes = |turn| {
         if turn % 2 == 0 {
             1
@@ -192,7 +192,7 @@ pub(super) async fn acquiring_all_permits_excludes_single_permit_holders(kind: K
             i32::MAX.unsigned_abs()
         }
     };
-    exclusive(&Backend::start(kind).await, most, takes).await;
+    contend(&Backend::start(kind).await, max, takes).await;
 }
 
 pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
@@ -201,9 +201,9 @@ pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
     let semaphore = client.semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
     semaphore.acquire().await.unwrap();
-    nothing_is_left(&client);
+    assert_no_leaks(&client);
     semaphore.release().await.unwrap();
-    nothing_is_left(&client);
+    assert_no_leaks(&client);
 }
 
 pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
