@@ -1,13 +1,13 @@
 //! The blocking API: core behavior on every store, and the pitfalls specific to threads.
 
-mod closing;
-mod counts;
-mod facts;
-mod inside_async;
+mod async_context;
+mod close;
+mod counters;
 mod interrupts;
+mod multi_lock;
+mod mutex;
 mod permits;
 mod read_write;
-mod several;
 mod support;
 mod thread_owners;
 

@@ -2,7 +2,7 @@
 
 #[macro_use]
 mod suite;
-mod any;
+mod admin;
 mod counter;
 mod fair;
 mod latch;

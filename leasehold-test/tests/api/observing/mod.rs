@@ -3,7 +3,7 @@
 //! Tests that install a subscriber run isolated, because tracing's callsite cache is process-wide.
 
 mod compat;
-mod page;
+mod manual;
 mod recorder;
 mod subscriber;
 
@@ -157,9 +157,9 @@ async fn trigger_all_telemetry(capture: &Capture) {
 async fn spans_events_and_metrics_match_the_manual() {
     isolated_async(async {
         let (capture, ()) = Capture::run(trigger_all_telemetry).await;
-        assert_eq!(capture.traces.spans(), page::traces("## Spans"));
-        assert_eq!(capture.traces.events(), page::traces("## Events"));
-        assert_eq!(capture.metrics.registered(), page::metrics());
+        assert_eq!(capture.traces.spans(), manual::traces("## Spans"));
+        assert_eq!(capture.traces.events(), manual::traces("## Events"));
+        assert_eq!(capture.metrics.registered(), manual::metrics());
         assert_eq!(capture.metrics.described(), capture.metrics.units());
 
         let values = [

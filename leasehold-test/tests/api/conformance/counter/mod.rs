@@ -1,7 +1,7 @@
 //! Atomic counters.
 
 mod float;
-mod whole;
+mod integer;
 
 macro_rules! on_all_stores {
     ($($tests:tt)*) => {
@@ -12,15 +12,15 @@ macro_rules! on_all_stores {
 }
 
 on_all_stores! {
-    whole::a_missing_integer_is_zero,
-    whole::fetch_add_and_fetch_sub_return_the_previous_value,
-    whole::compare_exchange_requires_the_expected_value,
-    whole::store_if_requires_a_value_in_range,
-    whole::delete_if_requires_a_value_in_range,
-    whole::fetch_max_and_fetch_min_keep_the_extreme_value,
-    whole::an_overflow_is_an_error_and_changes_nothing,
-    whole::large_integers_compare_exactly,
-    whole::concurrent_integer_updates_are_not_lost,
+    integer::a_missing_integer_is_zero,
+    integer::fetch_add_and_fetch_sub_return_the_previous_value,
+    integer::compare_exchange_requires_the_expected_value,
+    integer::store_if_requires_a_value_in_range,
+    integer::delete_if_requires_a_value_in_range,
+    integer::fetch_max_and_fetch_min_keep_the_extreme_value,
+    integer::an_overflow_is_an_error_and_changes_nothing,
+    integer::large_integers_compare_exactly,
+    integer::concurrent_integer_updates_are_not_lost,
     float::a_missing_float_is_zero,
     float::float_addition_matches_f64_arithmetic,
     float::conditional_float_updates_compare_exactly,
@@ -32,14 +32,14 @@ on_all_stores! {
 
 /// Tests that write a counter's key directly. The local store does not support that.
 mod foreign {
-    use super::{float, whole};
+    use super::{float, integer};
     on!(memory Memory;
-        whole::a_non_integer_value_is_rejected_and_left_unchanged,
+        integer::a_non_integer_value_is_rejected_and_left_unchanged,
         float::a_non_float_value_is_rejected_and_left_unchanged,
         float::scientific_notation_from_other_clients_is_parsed,
     );
     on!(redis Redis;
-        whole::a_non_integer_value_is_rejected_and_left_unchanged,
+        integer::a_non_integer_value_is_rejected_and_left_unchanged,
         float::a_non_float_value_is_rejected_and_left_unchanged,
         float::scientific_notation_from_other_clients_is_parsed,
     );

@@ -1,6 +1,6 @@
 //! What the fair mutex guarantees in addition to the common mutex behavior.
 
-mod leaving;
+mod dequeue;
 mod order;
 
 use std::time::Duration;
@@ -56,10 +56,10 @@ on_all_stores! {
     order::force_unlock_passes_the_lock_to_the_first_waiter,
     order::a_fenced_lock_is_fair_and_its_tokens_increase,
     order::lease_expiry_passes_the_lock_to_the_first_waiter,
-    leaving::a_timed_out_waiter_is_dequeued,
-    leaving::a_dropped_waiter_is_dequeued_and_the_next_acquires,
-    leaving::an_unpolled_waiter_loses_its_queue_position,
-    leaving::a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl,
-    leaving::close_dequeues_the_clients_waiters,
-    leaving::an_invalid_waiter_ttl_is_rejected,
+    dequeue::a_timed_out_waiter_is_dequeued,
+    dequeue::a_dropped_waiter_is_dequeued_and_the_next_acquires,
+    dequeue::an_unpolled_waiter_loses_its_queue_position,
+    dequeue::a_live_waiter_keeps_its_queue_position_past_the_waiter_ttl,
+    dequeue::close_dequeues_the_clients_waiters,
+    dequeue::an_invalid_waiter_ttl_is_rejected,
 }

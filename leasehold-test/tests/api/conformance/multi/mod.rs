@@ -3,11 +3,11 @@
 //! The tests cover both members that are acquired atomically and members that are acquired
 //! sequentially.
 
+mod all_or_nothing;
 mod contention;
 mod lease;
 mod mixed;
 mod settings;
-mod together;
 
 use leasehold::{Client, MultiLock, Mutex};
 
@@ -44,15 +44,15 @@ macro_rules! on_all_stores {
 }
 
 on_all_stores! {
-    together::all_members_are_acquired_and_released,
-    together::a_busy_member_leaves_the_others_unlocked,
-    together::a_waiter_acquires_when_the_last_member_is_released,
-    together::a_polling_waiter_acquires_without_subscribing,
-    together::try_lock_for_times_out_and_leaks_nothing,
-    together::a_dropped_wait_leaks_nothing,
-    together::dropping_the_guard_releases_all_members,
-    together::one_command_acquires_all_members_in_a_slot,
-    together::members_on_different_stores_are_acquired_together,
+    all_or_nothing::all_members_are_acquired_and_released,
+    all_or_nothing::a_busy_member_leaves_the_others_unlocked,
+    all_or_nothing::a_waiter_acquires_when_the_last_member_is_released,
+    all_or_nothing::a_polling_waiter_acquires_without_subscribing,
+    all_or_nothing::try_lock_for_times_out_and_leaks_nothing,
+    all_or_nothing::a_dropped_wait_leaks_nothing,
+    all_or_nothing::dropping_the_guard_releases_all_members,
+    all_or_nothing::one_command_acquires_all_members_in_a_slot,
+    all_or_nothing::members_on_different_stores_are_acquired_together,
     lease::losing_one_member_loses_the_multi_lock_and_releases_the_rest,
     lease::release_unlocks_all_members_even_if_one_is_lost,
     lease::all_members_are_renewed,

@@ -1,8 +1,8 @@
 //! The semaphore whose permits have leases.
 
+mod acquire;
 mod counts;
 mod leases;
-mod taking;
 mod waiting;
 
 use leasehold::{Client, PermitSemaphore};
@@ -29,16 +29,16 @@ macro_rules! on_all_stores {
 }
 
 on_all_stores! {
-    taking::no_more_permits_are_granted_than_exist,
-    taking::several_permits_are_acquired_and_released_atomically,
-    taking::concurrent_holders_never_exceed_the_permit_count,
-    taking::a_single_permit_provides_mutual_exclusion,
-    taking::concurrent_multi_permit_holders_never_exceed_the_permit_count,
-    taking::dropping_a_permit_releases_it,
-    taking::a_dropped_acquire_leaks_nothing,
-    taking::bad_input_is_rejected_before_any_request,
-    taking::a_permit_can_be_adopted_by_its_id,
-    taking::adopt_rejects_an_id_that_is_not_a_held_permit,
+    acquire::no_more_permits_are_granted_than_exist,
+    acquire::several_permits_are_acquired_and_released_atomically,
+    acquire::concurrent_holders_never_exceed_the_permit_count,
+    acquire::a_single_permit_provides_mutual_exclusion,
+    acquire::concurrent_multi_permit_holders_never_exceed_the_permit_count,
+    acquire::dropping_a_permit_releases_it,
+    acquire::a_dropped_acquire_leaks_nothing,
+    acquire::bad_input_is_rejected_before_any_request,
+    acquire::a_permit_can_be_adopted_by_its_id,
+    acquire::adopt_rejects_an_id_that_is_not_a_held_permit,
     counts::an_uninitialized_semaphore_has_no_permits,
     counts::try_set_permits_succeeds_only_once,
     counts::the_total_can_change_while_permits_are_held,

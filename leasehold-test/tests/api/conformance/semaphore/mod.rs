@@ -1,6 +1,6 @@
 //! The counting semaphore, whose permits have no holder or lease.
 
-mod cancelling;
+mod cancellation;
 mod permits;
 mod waiting;
 
@@ -38,9 +38,9 @@ on_all_stores! {
     waiting::acquiring_all_permits_excludes_single_permit_holders,
     waiting::an_uncontended_acquire_never_subscribes,
     waiting::close_aborts_the_clients_waiters,
-    cancelling::a_dropped_wait_acquires_nothing,
-    cancelling::a_dropped_release_still_releases,
-    cancelling::random_cancellation_preserves_the_permit_count,
+    cancellation::a_dropped_wait_acquires_nothing,
+    cancellation::a_dropped_release_still_releases,
+    cancellation::random_cancellation_preserves_the_permit_count,
 }
 
 /// Tests that write a semaphore's key directly. The local store does not support that.

@@ -3,7 +3,7 @@
 use leasehold::{Error, LockKind, Wire};
 use leasehold_test::{Backend, Kind};
 
-use super::looking::{A, A_WRITES, B, C, FIRST_PERMIT, SECOND_PERMIT, write_non_lock_keys};
+use super::status::{A, A_WRITES, B, C, FIRST_PERMIT, SECOND_PERMIT, write_non_lock_keys};
 
 /// 2100-01-01 as Unix time in milliseconds.
 const FAR_FUTURE: &str = "4102444800000";
