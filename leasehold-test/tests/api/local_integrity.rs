@@ -69,7 +69,7 @@ type Corruption = fn(&mut Vec<u8>);
 
 const CORRUPTIONS: [(&str, Corruption); 7] = [
     ("foreign content", |file| {
-        *file = b"not a lock file!".to_vec()
+        *file = b"not a lock file!".to_vec();
     }),
     ("zeros", |file| file.fill(0)),
     ("truncated header", |file| {

@@ -13,7 +13,7 @@ use crate::timing::{LEASE, busy_timeout};
 on_all_stores! {
     two_clients_exclude_each_other,
     threads_of_one_client_exclude_each_other,
-    try_lock_for_times_out,
+    a_timed_acquire_times_out,
     a_waiter_is_woken_by_a_release,
     a_polling_waiter_acquires_the_lock,
     dropping_a_guard_on_another_thread_releases_the_lock,
@@ -91,7 +91,7 @@ fn threads_of_one_client_exclude_each_other(fixture: &Fixture) {
     assert_eq!(entered.into_inner(), 40);
 }
 
-fn try_lock_for_times_out(fixture: &Fixture) {
+fn a_timed_acquire_times_out(fixture: &Fixture) {
     let client = fixture.client();
     let _guard = client.mutex("m").lock().unwrap();
     let wait = busy_timeout(fixture.kind);

@@ -3,7 +3,7 @@
 use leasehold::{Error, LockKind, Wire};
 use leasehold_test::{Backend, Kind};
 
-use super::status::{A, A_WRITES, B, C, FIRST_PERMIT, SECOND_PERMIT, write_non_lock_keys};
+use super::status::{A, A_WRITES, B, C, PERMIT_1, PERMIT_2, write_non_lock_keys};
 
 /// 2100-01-01 as Unix time in milliseconds.
 const FAR_FUTURE: &str = "4102444800000";
@@ -100,9 +100,9 @@ pub(super) async fn force_unlock_reclaims_the_permits_of_a_semaphore(kind: Kind)
         "ZADD",
         "{x}:timeout",
         "922337203685477",
-        FIRST_PERMIT,
+        PERMIT_1,
         "0",
-        SECOND_PERMIT,
+        PERMIT_2,
     ];
     store.write(&permits).await;
     assert!(client.force_unlock("x").await.unwrap());

@@ -11,9 +11,9 @@ pub(super) const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
 pub(super) const C: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:-7";
 pub(super) const A_WRITES: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:write";
 /// Permit IDs are stored as 16 raw bytes and reported in hex.
-pub(super) const FIRST_PERMIT: &str = "sixteen bytes, 1";
-pub(super) const SECOND_PERMIT: &str = "sixteen bytes, 7";
-const FIRST_HEX: &str = "7369787465656e2062797465732c2031";
+pub(super) const PERMIT_1: &str = "sixteen bytes, 1";
+pub(super) const PERMIT_2: &str = "sixteen bytes, 7";
+const HEX_1: &str = "7369787465656e2062797465732c2031";
 /// The score that Redisson writes for a permit that never expires.
 const NEVER: &str = "922337203685477";
 
@@ -108,14 +108,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
         &["HSET", "read", "mode", "read", A, "2", C, "1"],
         &["HSET", "write", "mode", "write", A_WRITES, "1", A, "4"],
         &["PEXPIRE", "write", "60000"],
-        &[
-            "ZADD",
-            "{permits}:timeout",
-            NEVER,
-            FIRST_PERMIT,
-            "0",
-            SECOND_PERMIT,
-        ],
+        &["ZADD", "{permits}:timeout", NEVER, PERMIT_1, "0", PERMIT_2],
     ] {
         store.write(command).await;
     }
@@ -142,7 +135,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
             LockKind::ReadWrite,
             vec![hold("R", A, 4), hold("W", A, 1)],
         ),
-        ("permits", LockKind::Permits, vec![hold("R", FIRST_HEX, 1)]),
+        ("permits", LockKind::Permits, vec![hold("R", HEX_1, 1)]),
         ("number", LockKind::Number, vec![]),
         ("part", LockKind::Number, vec![]),
         ("plain", LockKind::Plain, vec![hold("W", A, 1)]),
@@ -238,8 +231,8 @@ pub(super) async fn list_includes_every_kind_of_held_lock(kind: Kind) {
     for command in [
         &["HSET", "a:mutex", C, "3"][..],
         &["HSET", "a:read", "mode", "read", A, "2"],
-        &["ZADD", "{a:permits}:timeout", NEVER, FIRST_PERMIT],
-        &["ZADD", "a:{b}:permits:timeout", NEVER, FIRST_PERMIT],
+        &["ZADD", "{a:permits}:timeout", NEVER, PERMIT_1],
+        &["ZADD", "a:{b}:permits:timeout", NEVER, PERMIT_1],
         &["HSET", "b:mutex", A, "1"],
     ] {
         store.write(command).await;

@@ -124,7 +124,7 @@ pub(super) async fn try_lock_on_a_busy_lock_returns_none_immediately(kind: Kind)
     assert_eq!(leasehold::testing::stats(&two).listening, 0);
 }
 
-pub(super) async fn try_lock_for_times_out(kind: Kind) {
+pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let _guard = one.mutex("m").lock().await.unwrap();

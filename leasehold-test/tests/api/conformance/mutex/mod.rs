@@ -19,7 +19,7 @@ macro_rules! common_mutex_tests {
             exclusion::two_callers_of_one_client_exclude_each_other,
             exclusion::critical_sections_never_overlap,
             exclusion::try_lock_on_a_busy_lock_returns_none_immediately,
-            exclusion::try_lock_for_times_out,
+            exclusion::a_timed_acquire_times_out,
             exclusion::try_lock_for_acquires_a_lock_that_is_released_in_time,
             exclusion::try_lock_for_with_a_zero_timeout_tries_once,
             exclusion::names_do_not_block_each_other,

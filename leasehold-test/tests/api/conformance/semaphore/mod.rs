@@ -30,7 +30,7 @@ on_all_stores! {
     waiting::a_waiter_for_several_permits_acquires_once_enough_are_available,
     waiting::adding_permits_wakes_a_waiter,
     waiting::setting_permits_wakes_a_waiter,
-    waiting::try_acquire_for_times_out,
+    waiting::a_timed_acquire_times_out,
     waiting::try_acquire_for_acquires_permits_that_are_released_in_time,
     waiting::releasing_several_permits_wakes_several_waiters,
     waiting::a_waiter_for_one_permit_overtakes_a_waiter_for_several,

@@ -87,7 +87,7 @@ pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
     assert_notified(kind, &two, waiting).await;
 }
 
-pub(super) async fn try_acquire_for_times_out(kind: Kind) {
+pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let semaphore = client.semaphore("s");
