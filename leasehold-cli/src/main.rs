@@ -9,7 +9,6 @@ mod config;
 mod exit;
 mod output;
 mod pages;
-mod place;
 mod signals;
 mod supervise;
 mod view;

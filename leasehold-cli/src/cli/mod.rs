@@ -4,9 +4,9 @@
 mod compat;
 mod counts;
 mod examples;
+mod locks;
 mod parse;
 mod sources;
-mod taking;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
+pub(crate) use locks::{Acquire, Form, Kind, Patience, RUN_USAGE, Run};
 pub(crate) use parse::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
-pub(crate) use taking::{Acquire, Form, Kind, Patience, RUN_USAGE, Run};
 
 /// Distributed locks on Redis or Valkey: flock(1) across hosts
 #[derive(Debug, Parser)]

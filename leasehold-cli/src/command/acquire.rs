@@ -2,16 +2,16 @@
 
 use leasehold::{Client, Error};
 
-use super::found::{self, Expected};
+use super::hints::{self, Expected};
 use super::locks::Locks;
 use super::parting::Parting;
 use super::reaching::reach;
 use super::taking::Wanted;
 use super::{Failure, rehearsal};
+use crate::config::Place;
 use crate::config::{Acquire, Lease, Patience};
 use crate::exit::Exit;
 use crate::output;
-use crate::place::Place;
 use crate::signals::Signals;
 
 pub(super) async fn acquire(place: &Place, mut task: Acquire) -> Result<Exit, Failure> {
@@ -25,7 +25,7 @@ pub(super) async fn acquire(place: &Place, mut task: Acquire) -> Result<Exit, Fa
     let mut parting = Parting::new();
     let exit = take(&client, &task, &mut signals, &mut parting).await;
     let expected = Expected::Lock(task.locks.kind);
-    let exit = found::add_hints(&client, &task.locks.names, expected, exit).await;
+    let exit = hints::add_hints(&client, &task.locks.names, expected, exit).await;
     parting.begin(task.lease);
     let _ = parting.bear(&mut signals, client.close()).await;
     exit

@@ -9,10 +9,10 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{Failure, rehearsal, waiting};
+use crate::config::Place;
 use crate::config::{Count, Lock, Number, Patience};
 use crate::exit::Exit;
 use crate::output::{complain, say};
-use crate::place::Place;
 
 /// What came of a step.
 enum Done {

@@ -4,9 +4,9 @@ use leasehold::{Error, Examined, Finding, Severity, StoreUrl};
 use serde_json::{Value, json};
 
 use super::{Failure, builder, connect};
+use crate::config::Place;
 use crate::exit::Exit;
 use crate::output::{complain, escaped, say};
-use crate::place::Place;
 
 pub(super) async fn doctor(place: &Place, as_json: bool) -> Result<Exit, Failure> {
     check_red_lock(&place.parsed)?;

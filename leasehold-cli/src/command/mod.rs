@@ -3,7 +3,7 @@
 mod acquire;
 mod count;
 mod doctor;
-mod found;
+mod hints;
 mod locks;
 mod ls;
 mod parting;
@@ -24,10 +24,10 @@ use std::path::Path;
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
 use crate::cli::Sources;
+use crate::config::Place;
 use crate::config::{Config, Lock, Patience, Question, Task};
 use crate::exit::Exit;
 use crate::output;
-use crate::place::Place;
 
 use reaching::reach;
 
@@ -64,9 +64,9 @@ async fn perform(config: Config) -> Result<Exit, Failure> {
         other => rehearse(&config.place, other.lock()).await?,
     }
     let (client, left) = reach(&config.place, "", question.patience()).await?;
-    let (names, expected) = found::expected_by(&question);
+    let (names, expected) = hints::expected_by(&question);
     let answer = ask(&client, question, left).await;
-    let answer = found::add_hints(&client, &names, expected, answer).await;
+    let answer = hints::add_hints(&client, &names, expected, answer).await;
     client.close().await;
     answer
 }

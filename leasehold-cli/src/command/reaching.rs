@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{builder, connect};
 use crate::config::Patience;
+use crate::config::Place;
 use crate::output::{complain, span};
-use crate::place::Place;
 
 /// Between two tries. A server that is down answers at once, and would be asked without an end.
 const PAUSE: Duration = Duration::from_millis(250);

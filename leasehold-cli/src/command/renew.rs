@@ -4,9 +4,9 @@ use leasehold::{Client, Error};
 
 use super::locks::adopt;
 use super::{Failure, rehearsal};
+use crate::config::Place;
 use crate::config::Renew;
 use crate::exit::Exit;
-use crate::place::Place;
 
 pub(super) async fn renew(client: &Client, task: Renew) -> Result<Exit, Failure> {
     let held = adopt(client, &task.lock, task.hold, task.lease).await?;

@@ -10,16 +10,16 @@ use rustix::process::{Signal, kill_current_process_group};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::found::{self, Expected};
+use super::hints::{self, Expected};
 use super::locks::{Held, Locks};
 use super::parting::Parting;
 use super::reaching::reach_all;
 use super::taking::Wanted;
 use super::{Failure, rehearsal};
+use crate::config::Place;
 use crate::config::{Patience, Run};
 use crate::exit::Exit;
 use crate::output::{complain, quoted, span};
-use crate::place::Place;
 use crate::signals::{Caught, Signals, asks_to_end};
 use crate::supervise::{Attendant, HOLD_VARIABLE, Job, Order, Report, bury_orphans, terminal};
 
@@ -41,7 +41,7 @@ pub(super) async fn run(place: &Place, mut task: Run) -> Result<Exit, Failure> {
     let mut parting = Parting::new();
     let exit = under_lock(&clients, place, &task, &mut signals, &mut parting).await;
     let expected = Expected::Lock(task.locks.kind);
-    let exit = found::add_hints(&clients[0], &task.locks.names, expected, exit).await;
+    let exit = hints::add_hints(&clients[0], &task.locks.names, expected, exit).await;
     // What is left of a wait that ended may be a hold of the full length.
     parting.begin(task.lease.length());
     let _ = parting.bear(&mut signals, close(clients)).await;

@@ -3,24 +3,24 @@
 //! `run` starts this program once more, as a supervisor in a process group of its own, and the
 //! supervisor starts the command in another. It needs no store: `run` tells it until when the
 //! lease lasts, and it ends the command before that, whatever becomes of `run`. If both are
-//! killed, the kernel kills the command ([`program`]) and the [`monitor`] kills its descendants.
+//! killed, the kernel kills the command ([`launcher`]) and the [`monitor`] kills its descendants.
 
-mod attendant;
 mod clock;
 mod drain;
-mod link;
+mod handle;
+mod ipc;
+mod launcher;
 mod monitor;
 mod processes;
-mod program;
+mod protocol;
 mod role;
 mod supervisor;
 pub(crate) mod terminal;
-mod wire;
 
-pub(crate) use attendant::{Attendant, Job};
+pub(crate) use handle::{Attendant, Job};
 pub(crate) use processes::bury_orphans;
+pub(crate) use protocol::{Order, Report};
 pub(crate) use role::Role;
-pub(crate) use wire::{Order, Report};
 
 /// The environment variable that gives the command its hold id.
 pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use super::{monitor, program, supervisor};
+use super::{launcher, monitor, supervisor};
 use crate::exit::Exit;
 use crate::output::complain;
 
@@ -31,7 +31,7 @@ impl Role {
         let _ = rustix::thread::set_name(self.name());
         let result = match self {
             Self::Supervisor => supervisor::main(),
-            Self::Launcher => program::main(),
+            Self::Launcher => launcher::main(),
             Self::Monitor => monitor::main(),
         };
         if let Err(error) = result {

@@ -17,14 +17,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::drain::Drain;
-use super::link::{Received, Sender};
+use super::ipc::{Received, Sender};
+use super::launcher::Launcher;
 use super::processes::{
     all_reaped, children, descendants, kill_and_reap, signal_all, signal_group,
 };
-use super::program::Launcher;
+use super::protocol::{Order, Report};
 use super::terminal::Terminal;
-use super::wire::{Order, Report};
-use super::{STUBBORN, clock, kill_time, link, monitor};
+use super::{STUBBORN, clock, ipc, kill_time, monitor};
 use crate::signals::{SignalSet, catch, terminating};
 
 /// How long the command may take to end when `run` has died; the grace if that is less.
@@ -81,7 +81,7 @@ async fn supervise(args: Args) -> io::Result<()> {
     let owner = args.terminal_of.and_then(Pid::from_raw);
     // A terminal that hung up meanwhile asks for no manners.
     let terminal = owner.and_then(|owner| Terminal::new(owner).ok());
-    let (orders, reports) = link::split(socket)?;
+    let (orders, reports) = ipc::split(socket)?;
 
     if clock::now().saturating_add(args.grace) >= args.deadline {
         reports.send(Report::Ending);
@@ -166,7 +166,7 @@ struct Started {
 
 impl Given {
     fn receive(socket: &StdStream, hold_files: usize) -> io::Result<Self> {
-        let mut given = link::receive(socket)?.into_iter();
+        let mut given = ipc::receive(socket)?.into_iter();
         let fixed: Vec<_> = given.by_ref().take(5).collect();
         let Ok([stdin, stdout, argv_file, liveness_reader, liveness_writer]) =
             <[OwnedFd; 5]>::try_from(fixed)

@@ -14,11 +14,11 @@ use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
-use super::link::{Received, Sender};
+use super::ipc::{Received, Sender};
 use super::processes::{all_reaped, descendants, reap_exited, signal_all};
+use super::protocol::{Order, Report};
 use super::role::Role;
-use super::wire::{Order, Report};
-use super::{STUBBORN, clock, kill_time, link, program, terminal};
+use super::{STUBBORN, clock, ipc, kill_time, launcher, terminal};
 
 /// What is to be supervised.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Attendant {
             // It goes over the socket; inherited by number, the command would have it twice.
             fcntl_setfd(hold_file, FdFlags::CLOEXEC)?;
         }
-        let argv_file = program::argv_file(job.command)?;
+        let argv_file = launcher::argv_file(job.command)?;
         let (liveness_reader, liveness_writer) = io::pipe()?;
         let mut descriptors = vec![
             stdin.as_fd(),
@@ -66,7 +66,7 @@ impl Attendant {
             liveness_writer.as_fd(),
         ];
         descriptors.extend(job.hold_files.iter().map(AsFd::as_fd));
-        link::pass(&ours, &descriptors)?;
+        ipc::pass(&ours, &descriptors)?;
 
         let deadline = deadline(job.lease);
         let mut command = Command::from(Role::Supervisor.command());
@@ -92,7 +92,7 @@ impl Attendant {
             .stdout(Stdio::null())
             .process_group(0)
             .spawn()?;
-        let (reports, orders) = link::split(ours)?;
+        let (reports, orders) = ipc::split(ours)?;
         Ok(Self {
             child,
             reports,

@@ -23,7 +23,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-use super::link;
+use super::ipc;
 use super::role::Role;
 
 /// How much of a file tells text from a program of another machine.
@@ -65,7 +65,7 @@ impl Launcher {
 
     /// Tells the launcher to execute the command in `argv_file`, and waits for the result.
     pub(super) fn exec(mut self, argv_file: OwnedFd, stdin: OwnedFd) -> io::Result<()> {
-        link::pass(&self.socket, &[argv_file.as_fd(), stdin.as_fd()])?;
+        ipc::pass(&self.socket, &[argv_file.as_fd(), stdin.as_fd()])?;
         let mut errno = [0; 4];
         match self.socket.read_exact(&mut errno) {
             Ok(()) => Err(io::Error::from_raw_os_error(i32::from_ne_bytes(errno))),
@@ -92,7 +92,7 @@ fn launch(socket: &UnixStream) -> io::Result<Infallible> {
         return Err(Errno::ESRCH.into());
     }
     let [argv_file, stdin] =
-        <[OwnedFd; 2]>::try_from(link::receive(socket)?).map_err(|_| Errno::EBADF)?;
+        <[OwnedFd; 2]>::try_from(ipc::receive(socket)?).map_err(|_| Errno::EBADF)?;
     let mut argv = Vec::new();
     for argument in BufReader::new(File::from(argv_file)).split(0) {
         argv.push(CString::new(argument?)?);

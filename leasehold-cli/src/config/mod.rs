@@ -7,12 +7,13 @@ use std::time::Duration;
 use leasehold::{HoldId, Wire};
 
 mod counts;
+mod store;
 
 pub(crate) use counts::{Count, Number};
+pub(crate) use store::Place;
 
 use crate::cli::{self, Cli, SemaphoreAction};
 use crate::exit::Exit;
-use crate::place::Place;
 
 /// How long the library lets a label be, in bytes.
 const LONGEST_LABEL: usize = 100;
