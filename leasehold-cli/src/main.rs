@@ -6,6 +6,7 @@ compile_error!("the leasehold CLI requires Linux; build the library with `-p lea
 mod cli;
 mod command;
 mod config;
+mod error;
 mod exit;
 mod output;
 mod pages;
@@ -24,7 +25,7 @@ use crate::supervise::Role;
 fn main() -> ExitCode {
     // Not among the commands, so that no help and no completion knows of it.
     if let Some(role) = Role::from_args() {
-        return role.run().leave();
+        return supervise::run_as(role).leave();
     }
     parsed(Cli::try_parse())
         .map_or_else(|wrong| wrong, run)

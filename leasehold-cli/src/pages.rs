@@ -8,7 +8,7 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
 use crate::cli::{Cli, redacted};
-use crate::command::tell;
+use crate::error::tell;
 use crate::exit::{self, Exit};
 use crate::output;
 

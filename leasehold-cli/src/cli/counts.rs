@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
-use super::Patience;
+use super::locks::Patience;
 
 #[derive(Debug, Args)]
 pub(crate) struct Semaphore {

@@ -88,34 +88,3 @@ pub(super) const COMPLETIONS: &str = "Examples:
 pub(super) const MAN: &str = "Examples:
   # Read the man page of `run`
   leasehold man run | man -l -";
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory;
-
-    use crate::cli::Cli;
-    use crate::config::tests::config;
-
-    const HOLD: &str = "00000000-0000-4000-8000-000000000000:1";
-
-    #[test]
-    fn every_subcommand_has_valid_examples() {
-        for command in Cli::command().get_subcommands() {
-            let name = command.get_name();
-            let help = command.get_after_long_help().expect(name).to_string();
-            let examples: Vec<_> = help.split("leasehold ").skip(1).collect();
-            assert!(!examples.is_empty(), "{name}");
-            for example in examples {
-                let line = example.split(['\n', ')', '|', '>']).next().unwrap();
-                let line = line.trim().replace("\"$hold\"", HOLD);
-                assert!(line.starts_with(name), "{line}");
-                if ["completions", "man"].contains(&name) {
-                    let parsed = command.clone().try_get_matches_from(line.split(' '));
-                    parsed.expect(&line);
-                } else {
-                    config(&format!("--url local: {line}")).expect(&line);
-                }
-            }
-        }
-    }
-}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::{Format, time};
+use super::values::time;
 
 pub(crate) const RUN_USAGE: &str = "leasehold run [OPTIONS] <NAME>... -- <CMD>...";
 
@@ -138,6 +138,17 @@ pub(crate) struct Form {
     /// --permits.
     #[arg(long)]
     pub(crate) fenced: bool,
+}
+
+/// In which format the lock is kept.
+#[derive(Debug, Args)]
+pub(crate) struct Format {
+    /// Use the plain key format (SET NX PX)
+    ///
+    /// This is the format of redsync, node-redlock, redis-py and many other libraries. All clients
+    /// of a lock must use the same format. `ls` does not list plain locks.
+    #[arg(long)]
+    pub(crate) plain: bool,
 }
 
 /// The kinds of lock that can be taken.

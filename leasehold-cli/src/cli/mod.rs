@@ -6,7 +6,9 @@ mod counts;
 mod examples;
 mod locks;
 mod parse;
+mod redact;
 mod sources;
+mod values;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,9 +17,10 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
-pub(crate) use locks::{Acquire, Form, Kind, Patience, RUN_USAGE, Run};
-pub(crate) use parse::{may_contain_password, redacted};
+pub(crate) use locks::{Acquire, Form, Format, Kind, Patience, RUN_USAGE, Run};
+pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
+use values::{pair, time};
 
 /// Distributed locks on Redis or Valkey: flock(1) across hosts
 #[derive(Debug, Parser)]
@@ -273,17 +276,6 @@ pub(crate) enum Command {
     Man(Man),
 }
 
-/// In which format the lock is kept.
-#[derive(Debug, Args)]
-pub(crate) struct Format {
-    /// Use the plain key format (SET NX PX)
-    ///
-    /// This is the format of redsync, node-redlock, redis-py and many other libraries. All clients
-    /// of a lock must use the same format. `ls` does not list plain locks.
-    #[arg(long)]
-    pub(crate) plain: bool,
-}
-
 #[derive(Debug, Args)]
 pub(crate) struct Renew {
     /// Lock name
@@ -404,36 +396,4 @@ pub(crate) struct Completions {
 pub(crate) struct Man {
     /// Subcommand to document; omit for the main page
     pub(crate) subcommand: Option<String>,
-}
-
-/// Parses `FROM=TO`.
-fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (from, to) = text
-        .split_once('=')
-        .ok_or("expected ANNOUNCED=REACHABLE, as in 172.18.0.2=localhost")?;
-    Ok((from.to_owned(), to.to_owned()))
-}
-
-/// Parses a duration with units, or a number of seconds as flock(1) does.
-fn time(text: &str) -> Result<Duration, String> {
-    let wrong = |error: String| {
-        format!("{error}; expected a duration such as 10s or 1m30s, or a number of seconds")
-    };
-    if !text.contains(|each: char| !each.is_ascii_digit() && each != '.') {
-        let seconds: f64 = text.parse().map_err(|_| wrong("not a number".to_owned()))?;
-        return Duration::try_from_secs_f64(seconds).map_err(|error| wrong(error.to_string()));
-    }
-    // humantime would read `5M` as five months, and `1 30s` as 130 seconds.
-    if text
-        .split(|c: char| !c.is_alphabetic())
-        .any(|unit| unit == "M")
-    {
-        return Err("the unit M is ambiguous; write m for minutes, or months".to_owned());
-    }
-    let is_digit = |c: char| c.is_ascii_digit();
-    let mut pairs = text.split_whitespace().zip(text.split_whitespace().skip(1));
-    if pairs.any(|(left, right)| left.ends_with(is_digit) && right.starts_with(is_digit)) {
-        return Err(wrong("a number has no unit".to_owned()));
-    }
-    humantime::parse_duration(text).map_err(|error| wrong(error.to_string()))
 }

@@ -9,7 +9,10 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, Error, FromArgMatches};
 use leasehold::StoreUrl;
 
-use super::{Cli, Global, Sources};
+use super::redact::may_contain_password;
+use super::sources::Sources;
+use super::values::time;
+use super::{Cli, Global};
 
 impl Cli {
     /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
@@ -25,25 +28,6 @@ impl Cli {
             reject_split_values(args, run)?;
         }
         Ok(cli)
-    }
-}
-
-/// Whether a misplaced argument looks like a connection string, which no message may quote.
-pub(crate) fn may_contain_password(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    ["://", "pass=", "password="]
-        .iter()
-        .any(|mark| text.contains(mark))
-}
-
-/// Returns `text`, or a placeholder if it may contain a password or a private key.
-pub(crate) fn redacted(text: &str) -> &str {
-    if may_contain_password(text) {
-        "<URL>"
-    } else if text.contains("-----BEGIN") {
-        "<PEM data>"
-    } else {
-        text
     }
 }
 
@@ -186,7 +170,7 @@ fn join_duration(value: &str, following: &[&String]) -> Option<String> {
     let (mut spaced, mut longest) = (value.to_owned(), None);
     for word in following {
         spaced = format!("{spaced} {}", word.to_lowercase());
-        if super::time(&spaced).is_ok() {
+        if time(&spaced).is_ok() {
             longest = Some(spaced.replace(' ', ""));
         }
     }

@@ -10,7 +10,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use leasehold::Error;
 
-use super::redacted;
+use super::redact::redacted;
 
 /// How library messages name a setting, and the option that the CLI names instead.
 const SETTINGS: &[(&str, &str)] = &[

@@ -2,14 +2,12 @@
 
 use leasehold::{Client, Error};
 
+use super::client::rehearsal;
 use super::hints::{self, Expected};
 use super::locks::Locks;
-use super::parting::Parting;
-use super::reaching::reach;
-use super::taking::Wanted;
-use super::{Failure, rehearsal};
-use crate::config::Place;
-use crate::config::{Acquire, Lease, Patience};
+use super::session::{Parting, Wanted, reach};
+use crate::config::{Acquire, Lease, Patience, Place};
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::output;
 use crate::signals::Signals;

@@ -8,9 +8,10 @@ use leasehold::{Client, Error, Latch, Semaphore};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{Failure, rehearsal, waiting};
-use crate::config::Place;
-use crate::config::{Count, Lock, Number, Patience};
+use super::client::rehearsal;
+use super::session;
+use crate::config::{Count, Lock, Number, Patience, Place};
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::output::{complain, say};
 
@@ -59,7 +60,7 @@ async fn show(client: &Client, task: &Count) -> Infallible {
         complain(&format!("still waiting: {why}"));
     }
     let (name, plain) = (task.name.clone(), false);
-    waiting::show(client, &[Lock { name, plain }]).await
+    session::show(client, &[Lock { name, plain }]).await
 }
 
 /// Why nobody gets a permit of this semaphore, if nobody has set it up.

@@ -3,8 +3,9 @@
 use leasehold::{Error, Examined, Finding, Severity, StoreUrl};
 use serde_json::{Value, json};
 
-use super::{Failure, builder, connect};
+use super::client::{builder, connect};
 use crate::config::Place;
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::output::{complain, escaped, say};
 

@@ -2,8 +2,8 @@
 
 use leasehold::{Client, Error, LockKind, Wire};
 
-use super::Failure;
 use crate::config::{Kind, Question};
+use crate::error::Failure;
 
 /// What a command expects a key to hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

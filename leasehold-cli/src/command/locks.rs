@@ -9,9 +9,10 @@ use leasehold::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::wait::OUTAGE;
 use crate::config::{self, Kind, Lock, Patience};
 
+/// How long a store that does not answer is borne, as by a wait for the lock itself.
+pub(super) const OUTAGE: Duration = Duration::from_secs(30);
 /// Between two tries to reach a store that does not answer.
 const PAUSE: Duration = Duration::from_millis(100);
 

@@ -3,7 +3,7 @@
 use leasehold::Client;
 use serde_json::Value;
 
-use super::Failure;
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::{output, view};
 

@@ -1,35 +1,30 @@
 //! The commands: functions from checked values to an exit code.
 
 mod acquire;
+mod client;
 mod count;
 mod doctor;
 mod hints;
 mod locks;
 mod ls;
-mod parting;
-mod reaching;
 mod release;
 mod renew;
 mod run;
+mod session;
 mod status;
-mod taking;
 mod unlock;
 mod wait;
-mod waiting;
 mod warnings;
 
-use std::io::ErrorKind;
-use std::path::Path;
+use leasehold::{Client, Error};
 
-use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
-
-use crate::cli::Sources;
-use crate::config::Place;
-use crate::config::{Config, Lock, Patience, Question, Task};
+use crate::config::{Config, Lock, Patience, Place, Question, Task};
+use crate::error::{Failure, explain};
 use crate::exit::Exit;
 use crate::output;
 
-use reaching::reach;
+use client::{look, rehearsal};
+use session::reach;
 
 /// Runs the command in a runtime of its own.
 pub(crate) fn run(config: Config) -> Exit {
@@ -81,113 +76,6 @@ async fn ask(client: &Client, question: Question, left: Patience) -> Result<Exit
         Question::Unlock { lock } => unlock::unlock(client, &lock).await,
         Question::Count(task) => count::count(client, &task, left).await,
     }
-}
-
-/// Why a command ends without having done its work.
-#[derive(Debug)]
-enum Failure {
-    Lock(Error),
-    /// Stdout is gone, or the process could not get what it needs from the system.
-    System(std::io::Error),
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Lock(error)
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Self {
-        Self::System(error)
-    }
-}
-
-/// How a command ends that only prints.
-pub(crate) fn tell(printed: std::io::Result<()>) -> Exit {
-    match printed {
-        Ok(()) => Exit::Success,
-        Err(error) => explain(error.into(), &Sources::default()),
-    }
-}
-
-fn explain(failure: Failure, sources: &Sources) -> Exit {
-    if let Failure::System(error) = &failure
-        && error.kind() == ErrorKind::BrokenPipe
-    {
-        // Whoever read our output has seen enough. We end as if by the signal, without a word.
-        return Exit::Signal(rustix::process::Signal::PIPE.as_raw());
-    }
-    let (message, exit) = match failure {
-        Failure::Lock(error) => (sources.describe(&error), Exit::from(&error)),
-        Failure::System(error) => (format!("I/O error: {error}"), Exit::Internal),
-    };
-    // A RedLock error has one line per server.
-    message.lines().for_each(output::complain);
-    exit
-}
-
-/// The settings of a client.
-fn builder(place: &Place, label: &str) -> Result<ClientBuilder, Error> {
-    let read = |file: &Path, option| {
-        std::fs::read(file).map_err(|error| {
-            let source = place.sources.of(option);
-            Error::Config(format!("cannot read {source}: {error}"))
-        })
-    };
-    let mut builder = Client::builder().prefix(&place.prefix).label(label);
-    if let Some(file) = &place.cacert {
-        builder = builder.ca_certificate(read(file, "cacert")?);
-    }
-    if let Some((certificate, key)) = &place.identity {
-        builder = builder.client_certificate(read(certificate, "cert")?, read(key, "key")?);
-    }
-    let addresses = place.addresses.iter().map(|(from, to)| (from, to));
-    builder = builder.map_addresses(addresses);
-    if let Some(sharded) = place.sharded {
-        builder = builder.sharded_pubsub(sharded);
-    }
-    if let Some(replicas) = place.replicas {
-        builder = builder.replicas(replicas);
-    }
-    Ok(builder)
-}
-
-/// Connects, and says where to if nobody chose.
-async fn connect(place: &Place, label: &str) -> Result<Client, Error> {
-    let builder = builder(place, label)?;
-    let [url, others @ ..] = place.urls.as_slice() else {
-        let client = builder.connect("local:").await?;
-        let directory = client.directory().unwrap_or_else(|| "".as_ref());
-        output::complain(&format!(
-            "using the local store in {}, which is not shared with other hosts or users; set \
-             --url or LEASEHOLD_URL to use Redis",
-            directory.display()
-        ));
-        return Ok(client);
-    };
-    if !others.is_empty() {
-        return Err(Error::Config(format!(
-            "{} supplies {} URLs, but only `run` and `doctor` support more than one",
-            place.sources.of("url"),
-            place.urls.len()
-        )));
-    }
-    builder.connect(url).await
-}
-
-/// What stands under the name of `lock`, whatever kind it is.
-async fn look(client: &Client, lock: &Lock) -> Result<Option<Status>, Error> {
-    if lock.plain {
-        return client.mutex(&lock.name).wire(Wire::Plain).status().await;
-    }
-    client.status(&lock.name).await
-}
-
-/// A client on a store in this process, which checks as the one on the store would.
-fn rehearsal(place: &Place, label: &str) -> Client {
-    let builder = Client::builder().prefix(&place.prefix).label(label);
-    builder.memory(&Memory::new())
 }
 
 /// Lets the library check a name on a store in this process, before anything is sent.

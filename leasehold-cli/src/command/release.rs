@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold::{Client, HoldId};
 
-use super::Failure;
 use super::locks::adopt;
 use crate::config::Lock;
+use crate::error::Failure;
 use crate::exit::Exit;
 
 /// Asked for in the adoption, where it changes nothing.

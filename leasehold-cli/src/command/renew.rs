@@ -2,10 +2,10 @@
 
 use leasehold::{Client, Error};
 
+use super::client::rehearsal;
 use super::locks::adopt;
-use super::{Failure, rehearsal};
-use crate::config::Place;
-use crate::config::Renew;
+use crate::config::{Place, Renew};
+use crate::error::Failure;
 use crate::exit::Exit;
 
 pub(super) async fn renew(client: &Client, task: Renew) -> Result<Exit, Failure> {

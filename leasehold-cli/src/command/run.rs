@@ -10,14 +10,12 @@ use rustix::process::{Signal, kill_current_process_group};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use super::client::rehearsal;
 use super::hints::{self, Expected};
 use super::locks::{Held, Locks};
-use super::parting::Parting;
-use super::reaching::reach_all;
-use super::taking::Wanted;
-use super::{Failure, rehearsal};
-use crate::config::Place;
-use crate::config::{Patience, Run};
+use super::session::{Parting, Wanted, reach_all};
+use crate::config::{Patience, Place, Run};
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::output::{complain, quoted, span};
 use crate::signals::{Caught, Signals, asks_to_end};

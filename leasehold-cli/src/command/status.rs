@@ -3,8 +3,9 @@
 use leasehold::{Client, Status};
 use serde_json::json;
 
-use super::{Failure, look};
+use super::client::look;
 use crate::config::Lock;
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::{output, view};
 

@@ -2,8 +2,8 @@
 
 use leasehold::{Client, Wire};
 
-use super::Failure;
 use crate::config::Lock;
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::output;
 

@@ -5,23 +5,24 @@ use std::time::Duration;
 use leasehold::{Client, Error, LockKind, Status};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Failure, look, waiting};
+use super::client::look;
+use super::locks::OUTAGE;
+use super::session;
 use crate::config::{Lock, Patience, Wait};
+use crate::error::Failure;
 use crate::exit::Exit;
 use crate::output::complain;
 
 /// The first pause between two looks; each is twice as long as the one before.
 const PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
-/// How long a store that does not answer is borne, as by a wait for the lock itself.
-pub(super) const OUTAGE: Duration = Duration::from_secs(30);
 /// How long the last look may take, beyond the time to wait.
 const LAST_LOOK: Duration = Duration::from_secs(1);
 
 pub(super) async fn wait(client: &Client, task: Wait, left: Patience) -> Result<Exit, Failure> {
     let free = tokio::select! {
         free = until_free(client, &task, left) => free?,
-        never = waiting::show(client, std::slice::from_ref(&task.lock)) => match never {},
+        never = session::show(client, std::slice::from_ref(&task.lock)) => match never {},
     };
     if free {
         return Ok(Exit::Success);

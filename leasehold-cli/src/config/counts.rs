@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Lock, Patience, Wait, Wrong, busy};
+use super::lock::{Lock, Patience, Wait, busy};
 use crate::cli::{self, CounterAction, LatchAction, SemaphoreAction};
+use crate::error::Wrong;
 use crate::exit::Exit;
 
 /// One step with a semaphore, a latch or a counter.

@@ -4,22 +4,23 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
-use leasehold::{HoldId, Wire};
+use leasehold::HoldId;
 
 mod counts;
+mod lock;
 mod store;
 
 pub(crate) use counts::{Count, Number};
+use lock::busy;
+pub(crate) use lock::{Kind, Lease, Lock, Locks, MOST_LOCKS, Patience, Wait};
 pub(crate) use store::Place;
 
 use crate::cli::{self, Cli, SemaphoreAction};
+use crate::error::Wrong;
 use crate::exit::Exit;
 
 /// How long the library lets a label be, in bytes.
 const LONGEST_LABEL: usize = 100;
-
-/// As many as have room beside the other descriptors that CMD gets.
-pub(crate) const MOST_LOCKS: usize = 64;
 
 /// A command that makes sense.
 #[derive(Debug)]
@@ -46,100 +47,6 @@ pub(crate) enum Question {
     Release { lock: Lock, hold: HoldId },
     Unlock { lock: Lock },
     Count(Count),
-}
-
-/// A lock that is asked about. Its kind is found, but a plain one of another library is not.
-#[derive(Clone, Debug)]
-pub(crate) struct Lock {
-    pub(crate) name: String,
-    pub(crate) plain: bool,
-}
-
-impl Lock {
-    fn new(name: String, format: &cli::Format) -> Self {
-        let plain = format.plain;
-        Self { name, plain }
-    }
-}
-
-/// What is to be taken: one semaphore's permit, or as many locks of one kind as there are names.
-#[derive(Debug)]
-pub(crate) struct Locks {
-    pub(crate) names: Vec<String>,
-    pub(crate) kind: Kind,
-    /// Whether each hold gets a token.
-    pub(crate) fenced: bool,
-}
-
-/// What kind of lock, as far as it can be taken.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
-    Mutex(Wire),
-    Fair,
-    Read,
-    Write,
-    /// One of so many permits.
-    Permit(u32),
-}
-
-impl Locks {
-    fn new(names: Vec<String>, form: &cli::Form) -> Result<Self, Wrong> {
-        let kind = match (form.kind, form.permits) {
-            (None | Some(cli::Kind::Semaphore), Some(0)) => {
-                return Err("--permits must be at least 1, got 0".into());
-            }
-            (None | Some(cli::Kind::Semaphore), Some(permits)) => Kind::Permit(permits),
-            (Some(cli::Kind::Semaphore), None) => {
-                return Err("--kind semaphore requires --permits COUNT".into());
-            }
-            (Some(_), Some(_)) => {
-                return Err("--permits requires --kind semaphore, or no --kind".into());
-            }
-            (None | Some(cli::Kind::Mutex), None) if form.format.plain => Kind::Mutex(Wire::Plain),
-            (None | Some(cli::Kind::Mutex), None) => Kind::Mutex(Wire::Redisson),
-            (Some(cli::Kind::Fair), None) => Kind::Fair,
-            (Some(cli::Kind::Read), None) => Kind::Read,
-            (Some(cli::Kind::Write), None) => Kind::Write,
-        };
-        let mutex = matches!(kind, Kind::Mutex(_));
-        let fenced = form.fenced;
-        if form.format.plain && !mutex {
-            return Err("--plain supports only --kind mutex".into());
-        }
-        if fenced && matches!(kind, Kind::Read | Kind::Permit(_)) {
-            return Err("--fenced cannot be used with --kind read or --permits".into());
-        }
-        if names.len() > 1 && matches!(kind, Kind::Permit(_)) {
-            return Err(format!("--permits takes one name, got {}", names.len()));
-        }
-        if names.len() > MOST_LOCKS {
-            return Err(format!(
-                "`run` takes at most {MOST_LOCKS} lock names, got {}",
-                names.len()
-            ));
-        }
-        let locks = Self {
-            names,
-            kind,
-            fenced,
-        };
-        Ok(locks)
-    }
-
-    /// Their names, each once, in the order in which the holds of several are told.
-    pub(crate) fn in_order(&self) -> Vec<String> {
-        let mut names = self.names.clone();
-        names.sort();
-        names.dedup();
-        names
-    }
-
-    /// The same locks, to be asked about.
-    pub(crate) fn asked(&self) -> Vec<Lock> {
-        let plain = self.kind == Kind::Mutex(Wire::Plain);
-        let names = self.names.iter().cloned();
-        names.map(|name| Lock { name, plain }).collect()
-    }
 }
 
 #[derive(Debug)]
@@ -173,15 +80,6 @@ impl Question {
 }
 
 #[derive(Debug)]
-pub(crate) struct Wait {
-    pub(crate) lock: Lock,
-    /// It is known to be a semaphore: a number alone does not tell that.
-    pub(crate) semaphore: bool,
-    pub(crate) patience: Patience,
-    pub(crate) busy: Exit,
-}
-
-#[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) locks: Locks,
     pub(crate) command: Vec<OsString>,
@@ -202,32 +100,6 @@ pub(crate) struct Acquire {
     pub(crate) label: String,
     pub(crate) json: bool,
 }
-
-/// How long to wait for the lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Patience {
-    Forever,
-    Once,
-    For(Duration),
-}
-
-/// How long the lock is taken for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lease {
-    Fixed(Duration),
-    Renewed(Duration),
-}
-
-impl Lease {
-    pub(crate) const fn length(self) -> Duration {
-        match self {
-            Self::Fixed(length) | Self::Renewed(length) => length,
-        }
-    }
-}
-
-/// A sentence about what cannot work.
-pub(crate) type Wrong = String;
 
 impl TryFrom<Cli> for Config {
     type Error = Wrong;
@@ -303,10 +175,6 @@ fn hold(text: &str) -> Result<HoldId, Wrong> {
     })
 }
 
-fn busy(asked: Option<u8>) -> Exit {
-    Exit::Busy(asked.unwrap_or(Exit::BUSY))
-}
-
 impl TryFrom<cli::Run> for Run {
     type Error = Wrong;
 
@@ -341,16 +209,6 @@ impl TryFrom<cli::Acquire> for Acquire {
             label: acquire.label.label.unwrap_or_default(),
             json: acquire.json,
         })
-    }
-}
-
-impl From<&cli::Patience> for Patience {
-    fn from(patience: &cli::Patience) -> Self {
-        match (patience.no_wait, patience.wait) {
-            (true, _) => Self::Once,
-            (false, Some(wait)) => Self::For(wait),
-            (false, None) => Self::Forever,
-        }
     }
 }
 
@@ -403,13 +261,13 @@ fn min_hold_within(min_hold: Duration, lease: Lease) -> Result<Duration, Wrong> 
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use clap::{CommandFactory, FromArgMatches};
 
     use super::*;
 
     /// Parses `line` without the environment. `line` needs `--url`, to override `LEASEHOLD_URL`.
-    pub(crate) fn config(line: &str) -> Result<Config, Wrong> {
+    fn config(line: &str) -> Result<Config, Wrong> {
         let words = ["leasehold"].into_iter().chain(line.split(' '));
         Cli::command()
             .mut_args(|arg| arg.env(None))
@@ -445,6 +303,28 @@ pub(crate) mod tests {
         for bad in [".", "", "1.2.3", "1e3", "inf", "99999999999999999999"] {
             let line = format!("--url local: run -w {bad} n -- true");
             assert!(config(&line).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn every_subcommand_has_valid_examples() {
+        const HOLD: &str = "00000000-0000-4000-8000-000000000000:1";
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            let help = command.get_after_long_help().expect(name).to_string();
+            let examples: Vec<_> = help.split("leasehold ").skip(1).collect();
+            assert!(!examples.is_empty(), "{name}");
+            for example in examples {
+                let line = example.split(['\n', ')', '|', '>']).next().unwrap();
+                let line = line.trim().replace("\"$hold\"", HOLD);
+                assert!(line.starts_with(name), "{line}");
+                if ["completions", "man"].contains(&name) {
+                    let parsed = command.clone().try_get_matches_from(line.split(' '));
+                    parsed.expect(&line);
+                } else {
+                    config(&format!("--url local: {line}")).expect(&line);
+                }
+            }
         }
     }
 

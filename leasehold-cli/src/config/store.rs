@@ -10,7 +10,7 @@ use std::time::Duration;
 use leasehold::{Error, StoreUrl};
 
 use crate::cli::{Global, Sources, may_contain_password};
-use crate::config::Wrong;
+use crate::error::Wrong;
 use crate::output;
 
 /// Longer than any URL; a file may have no end.

@@ -15,10 +15,11 @@ use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
 use super::ipc::{Received, Sender};
+use super::kill_schedule::{STUBBORN, kill_time};
 use super::processes::{all_reaped, descendants, reap_exited, signal_all};
 use super::protocol::{Order, Report};
 use super::role::Role;
-use super::{STUBBORN, clock, ipc, kill_time, launcher, terminal};
+use super::{clock, ipc, launcher, terminal};
 
 /// What is to be supervised.
 #[derive(Debug)]

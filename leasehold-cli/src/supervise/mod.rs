@@ -9,6 +9,7 @@ mod clock;
 mod drain;
 mod handle;
 mod ipc;
+mod kill_schedule;
 mod launcher;
 mod monitor;
 mod processes;
@@ -18,33 +19,29 @@ mod supervisor;
 pub(crate) mod terminal;
 
 pub(crate) use handle::{Attendant, Job};
+pub(crate) use monitor::HOLD_VARIABLE;
 pub(crate) use processes::bury_orphans;
 pub(crate) use protocol::{Order, Report};
 pub(crate) use role::Role;
 
-/// The environment variable that gives the command its hold id.
-pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";
+use crate::exit::Exit;
+use crate::output::complain;
 
-/// How long before the end of the lease everything is killed, in milliseconds; half the grace if
-/// that is less.
-const LEAD: u64 = 500;
-/// How long is tried to kill before those that cannot be killed, such as root's, are left alone:
-/// milliseconds.
-const STUBBORN: u64 = 2_000;
-
-/// When to send `SIGKILL`: at `requested`, or shortly before the lease's `deadline` if sooner.
-fn kill_time(requested: u64, deadline: u64, grace: u64) -> u64 {
-    requested.min(deadline.saturating_sub(LEAD.min(grace / 2)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sigkill_is_scheduled_before_the_lease_expires() {
-        assert_eq!(kill_time(6_000, 30_000, 5_000), 6_000);
-        assert_eq!(kill_time(30_000, 30_000, 5_000), 29_500);
-        assert_eq!(kill_time(u64::MAX, 30_000, 100), 29_950);
+/// Runs this process in `role`.
+pub(crate) fn run_as(role: Role) -> Exit {
+    // Otherwise the kernel names the process "exe".
+    let _ = rustix::thread::set_name(role.name());
+    let result = match role {
+        Role::Supervisor => supervisor::main(),
+        Role::Launcher => launcher::main(),
+        Role::Monitor => monitor::main(),
+    };
+    if let Err(error) = result {
+        let name = role.name().to_string_lossy();
+        complain(&format!(
+            "{name}, an internal process of `run`, failed: {error}"
+        ));
+        return Exit::Internal;
     }
+    Exit::Success
 }

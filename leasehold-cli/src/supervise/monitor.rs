@@ -16,9 +16,13 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::process::{Pid, Signal, getpgrp, kill_current_process_group, kill_process};
 
+use super::clock;
+use super::kill_schedule::STUBBORN;
 use super::processes::{Process, subtrees};
 use super::role::Role;
-use super::{HOLD_VARIABLE, STUBBORN, clock};
+
+/// The environment variable that gives the command its hold id.
+pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";
 
 /// Starts the monitor in `group`, reading from `liveness_pipe`.
 pub(super) fn spawn(group: Pid, liveness_pipe: OwnedFd) -> io::Result<Pid> {

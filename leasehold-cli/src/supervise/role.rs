@@ -5,10 +5,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use super::{launcher, monitor, supervisor};
-use crate::exit::Exit;
-use crate::output::complain;
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Role {
     Supervisor,
@@ -25,25 +21,6 @@ impl Role {
             .find(|role| first == role.argument())
     }
 
-    /// Runs this process in the role.
-    pub(crate) fn run(self) -> Exit {
-        // Otherwise the kernel names the process "exe".
-        let _ = rustix::thread::set_name(self.name());
-        let result = match self {
-            Self::Supervisor => supervisor::main(),
-            Self::Launcher => launcher::main(),
-            Self::Monitor => monitor::main(),
-        };
-        if let Err(error) = result {
-            let name = self.name().to_string_lossy();
-            complain(&format!(
-                "{name}, an internal process of `run`, failed: {error}"
-            ));
-            return Exit::Internal;
-        }
-        Exit::Success
-    }
-
     /// A command that starts a process in the role.
     pub(super) fn command(self) -> Command {
         // Not by its path: the file may have been replaced while we waited for the lock.
@@ -54,7 +31,7 @@ impl Role {
     }
 
     /// The process name and `argv[0]`. They omit "leasehold", so that `pkill` spares the process.
-    fn name(self) -> &'static CStr {
+    pub(super) fn name(self) -> &'static CStr {
         match self {
             Self::Supervisor => c"hold-supervisor",
             Self::Launcher => c"hold-launcher",

@@ -18,13 +18,14 @@ use tokio::time::sleep;
 
 use super::drain::Drain;
 use super::ipc::{Received, Sender};
+use super::kill_schedule::{STUBBORN, kill_time};
 use super::launcher::Launcher;
 use super::processes::{
     all_reaped, children, descendants, kill_and_reap, signal_all, signal_group,
 };
 use super::protocol::{Order, Report};
 use super::terminal::Terminal;
-use super::{STUBBORN, clock, ipc, kill_time, monitor};
+use super::{clock, ipc, monitor};
 use crate::signals::{SignalSet, catch, terminating};
 
 /// How long the command may take to end when `run` has died; the grace if that is less.
