@@ -18,11 +18,12 @@ impl Cli {
     /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
     pub(crate) fn try_parse() -> Result<Self, Error> {
         let args = &Vec::from_iter(std::env::args_os());
-        let matches = Self::command()
-            .try_get_matches_from(args)
+        let mut command = Self::command();
+        let matches = command
+            .try_get_matches_from_mut(args)
             .map_err(|error| redact(name_variable(error, args)))?;
         let mut cli = Self::from_arg_matches(&matches)?;
-        cli.global.sources = Sources::new(&Self::command(), &matches);
+        cli.global.sources = Sources::new(&command, &matches);
         keep_leading_options(args, &mut cli.global)?;
         if let Some(run) = matches.subcommand_matches("run") {
             reject_split_values(args, run)?;
