@@ -9,48 +9,49 @@ use crate::exit::Exit;
 use crate::output;
 
 /// A message that describes invalid input. The process prints it and exits with 64.
-pub(crate) type Wrong = String;
+pub(crate) type UsageError = String;
 
-/// Why a command ends without having done its work.
+/// An error that prevents a subcommand from completing.
 #[derive(Debug)]
-pub(crate) enum Failure {
-    Lock(Error),
-    /// Stdout is gone, or the process could not get what it needs from the system.
-    System(std::io::Error),
+pub(crate) enum CommandError {
+    Library(Error),
+    /// A write to stdout or another system call failed.
+    Io(std::io::Error),
 }
 
-impl From<Error> for Failure {
+impl From<Error> for CommandError {
     fn from(error: Error) -> Self {
-        Self::Lock(error)
+        Self::Library(error)
     }
 }
 
-impl From<std::io::Error> for Failure {
+impl From<std::io::Error> for CommandError {
     fn from(error: std::io::Error) -> Self {
-        Self::System(error)
+        Self::Io(error)
     }
 }
 
-/// How a command ends that only prints.
-pub(crate) fn tell(printed: std::io::Result<()>) -> Exit {
+/// Returns the exit status of a subcommand that only prints, and reports a failed write.
+pub(crate) fn exit_after_print(printed: std::io::Result<()>) -> Exit {
     match printed {
         Ok(()) => Exit::Success,
-        Err(error) => explain(error.into(), &Sources::default()),
+        Err(error) => report(error.into(), &Sources::default()),
     }
 }
 
-pub(crate) fn explain(failure: Failure, sources: &Sources) -> Exit {
-    if let Failure::System(error) = &failure
+/// Prints `error` on stderr and returns its exit status.
+pub(crate) fn report(error: CommandError, sources: &Sources) -> Exit {
+    if let CommandError::Io(error) = &error
         && error.kind() == ErrorKind::BrokenPipe
     {
-        // Whoever read our output has seen enough. We end as if by the signal, without a word.
+        // The reader has closed the pipe. Exit silently, as if killed by `SIGPIPE`.
         return Exit::Signal(rustix::process::Signal::PIPE.as_raw());
     }
-    let (message, exit) = match failure {
-        Failure::Lock(error) => (sources.describe(&error), Exit::from(&error)),
-        Failure::System(error) => (format!("I/O error: {error}"), Exit::Internal),
+    let (message, exit) = match error {
+        CommandError::Library(error) => (sources.describe(&error), Exit::from(&error)),
+        CommandError::Io(error) => (format!("I/O error: {error}"), Exit::Internal),
     };
     // A RedLock error has one line per server.
-    message.lines().for_each(output::complain);
+    message.lines().for_each(output::print_stderr);
     exit
 }

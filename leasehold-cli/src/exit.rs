@@ -1,4 +1,4 @@
-//! Exit codes: one enum, one table. Each tells a script what to do next, not what the cause was.
+//! Exit codes. Errors are grouped by what a script should do next, not by their cause.
 
 use std::process::ExitCode;
 
@@ -6,7 +6,7 @@ use leasehold::{Answer, Error, Refusal};
 use rustix::process::{DumpableBehavior, Signal, set_dumpable_behavior};
 use signal_hook::low_level::emulate_default_handler;
 
-/// The table, as `--help` shows it.
+/// The exit code section of `--help`.
 pub(crate) const TABLE: &str = "\
 Exit codes:
   0..255  run: the exit code of CMD
@@ -33,81 +33,81 @@ Exit codes:
   78      Server configuration error: TLS failed (certificate, host name),
           scripting is disabled, or doctor found an error";
 
-/// The rows of the table: codes and what they mean.
+/// Parses [`TABLE`] into pairs of a code and its meaning.
 pub(crate) fn rows() -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();
     for line in TABLE.lines().skip(1) {
         let (code, meaning) = line.split_at_checked(10).unwrap_or((line, ""));
         match rows.last_mut().filter(|_| code.trim().is_empty()) {
-            Some((_, before)) => *before = format!("{before} {}", meaning.trim()),
+            Some((_, previous)) => *previous = format!("{previous} {}", meaning.trim()),
             None => rows.push((code.trim().to_owned(), meaning.trim().to_owned())),
         }
     }
     rows
 }
 
-/// How the command ends.
+/// The exit status of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success,
-    /// `status` found nobody.
+    /// `status` found the lock free.
     Free,
-    /// `doctor` found what matters once something fails.
-    Warned,
-    /// CMD ended with this code.
+    /// The worst finding of `doctor` is a warning.
+    Warnings,
+    /// CMD exited with this code.
     Command(u8),
-    /// This signal ended CMD, or us while we waited.
+    /// This signal killed CMD, or interrupted the wait for the lock.
     Signal(i32),
     CannotStart,
     NotFound,
     Usage,
-    /// Whatever is there is no lock.
-    Foreign,
-    /// Not now, perhaps later.
+    /// The key has the wrong type or format, or the server is not supported.
+    InvalidData,
+    /// The store is unavailable; a retry may succeed.
     Unavailable,
     Internal,
-    /// Not acquired; `-E` names another code.
+    /// The lock was not acquired. `-E` overrides the code.
     Busy(u8),
     Lost,
-    /// Who asks may not.
+    /// Authentication failed, or an ACL permission is missing.
     Denied,
-    /// Nobody can use the server as it is.
-    Setup,
+    /// The server's configuration prevents any client from using it safely.
+    ServerConfig,
 }
 
 impl Exit {
     pub(crate) const BUSY: u8 = 75;
 
-    /// The code that the shell sees.
+    /// Returns the code as the shell reports it in `$?`.
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Success => 0,
-            Self::Free | Self::Warned => 1,
+            Self::Free | Self::Warnings => 1,
             Self::Command(code) | Self::Busy(code) => code,
             Self::Signal(number) => u8::try_from(128 + number).unwrap_or(u8::MAX),
             Self::CannotStart => 126,
             Self::NotFound => 127,
             Self::Usage => 64,
-            Self::Foreign => 65,
+            Self::InvalidData => 65,
             Self::Unavailable => 69,
             Self::Internal => 70,
             Self::Lost => 76,
             Self::Denied => 77,
-            Self::Setup => 78,
+            Self::ServerConfig => 78,
         }
     }
 
-    /// Ends this process where its parent must see a death by signal; otherwise gives the code.
+    /// Re-raises `SIGINT` or `SIGQUIT`, or returns the exit code for any other status.
     ///
-    /// A shell goes on with its script when a command exits with 130, since the command may have
-    /// used Ctrl-C for itself; it stops when the command died of it.
-    pub(crate) fn leave(self) -> ExitCode {
+    /// A shell continues its script after a command exits with 130, because the command may have
+    /// handled Ctrl-C itself. It aborts the script only if the signal killed the command.
+    pub(crate) fn finish(self) -> ExitCode {
         if let Self::Signal(number) = self
             && [Signal::INT, Signal::QUIT]
                 .map(Signal::as_raw)
                 .contains(&number)
         {
-            // A core file of ours would take the place of CMD's.
+            // A core dump of this process would overwrite that of CMD.
             let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
             let _ = emulate_default_handler(number);
         }
@@ -121,20 +121,20 @@ impl From<&Error> for Exit {
             Error::Config(_) => Self::Usage,
             Error::Timeout(_) | Error::Unavailable { .. } => Self::Unavailable,
             Error::NoQuorum(answers) if !error.is_retryable() => {
-                let lasting = answers.iter().find_map(|answer| match answer {
+                let permanent = answers.iter().find_map(|answer| match answer {
                     Answer::Failed(error) if !error.is_retryable() => Some(Self::from(error)),
                     _ => None,
                 });
-                lasting.unwrap_or(Self::Unavailable)
+                permanent.unwrap_or(Self::Unavailable)
             }
             Error::NoQuorum(_) => Self::Unavailable,
             Error::Lost(_) => Self::Lost,
-            Error::Protocol(_) => Self::Foreign,
+            Error::Protocol(_) => Self::InvalidData,
             Error::Refused(Refusal::Auth(_) | Refusal::Permission(_)) => Self::Denied,
             Error::Refused(Refusal::ReadOnly(_) | Refusal::OutOfMemory(_)) => Self::Unavailable,
-            Error::Refused(Refusal::ScriptsDisabled(_) | Refusal::Tls(_)) => Self::Setup,
-            // Only we close the client, and not while it is in use. A variant that is new to this
-            // table is a bug of ours, too.
+            Error::Refused(Refusal::ScriptsDisabled(_) | Refusal::Tls(_)) => Self::ServerConfig,
+            // The CLI never uses a closed client, so `Closed` is a bug. So is a variant that is
+            // missing above.
             _ => Self::Internal,
         }
     }
@@ -147,13 +147,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_error_has_the_code_of_the_table() {
+    fn each_error_maps_to_its_documented_code() {
         let unavailable = Error::Unavailable {
             message: String::new(),
             source: None,
             outcome_unknown: false,
         };
-        let refused = |why: fn(String) -> Refusal| Error::Refused(why(String::new()));
+        let refused = |refusal: fn(String) -> Refusal| Error::Refused(refusal(String::new()));
         for (error, code) in [
             (Error::Config(String::new()), 64),
             (Error::Timeout(Duration::ZERO), 69),
@@ -173,18 +173,18 @@ mod tests {
     }
 
     #[test]
-    fn the_codes_are_those_of_the_table() {
+    fn each_exit_code_is_documented() {
         for exit in [
             Exit::CannotStart,
             Exit::NotFound,
             Exit::Usage,
-            Exit::Foreign,
+            Exit::InvalidData,
             Exit::Unavailable,
             Exit::Internal,
             Exit::Busy(Exit::BUSY),
             Exit::Lost,
             Exit::Denied,
-            Exit::Setup,
+            Exit::ServerConfig,
         ] {
             let row = format!("\n  {}     ", exit.code());
             assert!(TABLE.contains(row.trim_end()), "{exit:?}");

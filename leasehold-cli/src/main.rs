@@ -23,33 +23,33 @@ use crate::exit::Exit;
 use crate::supervise::Role;
 
 fn main() -> ExitCode {
-    // Not among the commands, so that no help and no completion knows of it.
+    // Internal roles are not subcommands, which keeps them out of the help and the completions.
     if let Some(role) = Role::from_args() {
-        return supervise::run_as(role).leave();
+        return supervise::run_as(role).finish();
     }
-    parsed(Cli::try_parse())
-        .map_or_else(|wrong| wrong, run)
-        .leave()
+    Cli::try_parse()
+        .map_or_else(report_parse_error, run)
+        .finish()
 }
 
-fn parsed<T>(parsed: Result<T, clap::Error>) -> Result<T, Exit> {
-    parsed.map_err(|error| {
-        let error = with_hint(error);
-        // Whether help reaches a closed pipe or not, the verdict is the same.
-        let _ = error.print();
-        if error.use_stderr() {
-            Exit::Usage
-        } else {
-            Exit::Success
-        }
-    })
+/// Prints a usage error, or the help or version text, which clap also returns as an error.
+fn report_parse_error(error: clap::Error) -> Exit {
+    let error = with_hint(error);
+    // A closed pipe does not change the exit code.
+    let _ = error.print();
+    if error.use_stderr() {
+        Exit::Usage
+    } else {
+        Exit::Success
+    }
 }
 
-/// Other tools take their command without a mark before it; here more names may stand there.
+/// Suggests `--` if `run` was called without it. Unlike flock(1), `run` accepts several lock names,
+/// so it needs the separator.
 fn with_hint(mut error: clap::Error) -> clap::Error {
     let usage = error.get(ContextKind::Usage).map(ToString::to_string);
     let in_run = usage.is_some_and(|usage| usage.contains(cli::RUN_USAGE));
-    if in_run && !std::env::args_os().any(|word| word == "--") {
+    if in_run && !std::env::args_os().any(|arg| arg == "--") {
         let hint = "put '--' before the command: leasehold run NAME -- CMD".into();
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint]));
     }
@@ -64,8 +64,8 @@ fn run(cli: Cli) -> Exit {
     }
     match config::Config::try_from(cli) {
         Ok(config) => command::run(config),
-        Err(wrong) => {
-            output::complain(&wrong);
+        Err(error) => {
+            output::print_stderr(&error);
             Exit::Usage
         }
     }

@@ -8,14 +8,14 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
 use crate::cli::{Cli, redacted};
-use crate::error::tell;
+use crate::error::exit_after_print;
 use crate::exit::{self, Exit};
 use crate::output;
 
 pub(crate) fn completions(shell: Shell) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "leasehold", &mut script);
-    tell(output::print(&script))
+    exit_after_print(output::print(&script))
 }
 
 pub(crate) fn manual(subcommand: Option<&str>) -> Exit {
@@ -24,17 +24,17 @@ pub(crate) fn manual(subcommand: Option<&str>) -> Exit {
     let page = match subcommand {
         None => main_page(command),
         Some(name) => match command.find_subcommand(name) {
-            Some(command) => sub_page(command.clone()),
+            Some(command) => subcommand_page(command.clone()),
             None => {
                 let name = redacted(name);
-                output::complain(&format!(
+                output::print_stderr(&format!(
                     "unknown subcommand {name:?}; `leasehold -h` lists the subcommands"
                 ));
                 return Exit::Usage;
             }
         },
     };
-    tell(page.and_then(|page| output::print(&page)))
+    exit_after_print(page.and_then(|page| output::print(&page)))
 }
 
 fn main_page(command: clap::Command) -> io::Result<Vec<u8>> {
@@ -79,7 +79,7 @@ fn environment(command: &clap::Command) -> Roff {
     section
 }
 
-fn sub_page(command: clap::Command) -> io::Result<Vec<u8>> {
+fn subcommand_page(command: clap::Command) -> io::Result<Vec<u8>> {
     let mut page = Vec::new();
     let source = concat!("leasehold ", env!("CARGO_PKG_VERSION"));
     let examples = command.get_after_long_help().map(ToString::to_string);

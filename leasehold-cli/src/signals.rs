@@ -1,4 +1,4 @@
-//! The signals that `run` and its supervisor do not die of.
+//! Signal handling for `run` and its supervisor.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -9,8 +9,9 @@ use std::task::Poll;
 use rustix::process::Pid;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Signals that are passed to the command; before there is one, all but the last end the wait.
-const PASSED: [SignalKind; 7] = [
+/// The signals that are forwarded to the command. Before it starts, all but `SIGWINCH` cancel the
+/// wait for the lock.
+const FORWARDED: [SignalKind; 7] = [
     SignalKind::terminate(),
     SignalKind::interrupt(),
     SignalKind::hangup(),
@@ -20,7 +21,7 @@ const PASSED: [SignalKind; 7] = [
     SignalKind::window_change(),
 ];
 
-/// The signals that ask a program to exit.
+/// The signals that request termination.
 const TERMINATING: [SignalKind; 4] = [
     SignalKind::terminate(),
     SignalKind::interrupt(),
@@ -28,34 +29,35 @@ const TERMINATING: [SignalKind; 4] = [
     SignalKind::quit(),
 ];
 
-/// The signals that reach this process, from the moment that this is made.
+/// Receives the signals that are delivered to this process after [`Signals::listen`].
 #[derive(Debug)]
 pub(crate) struct Signals {
-    passed: Vec<(i32, Signal)>,
+    forwarded: Vec<(i32, Signal)>,
     continued: Signal,
 }
 
 impl Signals {
-    /// Catches what is not ignored.
+    /// Installs handlers for `SIGCONT` and for the forwarded signals that are not ignored.
     pub(crate) fn listen() -> io::Result<Self> {
-        let passed = catch(&PASSED)?;
+        let forwarded = catch(&FORWARDED)?;
         let sigcont = rustix::process::Signal::CONT.as_raw();
         Ok(Self {
-            passed,
+            forwarded,
             continued: signal(SignalKind::from_raw(sigcont))?,
         })
     }
 
-    /// What arrives next. Cancel safe.
+    /// Waits for the next signal. Cancel safe.
     pub(crate) async fn next(&mut self) -> Caught {
         poll_fn(|cx| {
-            // First, so that a command is continued before it gets what came meanwhile.
+            // Poll `SIGCONT` first, so that the command is resumed before it receives the signals
+            // that arrived while it was stopped.
             if self.continued.poll_recv(cx).is_ready() {
                 return Poll::Ready(Caught::Continued);
             }
-            for (number, signal) in &mut self.passed {
+            for (number, signal) in &mut self.forwarded {
                 if signal.poll_recv(cx).is_ready() {
-                    return Poll::Ready(Caught::Passed(*number));
+                    return Poll::Ready(Caught::Forward(*number));
                 }
             }
             Poll::Pending
@@ -63,41 +65,41 @@ impl Signals {
         .await
     }
 
-    /// Returns when this process was stopped and goes on. Cancel safe.
+    /// Waits for `SIGCONT`. Cancel safe.
     pub(crate) async fn continued(&mut self) {
         self.continued.recv().await;
     }
 
-    /// The next signal that asks this process to end. Cancel safe.
-    pub(crate) async fn end(&mut self) -> i32 {
-        let harmless = SignalKind::window_change().as_raw_value();
+    /// Waits for a signal that cancels a wait, and returns its number. Cancel safe.
+    pub(crate) async fn interrupted(&mut self) -> i32 {
+        let sigwinch = SignalKind::window_change().as_raw_value();
         loop {
             match self.next().await {
-                Caught::Passed(number) if number != harmless => return number,
-                Caught::Passed(_) | Caught::Continued => {}
+                Caught::Forward(number) if number != sigwinch => return number,
+                Caught::Forward(_) | Caught::Continued => {}
             }
         }
     }
 }
 
-/// Whether this signal is one by which people and service managers end a program.
-pub(crate) fn asks_to_end(number: i32) -> bool {
+/// Returns `true` for `SIGTERM`, `SIGINT`, `SIGHUP` and `SIGQUIT`.
+pub(crate) fn is_terminating(number: i32) -> bool {
     TERMINATING.contains(&SignalKind::from_raw(number))
 }
 
-/// What arrived.
+/// A signal that this process received.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caught {
-    /// We were stopped, and go on.
+    /// `SIGCONT`.
     Continued,
-    /// A signal for the command.
-    Passed(i32),
+    /// A signal to forward to the command.
+    Forward(i32),
 }
 
-/// Catches these signals, each with its number.
+/// Installs handlers for `kinds`, and returns each stream with its signal number.
 ///
-/// What this process was told to ignore, as by nohup(1), stays ignored, also for the command: what
-/// is caught would be back at its default there.
+/// Skips ignored signals, such as `SIGHUP` under nohup(1). Exec resets a caught signal to its
+/// default action, so the command would no longer ignore it.
 pub(crate) fn catch(kinds: &[SignalKind]) -> io::Result<Vec<(i32, Signal)>> {
     let ignored = ignored();
     kinds
@@ -108,7 +110,7 @@ pub(crate) fn catch(kinds: &[SignalKind]) -> io::Result<Vec<(i32, Signal)>> {
         .collect()
 }
 
-/// The terminating signals that this process does not ignore.
+/// Returns the terminating signals that this process does not ignore.
 pub(crate) fn terminating() -> impl Iterator<Item = i32> {
     let ignored = ignored();
     let numbers = TERMINATING.iter().map(SignalKind::as_raw_value);
@@ -132,7 +134,7 @@ impl SignalSet {
         Self::read(pid.as_raw_nonzero(), "ShdPnd:")
     }
 
-    /// The intersection with [`terminating`].
+    /// Returns the intersection with [`terminating`].
     pub(crate) fn only_terminating(self) -> Self {
         let mask = terminating().map(Self::of).fold(Self(0), BitOr::bitor);
         Self(self.0 & mask.0)

@@ -1,53 +1,66 @@
-//! How a lock is shown: to people in words, to programs as JSON.
+//! Formats the status of a lock as text or JSON.
 
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Holder, LockKind, Status};
 use serde_json::{Value, json};
 
-use crate::output::{escaped, millis, span};
+use crate::output::{escaped, format_duration, millis};
 
-/// One lock, for `ls` and `status`: a line, and one more for each of many who hold it or wait.
-pub(crate) fn rows(status: &Status) -> String {
-    let many = status.holders.len() > 1 || status.kind == LockKind::Permits;
-    let holders = status.holders.iter().filter(|_| many).map(|holder| {
-        let left = holder
-            .remaining
-            .map(|left| format!(", {} left", span(left)));
-        let role = role(status, holder);
-        format!("{role} by {}{}", whole(holder), left.unwrap_or_default())
-    });
-    let waiters = status.waiters.iter();
-    let waiters = waiters.map(|waiter| format!("waiter {}", whole(waiter)));
-    let head = format!("{}: {}", escaped(&status.name), state(status, whole));
-    let rows = holders.chain(waiters).map(|row| format!("\n  {row}"));
-    head + &rows.collect::<String>()
+/// Formats a lock for `ls` and `status`: a summary line, then one line per waiter and, if the lock
+/// is shared, per holder.
+pub(crate) fn text(status: &Status) -> String {
+    let mut text = format!(
+        "{}: {}",
+        escaped(&status.name),
+        state(status, describe_holder)
+    );
+    if status.holders.len() > 1 || status.kind == LockKind::Permits {
+        for holder in &status.holders {
+            text += &format!(
+                "\n  {} by {}",
+                mode(status, holder),
+                describe_holder(holder)
+            );
+            if let Some(remaining) = holder.remaining {
+                text += &format!(", {} left", format_duration(remaining));
+            }
+        }
+    }
+    for waiter in &status.waiters {
+        text += &format!("\n  waiter {}", describe_holder(waiter));
+    }
+    text
 }
 
-/// Who holds it, in few words: for a line that may be short.
-pub(crate) fn in_short(status: &Status) -> String {
-    let who = |holder: &Holder| {
+/// Formats a one-line summary for the progress display.
+pub(crate) fn summary(status: &Status) -> String {
+    let describe = |holder: &Holder| {
         let hold = || escaped(holder.hold.as_str());
-        origin(holder).unwrap_or_else(hold)
+        client_info(holder).unwrap_or_else(hold)
     };
-    state(status, who)
+    state(status, describe)
 }
 
-fn state(status: &Status, who: impl Fn(&Holder) -> String) -> String {
-    let free = status.number.as_deref().map(escaped).unwrap_or_default();
+fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
+    let number = status.number.as_deref().map(escaped).unwrap_or_default();
     let state = match (status.kind, status.holders.as_slice()) {
-        (LockKind::Number, _) => return format!("{free} (semaphore, latch or counter)"),
-        (LockKind::Permits, _) => return format!("{free} available, {} leased", status.holding),
+        (LockKind::Number, _) => return format!("{number} (semaphore, latch or counter)"),
+        (LockKind::Permits, _) => return format!("{number} available, {} leased", status.holding),
         (_, []) => "free".to_owned(),
         (_, [holder]) => {
             let count = match holder.count {
                 1 => String::new(),
                 count => format!(", hold count {count}"),
             };
-            let end = end(status.remaining);
-            format!("{} by {}{count}, {end}", role(status, holder), who(holder))
+            let expiry = expiry(status.remaining);
+            format!(
+                "{} by {}{count}, {expiry}",
+                mode(status, holder),
+                describe(holder)
+            )
         }
-        _ => format!("{} holders, {}", status.holding, end(status.remaining)),
+        _ => format!("{} holders, {}", status.holding, expiry(status.remaining)),
     };
     match status.waiting {
         0 => state,
@@ -55,15 +68,15 @@ fn state(status: &Status, who: impl Fn(&Holder) -> String) -> String {
     }
 }
 
-fn end(left: Option<Duration>) -> String {
-    match left {
-        Some(left) => format!("{} left", span(left)),
+fn expiry(remaining: Option<Duration>) -> String {
+    match remaining {
+        Some(remaining) => format!("{} left", format_duration(remaining)),
         None => "no expiry".to_owned(),
     }
 }
 
-/// What somebody does with the lock.
-fn role(status: &Status, holder: &Holder) -> &'static str {
+/// Returns the verb that describes how `holder` holds the lock.
+fn mode(status: &Status, holder: &Holder) -> &'static str {
     match (status.kind, holder.exclusive) {
         (LockKind::ReadWrite, true) => "write-locked",
         (LockKind::ReadWrite, false) => "read-locked",
@@ -71,17 +84,17 @@ fn role(status: &Status, holder: &Holder) -> &'static str {
     }
 }
 
-/// The hold, and who that is.
-fn whole(holder: &Holder) -> String {
+/// Formats the hold ID, followed by the client's metadata if there is any.
+fn describe_holder(holder: &Holder) -> String {
     let hold = escaped(holder.hold.as_str());
-    match origin(holder) {
-        Some(origin) => format!("{hold} ({origin})"),
+    match client_info(holder) {
+        Some(client_info) => format!("{hold} ({client_info})"),
         None => hold,
     }
 }
 
-/// Who that is, as far as anything is known.
-fn origin(holder: &Holder) -> Option<String> {
+/// Formats the label, program, pid and host of a holder. Returns `None` if all are unknown.
+fn client_info(holder: &Holder) -> Option<String> {
     let Holder {
         host,
         pid,
@@ -99,23 +112,23 @@ fn origin(holder: &Holder) -> Option<String> {
     Some(known.join(", ")).filter(|known| !known.is_empty())
 }
 
-/// One lock as JSON.
+/// Returns the JSON for `status` and `ls`.
 pub(crate) fn json(status: &Status) -> Value {
-    let people = |people: &[Holder]| people.iter().map(person).collect::<Value>();
+    let to_array = |holders: &[Holder]| holders.iter().map(holder_json).collect::<Value>();
     json!({
         "name": status.name,
         "kind": status.kind.as_str(),
         "held": !status.is_free(),
         "remaining_ms": status.remaining.map(millis),
         "holding": status.holding,
-        "holders": people(&status.holders),
+        "holders": to_array(&status.holders),
         "waiting": status.waiting,
-        "waiters": people(&status.waiters),
+        "waiters": to_array(&status.waiters),
         "number": status.number,
     })
 }
 
-fn person(holder: &Holder) -> Value {
+fn holder_json(holder: &Holder) -> Value {
     let since = holder.since;
     let since = since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok());
     json!({

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
-use super::locks::Patience;
+use super::locks::WaitArgs;
 
 #[derive(Debug, Args)]
 pub(crate) struct Semaphore {
@@ -18,7 +18,7 @@ pub(crate) struct Semaphore {
     pub(crate) count: Option<i32>,
 
     #[command(flatten)]
-    pub(crate) patience: Patience,
+    pub(crate) wait_args: WaitArgs,
 
     /// Print the result of get or drain as JSON
     ///
@@ -62,7 +62,7 @@ pub(crate) struct Latch {
     pub(crate) count: Option<u32>,
 
     #[command(flatten)]
-    pub(crate) patience: Patience,
+    pub(crate) wait_args: WaitArgs,
 
     /// Print the result of get as JSON
     ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::values::time;
+use super::values::duration;
 
 pub(crate) const RUN_USAGE: &str = "leasehold run [OPTIONS] <NAME>... -- <CMD>...";
 
@@ -23,38 +23,38 @@ pub(crate) struct Run {
     pub(crate) command: Vec<OsString>,
 
     #[command(flatten)]
-    pub(crate) patience: Patience,
+    pub(crate) wait_args: WaitArgs,
 
     /// Use a fixed lease instead of renewing
     ///
     /// CMD is terminated before the lease expires.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) lease: Option<Duration>,
 
     /// TTL of the lock [default: 30s]
     ///
     /// The lock is renewed every third of the TTL, and expires within one TTL after a crash.
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "lease")]
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "lease")]
     pub(crate) ttl: Option<Duration>,
 
     /// Hold the lock for at least TIME
     ///
     /// Applies even if CMD exits sooner, so that a cron job runs only once on hosts whose clocks
     /// differ. A termination signal releases the lock early.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) min_hold: Option<Duration>,
 
     /// Time between SIGTERM and SIGKILL for CMD
     ///
     /// Must be less than half of --ttl or --lease. Defaults to a third of it, up to 5s.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
 
     #[command(flatten)]
     pub(crate) label: Label,
 
     #[command(flatten)]
-    pub(crate) form: Form,
+    pub(crate) lock_args: LockArgs,
 }
 
 #[derive(Debug, Args)]
@@ -65,11 +65,11 @@ pub(crate) struct Acquire {
     /// Time until the lock expires (required)
     ///
     /// Use `renew` to extend it.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) lease: Duration,
 
     #[command(flatten)]
-    pub(crate) patience: Patience,
+    pub(crate) wait_args: WaitArgs,
 
     /// Print a JSON object
     ///
@@ -81,17 +81,17 @@ pub(crate) struct Acquire {
     pub(crate) label: Label,
 
     #[command(flatten)]
-    pub(crate) form: Form,
+    pub(crate) lock_args: LockArgs,
 }
 
 #[derive(Debug, Default, Args)]
-pub(crate) struct Patience {
+pub(crate) struct WaitArgs {
     /// Maximum time to wait [default: no limit]
     ///
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later.
-    #[arg(short, long, value_name = "TIME", value_parser = time)]
+    #[arg(short, long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
 
     /// Fail immediately instead of waiting
@@ -112,9 +112,9 @@ pub(crate) struct Label {
     pub(crate) label: Option<String>,
 }
 
-/// What there is to choose about a lock that is taken.
+/// The options that select the kind of lock.
 #[derive(Debug, Args)]
-pub(crate) struct Form {
+pub(crate) struct LockArgs {
     /// Kind: mutex, fair, read, write or semaphore
     ///
     /// Defaults to mutex, or to semaphore with --permits. A fair mutex serves waiters in FIFO
@@ -140,7 +140,7 @@ pub(crate) struct Form {
     pub(crate) fenced: bool,
 }
 
-/// In which format the lock is kept.
+/// The key format option.
 #[derive(Debug, Args)]
 pub(crate) struct Format {
     /// Use the plain key format (SET NX PX)
@@ -151,7 +151,7 @@ pub(crate) struct Format {
     pub(crate) plain: bool,
 }
 
-/// The kinds of lock that can be taken.
+/// The values of `--kind`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Kind {
     /// Exclusive lock

@@ -17,10 +17,10 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
-pub(crate) use locks::{Acquire, Form, Format, Kind, Patience, RUN_USAGE, Run};
+pub(crate) use locks::{Acquire, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
-use values::{pair, time};
+use values::{address_mapping, duration};
 
 /// Distributed locks on Redis or Valkey: flock(1) across hosts
 #[derive(Debug, Parser)]
@@ -130,7 +130,7 @@ pub(crate) struct Global {
         value_name = "HOST[:PORT]=HOST[:PORT]",
         env = "LEASEHOLD_MAP_ADDRESS",
         value_delimiter = ',',
-        value_parser = pair,
+        value_parser = address_mapping,
         hide_short_help = true
     )]
     pub(crate) map_address: Vec<(String, String)>,
@@ -159,7 +159,7 @@ pub(crate) struct Global {
         global = true,
         value_name = "TIME",
         env = "LEASEHOLD_LONGEST_LEASE",
-        value_parser = time,
+        value_parser = duration,
         hide_short_help = true
     )]
     pub(crate) longest_lease: Option<Duration>,
@@ -288,7 +288,7 @@ pub(crate) struct Renew {
     /// New lease, counted from now [default: 30s]
     ///
     /// Never shortens the remaining lease.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) lease: Option<Duration>,
 
     #[command(flatten)]
@@ -335,7 +335,7 @@ pub(crate) struct Wait {
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later.
-    #[arg(short, long, value_name = "TIME", value_parser = time)]
+    #[arg(short, long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
 
     /// Exit code if still held [default: 75]

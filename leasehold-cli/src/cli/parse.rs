@@ -11,7 +11,7 @@ use leasehold::StoreUrl;
 
 use super::redact::may_contain_password;
 use super::sources::Sources;
-use super::values::time;
+use super::values::duration;
 use super::{Cli, Global};
 
 impl Cli {
@@ -171,7 +171,7 @@ fn join_duration(value: &str, following: &[&String]) -> Option<String> {
     let (mut spaced, mut longest) = (value.to_owned(), None);
     for word in following {
         spaced = format!("{spaced} {}", word.to_lowercase());
-        if time(&spaced).is_ok() {
+        if duration(&spaced).is_ok() {
             longest = Some(spaced.replace(' ', ""));
         }
     }

@@ -1,11 +1,11 @@
 //! Keeps passwords and private keys out of error messages.
 
-/// Whether a misplaced argument looks like a connection string, which no message may quote.
+/// Returns `true` if `text` looks like a connection string, which no message may quote.
 pub(crate) fn may_contain_password(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     ["://", "pass=", "password="]
         .iter()
-        .any(|mark| text.contains(mark))
+        .any(|marker| text.contains(marker))
 }
 
 /// Returns `text`, or a placeholder if it may contain a password or a private key.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Parses `FROM=TO`.
-pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
+pub(super) fn address_mapping(text: &str) -> Result<(String, String), &'static str> {
     let (from, to) = text
         .split_once('=')
         .ok_or("expected ANNOUNCED=REACHABLE, as in 172.18.0.2=localhost")?;
@@ -11,13 +11,15 @@ pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 /// Parses a duration with units, or a number of seconds as flock(1) does.
-pub(super) fn time(text: &str) -> Result<Duration, String> {
-    let wrong = |error: String| {
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    let with_hint = |error: String| {
         format!("{error}; expected a duration such as 10s or 1m30s, or a number of seconds")
     };
     if !text.contains(|each: char| !each.is_ascii_digit() && each != '.') {
-        let seconds: f64 = text.parse().map_err(|_| wrong("not a number".to_owned()))?;
-        return Duration::try_from_secs_f64(seconds).map_err(|error| wrong(error.to_string()));
+        let seconds: f64 = text
+            .parse()
+            .map_err(|_| with_hint("not a number".to_owned()))?;
+        return Duration::try_from_secs_f64(seconds).map_err(|error| with_hint(error.to_string()));
     }
     // humantime would read `5M` as five months, and `1 30s` as 130 seconds.
     if text
@@ -29,7 +31,7 @@ pub(super) fn time(text: &str) -> Result<Duration, String> {
     let is_digit = |c: char| c.is_ascii_digit();
     let mut pairs = text.split_whitespace().zip(text.split_whitespace().skip(1));
     if pairs.any(|(left, right)| left.ends_with(is_digit) && right.starts_with(is_digit)) {
-        return Err(wrong("a number has no unit".to_owned()));
+        return Err(with_hint("a number has no unit".to_owned()));
     }
-    humantime::parse_duration(text).map_err(|error| wrong(error.to_string()))
+    humantime::parse_duration(text).map_err(|error| with_hint(error.to_string()))
 }

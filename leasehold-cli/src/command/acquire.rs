@@ -2,75 +2,80 @@
 
 use leasehold::{Client, Error};
 
-use super::client::rehearsal;
+use super::client::dry_run_client;
 use super::hints::{self, Expected};
-use super::locks::Locks;
-use super::session::{Parting, Wanted, reach};
-use crate::config::{Acquire, Lease, Patience, Place};
-use crate::error::Failure;
+use super::locks::AnyLock;
+use super::session::{Acquisition, Cleanup, connect_within};
+use crate::config::{Acquire, LeaseMode, StoreConfig, WaitLimit};
+use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output;
 use crate::signals::Signals;
 
-pub(super) async fn acquire(place: &Place, mut task: Acquire) -> Result<Exit, Failure> {
-    rehearse(place, &task).await?;
+pub(super) async fn acquire(store: &StoreConfig, mut task: Acquire) -> Result<Exit, CommandError> {
+    validate(store, &task).await?;
     let mut signals = Signals::listen()?;
     let client;
-    (client, task.patience) = tokio::select! {
-        reached = reach(place, &task.label, task.patience) => reached?,
-        number = signals.end() => return Ok(Exit::Signal(number)),
+    (client, task.wait_limit) = tokio::select! {
+        connected = connect_within(store, &task.label, task.wait_limit) => connected?,
+        number = signals.interrupted() => return Ok(Exit::Signal(number)),
     };
-    let mut parting = Parting::new();
-    let exit = take(&client, &task, &mut signals, &mut parting).await;
+    let mut cleanup = Cleanup::new();
+    let exit = acquire_and_print(&client, &task, &mut signals, &mut cleanup).await;
     let expected = Expected::Lock(task.locks.kind);
     let exit = hints::add_hints(&client, &task.locks.names, expected, exit).await;
-    parting.begin(task.lease);
-    let _ = parting.bear(&mut signals, client.close()).await;
+    cleanup.set_deadline(task.lease);
+    let _ = cleanup.run(&mut signals, client.close()).await;
     exit
 }
 
-/// Lets the library check all settings on a store in this process, before anything is sent.
-async fn rehearse(place: &Place, task: &Acquire) -> Result<(), Error> {
-    let client = rehearsal(place, &task.label);
-    let checked = locks(&client, task).take(Patience::Once).await.map(drop);
+/// Validates all settings on an in-memory store, before any request is sent.
+async fn validate(store: &StoreConfig, task: &Acquire) -> Result<(), Error> {
+    let client = dry_run_client(store, &task.label);
+    let result = locks(&client, task)
+        .acquire(WaitLimit::NoWait)
+        .await
+        .map(drop);
     client.close().await;
-    checked
+    result
 }
 
-fn locks(client: &Client, task: &Acquire) -> Locks {
-    Locks::new(client, &task.locks, Lease::Fixed(task.lease))
+fn locks(client: &Client, task: &Acquire) -> AnyLock {
+    AnyLock::new(client, &task.locks, LeaseMode::Fixed(task.lease))
 }
 
-async fn take(
+async fn acquire_and_print(
     client: &Client,
     task: &Acquire,
     signals: &mut Signals,
-    parting: &mut Parting,
-) -> Result<Exit, Failure> {
-    let wanted = Wanted {
+    cleanup: &mut Cleanup,
+) -> Result<Exit, CommandError> {
+    let acquisition = Acquisition {
         client,
-        wanted: &task.locks,
+        spec: &task.locks,
         locks: &locks(client, task),
-        patience: task.patience,
+        wait_limit: task.wait_limit,
         busy: task.busy,
     };
-    let held = match wanted.take(signals, parting).await? {
-        Ok(held) => held,
+    let guard = match acquisition.run(signals, cleanup).await? {
+        Ok(guard) => guard,
         Err(exit) => return Ok(exit),
     };
-    let (hold, token) = held.holds().remove(0);
-    let left = held.lease().remaining();
+    let (hold, token) = guard.holds().remove(0);
+    let remaining = guard.lease().remaining();
     let lines = match token {
-        _ if task.json => output::taken(&task.locks.names[0], &hold, token, left).to_string(),
+        _ if task.json => {
+            output::acquired_json(&task.locks.names[0], &hold, token, remaining).to_string()
+        }
         Some(token) => format!("{hold}\n{token}"),
         None => hold.to_string(),
     };
-    // What nobody could read, nobody could release.
-    if let Err(error) = output::say(&lines) {
-        parting.begin(held.lease().remaining());
-        let _ = parting.bear(signals, held.release()).await;
+    // The caller cannot release a hold whose ID it never received.
+    if let Err(error) = output::print_line(&lines) {
+        cleanup.set_deadline(guard.lease().remaining());
+        let _ = cleanup.run(signals, guard.release()).await;
         return Err(error.into());
     }
-    held.forget();
+    guard.forget();
     Ok(Exit::Success)
 }

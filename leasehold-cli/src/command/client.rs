@@ -4,42 +4,42 @@ use std::path::Path;
 
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
-use crate::config::{Lock, Place};
+use crate::config::{LockRef, StoreConfig};
 use crate::output;
 
-/// The settings of a client.
-pub(super) fn builder(place: &Place, label: &str) -> Result<ClientBuilder, Error> {
+/// Returns a builder with the connection options applied. Reads the TLS files.
+pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {
     let read = |file: &Path, option| {
         std::fs::read(file).map_err(|error| {
-            let source = place.sources.of(option);
+            let source = store.sources.of(option);
             Error::Config(format!("cannot read {source}: {error}"))
         })
     };
-    let mut builder = Client::builder().prefix(&place.prefix).label(label);
-    if let Some(file) = &place.cacert {
+    let mut builder = Client::builder().prefix(&store.prefix).label(label);
+    if let Some(file) = &store.cacert {
         builder = builder.ca_certificate(read(file, "cacert")?);
     }
-    if let Some((certificate, key)) = &place.identity {
+    if let Some((certificate, key)) = &store.identity {
         builder = builder.client_certificate(read(certificate, "cert")?, read(key, "key")?);
     }
-    let addresses = place.addresses.iter().map(|(from, to)| (from, to));
-    builder = builder.map_addresses(addresses);
-    if let Some(sharded) = place.sharded {
+    let address_map = store.address_map.iter().map(|(from, to)| (from, to));
+    builder = builder.map_addresses(address_map);
+    if let Some(sharded) = store.sharded {
         builder = builder.sharded_pubsub(sharded);
     }
-    if let Some(replicas) = place.replicas {
+    if let Some(replicas) = store.replicas {
         builder = builder.replicas(replicas);
     }
     Ok(builder)
 }
 
-/// Connects, and says where to if nobody chose.
-pub(super) async fn connect(place: &Place, label: &str) -> Result<Client, Error> {
-    let builder = builder(place, label)?;
-    let [url, others @ ..] = place.urls.as_slice() else {
+/// Connects to the configured store. Without a URL, opens the local store and prints a notice.
+pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, Error> {
+    let builder = builder(store, label)?;
+    let [url, others @ ..] = store.urls.as_slice() else {
         let client = builder.connect("local:").await?;
         let directory = client.directory().unwrap_or_else(|| "".as_ref());
-        output::complain(&format!(
+        output::print_stderr(&format!(
             "using the local store in {}, which is not shared with other hosts or users; set \
              --url or LEASEHOLD_URL to use Redis",
             directory.display()
@@ -49,23 +49,23 @@ pub(super) async fn connect(place: &Place, label: &str) -> Result<Client, Error>
     if !others.is_empty() {
         return Err(Error::Config(format!(
             "{} supplies {} URLs, but only `run` and `doctor` support more than one",
-            place.sources.of("url"),
-            place.urls.len()
+            store.sources.of("url"),
+            store.urls.len()
         )));
     }
     builder.connect(url).await
 }
 
-/// What stands under the name of `lock`, whatever kind it is.
-pub(super) async fn look(client: &Client, lock: &Lock) -> Result<Option<Status>, Error> {
+/// Returns the status of `lock`, whatever its kind.
+pub(super) async fn lock_status(client: &Client, lock: &LockRef) -> Result<Option<Status>, Error> {
     if lock.plain {
         return client.mutex(&lock.name).wire(Wire::Plain).status().await;
     }
     client.status(&lock.name).await
 }
 
-/// A client on a store in this process, which checks as the one on the store would.
-pub(super) fn rehearsal(place: &Place, label: &str) -> Client {
-    let builder = Client::builder().prefix(&place.prefix).label(label);
+/// Returns a client on an in-memory store. It validates settings as a connected client would.
+pub(super) fn dry_run_client(store: &StoreConfig, label: &str) -> Client {
+    let builder = Client::builder().prefix(&store.prefix).label(label);
     builder.memory(&Memory::new())
 }

@@ -8,63 +8,67 @@ use leasehold::{Client, Error, Latch, Semaphore};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::client::rehearsal;
+use super::client::dry_run_client;
 use super::session;
-use crate::config::{Count, Lock, Number, Patience, Place};
-use crate::error::Failure;
+use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{complain, say};
+use crate::output::{print_line, print_stderr};
 
-/// What came of a step.
-enum Done {
-    Silently,
-    Told(String),
-    /// It could not be done, for this reason, which may pass.
+/// The result of an operation.
+enum Outcome {
+    Done,
+    Value(String),
+    /// The operation cannot succeed now, for this reason.
     Busy(String),
 }
 
-pub(super) async fn count(client: &Client, task: &Count, left: Patience) -> Result<Exit, Failure> {
-    let done = tokio::select! {
-        done = step(client, task, left) => done?,
-        never = show(client, task) => match never {},
+pub(super) async fn count(
+    client: &Client,
+    task: &Count,
+    wait_limit: WaitLimit,
+) -> Result<Exit, CommandError> {
+    let outcome = tokio::select! {
+        outcome = execute(client, task, wait_limit) => outcome?,
+        never = show_progress(client, task) => match never {},
     };
-    match done {
-        Done::Silently => {}
-        // As a text: many readers of JSON round large numbers.
-        Done::Told(number) if task.json => {
-            say(&json!({ "name": task.name, "number": number }).to_string())?;
+    match outcome {
+        Outcome::Done => {}
+        // The number is a string because many JSON parsers round large integers.
+        Outcome::Value(number) if task.json => {
+            print_line(&json!({ "name": task.name, "number": number }).to_string())?;
         }
-        Done::Told(number) => say(&number)?,
-        Done::Busy(why) => {
-            complain(&why);
+        Outcome::Value(number) => print_line(&number)?,
+        Outcome::Busy(reason) => {
+            print_stderr(&reason);
             return Ok(task.busy);
         }
     }
     Ok(Exit::Success)
 }
 
-/// Lets the library check the name on a store in this process, before anything is sent.
-pub(super) async fn rehearse(place: &Place, task: &Count) -> Result<(), Error> {
-    let client = rehearsal(place, "");
-    let checked = client.counter(&task.name).load().await.map(drop);
+/// Validates the name on an in-memory store, before any request is sent.
+pub(super) async fn validate(store: &StoreConfig, task: &Count) -> Result<(), Error> {
+    let client = dry_run_client(store, "");
+    let result = client.counter(&task.name).load().await.map(drop);
     client.close().await;
-    checked
+    result
 }
 
-/// Tells a person about the wait, until dropped.
-async fn show(client: &Client, task: &Count) -> Infallible {
+/// Reports a missing semaphore, then shows progress until dropped.
+async fn show_progress(client: &Client, task: &Count) -> Infallible {
     sleep(Duration::from_secs(1)).await;
-    if matches!(task.number, Number::Acquire(_))
-        && let Ok(Some(why)) = unset(client, &task.name).await
+    if matches!(task.op, CountOp::Acquire(_))
+        && let Ok(Some(reason)) = missing_semaphore(client, &task.name).await
     {
-        complain(&format!("still waiting: {why}"));
+        print_stderr(&format!("still waiting: {reason}"));
     }
     let (name, plain) = (task.name.clone(), false);
-    session::show(client, &[Lock { name, plain }]).await
+    session::show_progress(client, &[LockRef { name, plain }]).await
 }
 
-/// Why nobody gets a permit of this semaphore, if nobody has set it up.
-async fn unset(client: &Client, name: &str) -> Result<Option<String>, Error> {
+/// Returns an explanation if the semaphore does not exist.
+async fn missing_semaphore(client: &Client, name: &str) -> Result<Option<String>, Error> {
     Ok(match client.status(name).await? {
         Some(_) => None,
         None => Some(format!(
@@ -73,76 +77,87 @@ async fn unset(client: &Client, name: &str) -> Result<Option<String>, Error> {
     })
 }
 
-async fn step(client: &Client, task: &Count, left: Patience) -> Result<Done, Error> {
+async fn execute(client: &Client, task: &Count, wait_limit: WaitLimit) -> Result<Outcome, Error> {
     let semaphore = || client.semaphore(&task.name);
     let latch = || client.latch(&task.name);
     let counter = || client.counter(&task.name);
     let float = || client.float_counter(&task.name);
-    match task.number {
-        Number::Permits => told(semaphore().available_permits().await),
-        Number::SetPermits(permits) => {
-            // Which knows what is out with a lease.
+    match task.op {
+        CountOp::GetPermits => with_value(semaphore().available_permits().await),
+        CountOp::SetPermits(permits) => {
+            // Unlike `Semaphore`, this handle counts leased permits toward the total.
             let semaphore = client.permit_semaphore(&task.name);
-            silently(semaphore.set_permits(permits.into()).await)
+            without_value(semaphore.set_permits(permits.into()).await)
         }
-        Number::AddPermits(permits) => silently(semaphore().add_permits(permits).await),
-        Number::Acquire(permits) => match acquire(&semaphore(), permits, left).await? {
-            true => Ok(Done::Silently),
-            false => Ok(Done::Busy(unset(client, &task.name).await?.unwrap_or_else(
-                || format!("semaphore {:?} has too few available permits", task.name),
-            ))),
-        },
-        Number::Release(permits) => silently(semaphore().release_many(permits).await),
-        Number::Drain => told(semaphore().drain_permits().await),
-        Number::DeleteSemaphore => silently(client.permit_semaphore(&task.name).delete().await),
-        Number::Latch => told(latch().count().await),
-        Number::SetLatch(count) => Ok(match latch().try_set(count.into()).await? {
-            true => Done::Silently,
-            false => Done::Busy(format!("latch {:?} is already set", task.name)),
-        }),
-        Number::CountDown => silently(latch().count_down().await),
-        Number::WaitForLatch => Ok(match wait(&latch(), left).await? {
-            true => Done::Silently,
-            false => Done::Busy(format!("latch {:?} has not reached zero", task.name)),
-        }),
-        Number::DeleteLatch => silently(latch().delete().await),
-        Number::Counter => told(counter().load().await),
-        Number::SetCounter(number) => silently(counter().store(number).await),
-        Number::AddToCounter(number) => {
-            let before = counter().fetch_add(number).await?;
-            told(Ok(before.saturating_add(number)))
+        CountOp::AddPermits(permits) => without_value(semaphore().add_permits(permits).await),
+        CountOp::Acquire(permits) => {
+            if acquire(&semaphore(), permits, wait_limit).await? {
+                return Ok(Outcome::Done);
+            }
+            let missing = missing_semaphore(client, &task.name).await?;
+            Ok(Outcome::Busy(missing.unwrap_or_else(|| {
+                format!("semaphore {:?} has too few available permits", task.name)
+            })))
         }
-        // Which takes whole numbers, too.
-        Number::DeleteCounter => silently(float().take().await),
-        Number::Float => told(float().load().await),
-        Number::SetFloat(number) => silently(float().store(number).await),
-        Number::AddToFloat(number) => {
-            let before = float().fetch_add(number).await?;
-            told(Ok(before + number))
+        CountOp::Release(permits) => without_value(semaphore().release_many(permits).await),
+        CountOp::Drain => with_value(semaphore().drain_permits().await),
+        CountOp::DeleteSemaphore => {
+            without_value(client.permit_semaphore(&task.name).delete().await)
+        }
+        CountOp::GetLatch => with_value(latch().count().await),
+        CountOp::SetLatch(count) => Ok(if latch().try_set(count.into()).await? {
+            Outcome::Done
+        } else {
+            Outcome::Busy(format!("latch {:?} is already set", task.name))
+        }),
+        CountOp::CountDown => without_value(latch().count_down().await),
+        CountOp::WaitForLatch => Ok(if wait(&latch(), wait_limit).await? {
+            Outcome::Done
+        } else {
+            Outcome::Busy(format!("latch {:?} has not reached zero", task.name))
+        }),
+        CountOp::DeleteLatch => without_value(latch().delete().await),
+        CountOp::GetCounter => with_value(counter().load().await),
+        CountOp::SetCounter(number) => without_value(counter().store(number).await),
+        CountOp::AddToCounter(number) => {
+            let previous = counter().fetch_add(number).await?;
+            with_value(Ok(previous.saturating_add(number)))
+        }
+        // The float counter accepts integer values too.
+        CountOp::DeleteCounter => without_value(float().take().await),
+        CountOp::GetFloat => with_value(float().load().await),
+        CountOp::SetFloat(number) => without_value(float().store(number).await),
+        CountOp::AddToFloat(number) => {
+            let previous = float().fetch_add(number).await?;
+            with_value(Ok(previous + number))
         }
     }
 }
 
-fn told(number: Result<impl Display, Error>) -> Result<Done, Error> {
-    number.map(|number| Done::Told(number.to_string()))
+fn with_value(number: Result<impl Display, Error>) -> Result<Outcome, Error> {
+    number.map(|number| Outcome::Value(number.to_string()))
 }
 
-fn silently<T>(done: Result<T, Error>) -> Result<Done, Error> {
-    done.map(|_| Done::Silently)
+fn without_value<T>(result: Result<T, Error>) -> Result<Outcome, Error> {
+    result.map(|_| Outcome::Done)
 }
 
-async fn acquire(semaphore: &Semaphore, permits: u32, left: Patience) -> Result<bool, Error> {
-    match left {
-        Patience::Forever => semaphore.acquire_many(permits).await.map(|()| true),
-        Patience::Once => semaphore.try_acquire_many(permits).await,
-        Patience::For(wait) => semaphore.try_acquire_many_for(permits, wait).await,
+async fn acquire(
+    semaphore: &Semaphore,
+    permits: u32,
+    wait_limit: WaitLimit,
+) -> Result<bool, Error> {
+    match wait_limit {
+        WaitLimit::Unbounded => semaphore.acquire_many(permits).await.map(|()| true),
+        WaitLimit::NoWait => semaphore.try_acquire_many(permits).await,
+        WaitLimit::Timeout(wait) => semaphore.try_acquire_many_for(permits, wait).await,
     }
 }
 
-async fn wait(latch: &Latch, left: Patience) -> Result<bool, Error> {
-    match left {
-        Patience::Forever => latch.wait().await.map(|()| true),
-        Patience::Once => latch.try_wait_for(Duration::ZERO).await,
-        Patience::For(wait) => latch.try_wait_for(wait).await,
+async fn wait(latch: &Latch, wait_limit: WaitLimit) -> Result<bool, Error> {
+    match wait_limit {
+        WaitLimit::Unbounded => latch.wait().await.map(|()| true),
+        WaitLimit::NoWait => latch.try_wait_for(Duration::ZERO).await,
+        WaitLimit::Timeout(wait) => latch.try_wait_for(wait).await,
     }
 }

@@ -4,39 +4,39 @@ use leasehold::{Error, Examined, Finding, Severity, StoreUrl};
 use serde_json::{Value, json};
 
 use super::client::{builder, connect};
-use crate::config::Place;
-use crate::error::Failure;
+use crate::config::StoreConfig;
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{complain, escaped, say};
+use crate::output::{escaped, print_line, print_stderr};
 
-pub(super) async fn doctor(place: &Place, as_json: bool) -> Result<Exit, Failure> {
-    check_red_lock(&place.parsed)?;
-    let mut examined = vec![];
-    for url in &place.urls {
-        examined.extend(builder(place, "")?.examine(url).await?);
+pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, CommandError> {
+    check_red_lock(&store.parsed)?;
+    let mut reports = vec![];
+    for url in &store.urls {
+        reports.extend(builder(store, "")?.examine(url).await?);
     }
-    if place.urls.is_empty() {
-        let client = connect(place, "").await?;
-        let found = client.examine().await;
+    if store.urls.is_empty() {
+        let client = connect(store, "").await?;
+        let result = client.examine().await;
         client.close().await;
-        examined = found?;
+        reports = result?;
     }
-    for finding in examined.iter_mut().flat_map(|server| &mut server.findings) {
+    for finding in reports.iter_mut().flat_map(|server| &mut server.findings) {
         for text in finding.cure.iter_mut().chain([&mut finding.seen]) {
-            *text = place.sources.translate(text);
+            *text = store.sources.translate(text);
         }
     }
     if as_json {
-        let servers: Value = examined.iter().map(server).collect();
-        say(&servers.to_string())?;
+        let servers: Value = reports.iter().map(report_json).collect();
+        print_line(&servers.to_string())?;
     } else {
-        for server in &examined {
-            say(&rows(server))?;
+        for server in &reports {
+            print_line(&report_text(server))?;
         }
     }
-    Ok(match examined.iter().filter_map(Examined::worst).max() {
-        Some(worst) if worst >= Severity::Error => Exit::Setup,
-        Some(worst) if worst >= Severity::Warning => Exit::Warned,
+    Ok(match reports.iter().filter_map(Examined::worst).max() {
+        Some(worst) if worst >= Severity::Error => Exit::ServerConfig,
+        Some(worst) if worst >= Severity::Warning => Exit::Warnings,
         _ => Exit::Success,
     })
 }
@@ -51,53 +51,55 @@ fn check_red_lock(urls: &[StoreUrl]) -> Result<(), Error> {
                 let message = format!("{pair} are the same server; list each server once");
                 return Err(Error::Config(message));
             }
-            complain(&format!(
+            print_stderr(&format!(
                 "warning: {pair} are databases of one server and fail together"
             ));
         }
     }
     if urls.len() == 2 {
-        complain("warning: a RedLock on two servers needs both; use three to tolerate a failure");
+        print_stderr(
+            "warning: a RedLock on two servers needs both; use three to tolerate a failure",
+        );
     }
     Ok(())
 }
 
 /// Formats a report as a heading followed by the observation, impact and fix of each finding.
-fn rows(server: &Examined) -> String {
+fn report_text(server: &Examined) -> String {
     let head = format!("{}: {}", escaped(&server.name), escaped(&server.what));
     if server.findings.is_empty() {
         return format!("{head}: no problems found");
     }
-    let row = |found: &Finding| {
+    let row = |finding: &Finding| {
         let Finding {
             severity,
             topic,
             seen,
             why,
             ..
-        } = found;
-        let cure = found.cure.as_ref();
-        let cure = cure.map_or_else(String::new, |cure| format!("\n    fix: {}", escaped(cure)));
+        } = finding;
+        let fix = finding.cure.as_ref();
+        let fix = fix.map_or_else(String::new, |fix| format!("\n    fix: {}", escaped(fix)));
         let (seen, why) = (escaped(seen), escaped(why));
-        format!("\n  {severity}: {topic}: {seen}\n    impact: {why}{cure}")
+        format!("\n  {severity}: {topic}: {seen}\n    impact: {why}{fix}")
     };
     head + &server.findings.iter().map(row).collect::<String>()
 }
 
-fn server(server: &Examined) -> Value {
-    let finding = |found: &Finding| {
+fn report_json(server: &Examined) -> Value {
+    let finding_json = |finding: &Finding| {
         json!({
-            "severity": found.severity.as_str(),
-            "topic": found.topic.as_str(),
-            "seen": found.seen,
-            "why": found.why,
-            "cure": found.cure,
+            "severity": finding.severity.as_str(),
+            "topic": finding.topic.as_str(),
+            "seen": finding.seen,
+            "why": finding.why,
+            "cure": finding.cure,
         })
     };
     json!({
         "name": server.name,
         "what": server.what,
         "worst": server.worst().map(Severity::as_str),
-        "findings": server.findings.iter().map(finding).collect::<Value>(),
+        "findings": server.findings.iter().map(finding_json).collect::<Value>(),
     })
 }

@@ -2,13 +2,13 @@
 
 use leasehold::{Client, Error, LockKind, Wire};
 
-use crate::config::{Kind, Question};
-use crate::error::Failure;
+use crate::config::{Kind, Request};
+use crate::error::CommandError;
 
 /// What a command expects a key to hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Expected {
-    /// The lock that `run` or `acquire` asks for.
+    /// The lock that `run` or `acquire` requests.
     Lock(Kind),
     /// A lock whose kind the command detects.
     AnyLock,
@@ -17,15 +17,15 @@ pub(super) enum Expected {
     Number,
 }
 
-/// Returns the names that `question` reads, and what it expects them to hold.
-pub(super) fn expected_by(question: &Question) -> (Vec<String>, Expected) {
-    let expected = match question {
-        Question::Count(count) => return (vec![count.name.clone()], Expected::Number),
-        Question::Wait(wait) if wait.semaphore => Expected::Number,
-        _ if question.lock().is_some_and(|lock| lock.plain) => Expected::PlainLock,
+/// Returns the names that `request` reads, and what it expects them to hold.
+pub(super) fn expected_by(request: &Request) -> (Vec<String>, Expected) {
+    let expected = match request {
+        Request::Count(count) => return (vec![count.name.clone()], Expected::Number),
+        Request::Wait(wait) if wait.semaphore => Expected::Number,
+        _ if request.lock().is_some_and(|lock| lock.plain) => Expected::PlainLock,
         _ => Expected::AnyLock,
     };
-    let name = question.lock().map(|lock| lock.name.clone());
+    let name = request.lock().map(|lock| lock.name.clone());
     (Vec::from_iter(name), expected)
 }
 
@@ -34,10 +34,10 @@ pub(super) async fn add_hints<T>(
     client: &Client,
     names: &[String],
     expected: Expected,
-    result: Result<T, Failure>,
-) -> Result<T, Failure> {
+    result: Result<T, CommandError>,
+) -> Result<T, CommandError> {
     let mut parts = match result {
-        Err(Failure::Lock(Error::Protocol(message))) => vec![message],
+        Err(CommandError::Library(Error::Protocol(message))) => vec![message],
         other => return other,
     };
     for name in names {
@@ -59,7 +59,7 @@ async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String>
     };
     match expected {
         Expected::AnyLock => None,
-        Expected::Lock(wanted) if fits(wanted, status.kind) => None,
+        Expected::Lock(requested) if is_compatible(requested, status.kind) => None,
         Expected::Lock(Kind::Mutex(Wire::Plain)) => {
             Some(format!("{found}; omit --plain and use {options}"))
         }
@@ -85,8 +85,8 @@ async fn plain_hint(client: &Client, name: &str, expected: Expected) -> Option<S
     ))
 }
 
-fn fits(wanted: Kind, found: LockKind) -> bool {
-    match wanted {
+fn is_compatible(requested: Kind, found: LockKind) -> bool {
+    match requested {
         Kind::Mutex(Wire::Plain) => found == LockKind::Plain,
         Kind::Mutex(_) | Kind::Fair => matches!(found, LockKind::Mutex | LockKind::Fair),
         Kind::Read | Kind::Write => found == LockKind::ReadWrite,

@@ -1,4 +1,4 @@
-//! Locks of every kind, as `run` and `acquire` take them.
+//! Gives the subcommands one interface to every kind of lock.
 
 use std::fs::File;
 use std::time::Duration;
@@ -9,68 +9,68 @@ use leasehold::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::config::{self, Kind, Lock, Patience};
+use crate::config::{Kind, LeaseMode, LockRef, LockSpec, WaitLimit};
 
-/// How long a store that does not answer is borne, as by a wait for the lock itself.
-pub(super) const OUTAGE: Duration = Duration::from_secs(30);
-/// Between two tries to reach a store that does not answer.
-const PAUSE: Duration = Duration::from_millis(100);
+/// How long to retry while the store is unavailable. Matches the library's default outage timeout.
+pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay between retries while the store is unavailable.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What is to be taken, with its settings.
+/// A configured lock handle.
 #[derive(Debug)]
-pub(super) enum Locks {
-    All(MultiLock),
-    /// One of several servers.
-    Most(RedLock),
+pub(super) enum AnyLock {
+    Multi(MultiLock),
+    /// A lock on a majority of independent servers.
+    RedLock(RedLock),
     Permit(PermitSemaphore, u32),
 }
 
-/// What was taken, or taken over.
+/// The guard of an acquired or adopted lock.
 #[derive(Debug)]
-pub(super) enum Held {
+pub(super) enum AnyGuard {
     Mutex(MutexGuard),
     Read(ReadGuard),
     Write(WriteGuard),
     Permit(Permit),
-    All(MultiGuard),
-    Most(RedLockGuard),
+    Multi(MultiGuard),
+    RedLock(RedLockGuard),
 }
 
-/// Takes it with the patience that there is.
-macro_rules! take {
-    ($lock:expr, $patience:expr, $take:ident, $once:ident, $bounded:ident) => {
-        match $patience {
-            Patience::Forever => $lock.$take().await.map(Some),
-            Patience::Once => $lock.$once().await,
-            Patience::For(wait) => $lock.$bounded(wait).await,
+/// Calls the acquire method that matches the wait limit.
+macro_rules! acquire_within {
+    ($lock:expr, $wait_limit:expr, $unbounded:ident, $no_wait:ident, $timeout:ident) => {
+        match $wait_limit {
+            WaitLimit::Unbounded => $lock.$unbounded().await.map(Some),
+            WaitLimit::NoWait => $lock.$no_wait().await,
+            WaitLimit::Timeout(wait) => $lock.$timeout(wait).await,
         }
     };
 }
 
-/// The same question to whatever guard it is.
-macro_rules! ask {
-    ($held:expr, $guard:ident => $answer:expr) => {
-        match $held {
-            Held::Mutex($guard) => $answer,
-            Held::Read($guard) => $answer,
-            Held::Write($guard) => $answer,
-            Held::Permit($guard) => $answer,
-            Held::All($guard) => $answer,
-            Held::Most($guard) => $answer,
+/// Evaluates the same expression for whichever guard this is.
+macro_rules! with_guard {
+    ($any:expr, $guard:ident => $body:expr) => {
+        match $any {
+            AnyGuard::Mutex($guard) => $body,
+            AnyGuard::Read($guard) => $body,
+            AnyGuard::Write($guard) => $body,
+            AnyGuard::Permit($guard) => $body,
+            AnyGuard::Multi($guard) => $body,
+            AnyGuard::RedLock($guard) => $body,
         }
     };
 }
 
-impl Locks {
-    pub(super) fn new(client: &Client, wanted: &config::Locks, lease: config::Lease) -> Self {
-        let (names, fenced) = (wanted.names.iter(), wanted.fenced);
+impl AnyLock {
+    pub(super) fn new(client: &Client, spec: &LockSpec, lease: LeaseMode) -> Self {
+        let (names, fenced) = (spec.names.iter(), spec.fenced);
         let rw_lock = |name: &String| client.rw_lock(name);
-        let locks = match wanted.kind {
+        let locks = match spec.kind {
             Kind::Permit(permits) => {
-                let semaphore = client.permit_semaphore(&wanted.names[0]);
+                let semaphore = client.permit_semaphore(&spec.names[0]);
                 let semaphore = match lease {
-                    config::Lease::Fixed(lease) => semaphore.fixed_lease(lease),
-                    config::Lease::Renewed(ttl) => semaphore.ttl(ttl),
+                    LeaseMode::Fixed(lease) => semaphore.fixed_lease(lease),
+                    LeaseMode::Renewed(ttl) => semaphore.ttl(ttl),
                 };
                 return Self::Permit(semaphore, permits);
             }
@@ -88,124 +88,129 @@ impl Locks {
                 Member::Write(if fenced { lock.fenced() } else { lock })
             })),
         };
-        Self::All(match lease {
-            config::Lease::Fixed(lease) => locks.fixed_lease(lease),
-            config::Lease::Renewed(ttl) => locks.ttl(ttl),
+        Self::Multi(match lease {
+            LeaseMode::Fixed(lease) => locks.fixed_lease(lease),
+            LeaseMode::Renewed(ttl) => locks.ttl(ttl),
         })
     }
 
-    /// The lock of most servers.
-    pub(super) fn of_most(
+    /// Creates a RedLock with one node per client.
+    pub(super) fn red_lock(
         clients: &[Client],
-        wanted: &config::Locks,
-        lease: config::Lease,
-        longest: Option<Duration>,
+        spec: &LockSpec,
+        lease: LeaseMode,
+        longest_lease: Option<Duration>,
     ) -> Result<Self, Error> {
-        let (Kind::Mutex(wire), [name]) = (wanted.kind, wanted.names.as_slice()) else {
-            let why = "RedLock (several URLs) supports only one lock name and --kind mutex";
-            return Err(Error::Config(why.to_owned()));
+        let (Kind::Mutex(wire), [name]) = (spec.kind, spec.names.as_slice()) else {
+            let message = "RedLock (several URLs) supports only one lock name and --kind mutex";
+            return Err(Error::Config(message.to_owned()));
         };
         let mut lock = RedLock::new(clients, name).wire(wire);
-        if wanted.fenced {
+        if spec.fenced {
             lock = lock.fenced();
         }
-        if let Some(longest) = longest {
-            lock = lock.longest_lease(longest);
+        if let Some(longest_lease) = longest_lease {
+            lock = lock.longest_lease(longest_lease);
         }
-        Ok(Self::Most(match lease {
-            config::Lease::Fixed(lease) => lock.fixed_lease(lease),
-            config::Lease::Renewed(ttl) => lock.ttl(ttl),
+        Ok(Self::RedLock(match lease {
+            LeaseMode::Fixed(lease) => lock.fixed_lease(lease),
+            LeaseMode::Renewed(ttl) => lock.ttl(ttl),
         }))
     }
 
-    /// None if others have it.
-    pub(super) async fn take(&self, patience: Patience) -> Result<Option<Held>, Error> {
+    /// Acquires the lock. Returns `None` if it is still busy when the wait limit expires.
+    pub(super) async fn acquire(&self, wait_limit: WaitLimit) -> Result<Option<AnyGuard>, Error> {
         match self {
-            Self::All(locks) => {
-                let taken = take!(locks, patience, lock, try_lock, try_lock_for)?;
-                Ok(taken.map(Held::All))
+            Self::Multi(locks) => {
+                let guard = acquire_within!(locks, wait_limit, lock, try_lock, try_lock_for)?;
+                Ok(guard.map(AnyGuard::Multi))
             }
-            Self::Most(lock) => {
-                let taken = take!(lock, patience, lock, try_lock, try_lock_for)?;
-                Ok(taken.map(Held::Most))
+            Self::RedLock(lock) => {
+                let guard = acquire_within!(lock, wait_limit, lock, try_lock, try_lock_for)?;
+                Ok(guard.map(AnyGuard::RedLock))
             }
             Self::Permit(semaphore, permits) => {
-                let begun = Instant::now();
-                agree_in_time(semaphore, *permits, patience).await?;
-                let patience = match patience {
-                    Patience::For(wait) => Patience::For(wait.saturating_sub(begun.elapsed())),
-                    endless => endless,
+                let start = Instant::now();
+                ensure_permits_with_retry(semaphore, *permits, wait_limit).await?;
+                let wait_limit = match wait_limit {
+                    WaitLimit::Timeout(wait) => {
+                        WaitLimit::Timeout(wait.saturating_sub(start.elapsed()))
+                    }
+                    other => other,
                 };
-                let taken = take!(semaphore, patience, acquire, try_acquire, try_acquire_for)?;
-                Ok(taken.map(Held::Permit))
+                let guard =
+                    acquire_within!(semaphore, wait_limit, acquire, try_acquire, try_acquire_for)?;
+                Ok(guard.map(AnyGuard::Permit))
             }
         }
     }
 }
 
-/// The same as [`agree`], through an outage of the store as far as the patience goes.
-async fn agree_in_time(
+/// Calls [`ensure_permits`], and retries during an outage for as long as the wait limit allows.
+async fn ensure_permits_with_retry(
     semaphore: &PermitSemaphore,
     permits: u32,
-    patience: Patience,
+    wait_limit: WaitLimit,
 ) -> Result<(), Error> {
-    let longest = match patience {
-        Patience::Once => Duration::ZERO,
-        Patience::For(wait) => wait.min(OUTAGE),
-        Patience::Forever => OUTAGE,
+    let timeout = match wait_limit {
+        WaitLimit::NoWait => Duration::ZERO,
+        WaitLimit::Timeout(wait) => wait.min(OUTAGE_TIMEOUT),
+        WaitLimit::Unbounded => OUTAGE_TIMEOUT,
     };
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
-        match agree(semaphore, permits).await {
-            Err(error) if error.is_retryable() && begun.elapsed() < longest => sleep(PAUSE).await,
-            done => return done,
+        match ensure_permits(semaphore, permits).await {
+            Err(error) if error.is_retryable() && start.elapsed() < timeout => {
+                sleep(RETRY_DELAY).await;
+            }
+            result => return result,
         }
     }
 }
 
-/// Sees to it that the semaphore has so many permits in all, and refuses to change how many.
-async fn agree(semaphore: &PermitSemaphore, permits: u32) -> Result<(), Error> {
+/// Creates the semaphore with `permits` permits, or checks that an existing one has that total.
+async fn ensure_permits(semaphore: &PermitSemaphore, permits: u32) -> Result<(), Error> {
     if semaphore.try_set_permits(permits.into()).await? {
         return Ok(());
     }
-    let have = semaphore.permits().await?;
-    if have == i64::from(permits) {
+    let total = semaphore.permits().await?;
+    if total == i64::from(permits) {
         return Ok(());
     }
     Err(Error::Protocol(format!(
-        "semaphore {0:?} has {have} permits, but --permits is {permits}; to resize it, run \
+        "semaphore {0:?} has {total} permits, but --permits is {permits}; to resize it, run \
          `leasehold semaphore NAME set {permits}`",
         semaphore.name()
     )))
 }
 
-impl Held {
+impl AnyGuard {
     pub(super) fn lease(&self) -> Lease {
-        ask!(self, guard => guard.lease())
+        with_guard!(self, guard => guard.lease())
     }
 
-    /// The identity of each hold with its token, in the order of the names.
+    /// Returns each hold ID with its fencing token, sorted by lock name.
     pub(super) fn holds(&self) -> Vec<(HoldId, Option<Token>)> {
         match self {
             Self::Mutex(guard) => vec![(guard.hold_id().clone(), guard.token())],
             Self::Read(guard) => vec![(guard.hold_id().clone(), None)],
             Self::Write(guard) => vec![(guard.hold_id().clone(), guard.token())],
             Self::Permit(guard) => vec![(guard.hold_id().clone(), None)],
-            Self::All(guard) => {
+            Self::Multi(guard) => {
                 let holds = guard.holds().iter();
                 holds.map(|hold| (hold.hold.clone(), hold.token)).collect()
             }
-            Self::Most(guard) => {
+            Self::RedLock(guard) => {
                 let holds = guard.hold_ids().into_iter();
                 holds.map(|hold| (hold, None)).collect()
             }
         }
     }
 
-    /// The tokens of all that have one.
+    /// Returns the fencing tokens of the holds that have one.
     pub(super) fn tokens(&self) -> Vec<Token> {
         match self {
-            Self::Most(guard) => guard.token().into_iter().collect(),
+            Self::RedLock(guard) => guard.token().into_iter().collect(),
             other => other
                 .holds()
                 .into_iter()
@@ -214,93 +219,95 @@ impl Held {
         }
     }
 
-    /// What keeps the holds alive for whoever has it open, on this machine.
+    /// Returns the hold files of local locks. A hold lasts while any process has its file open.
     pub(super) fn hold_files(&self) -> Result<Vec<File>, Error> {
         match self {
             Self::Mutex(guard) => guard.hold_file().map(Vec::from_iter),
             Self::Read(guard) => guard.hold_file().map(Vec::from_iter),
             Self::Write(guard) => guard.hold_file().map(Vec::from_iter),
             Self::Permit(guard) => guard.hold_file().map(Vec::from_iter),
-            Self::All(guard) => guard.hold_files(),
-            Self::Most(_) => Ok(vec![]),
+            Self::Multi(guard) => guard.hold_files(),
+            Self::RedLock(_) => Ok(vec![]),
         }
     }
 
-    /// Gives it back, except to who still has a hold file open.
+    /// Releases the lock, unless another process still has its hold file open.
     pub(super) async fn hand_over(self) -> Result<bool, Error> {
         match self {
             Self::Mutex(guard) => guard.hand_over().await,
             Self::Read(guard) => guard.hand_over().await,
             Self::Write(guard) => guard.hand_over().await,
             Self::Permit(guard) => guard.hand_over().await,
-            Self::All(guard) => guard.hand_over().await,
-            Self::Most(guard) => guard.release().await.map(|()| false),
+            Self::Multi(guard) => guard.hand_over().await,
+            Self::RedLock(guard) => guard.release().await.map(|()| false),
         }
     }
 
-    /// Lets it last for that long from now. Never shortens it.
+    /// Extends the lease to `lease` from now. Never shortens it.
     pub(super) async fn extend(&self, lease: Duration) -> Result<(), Error> {
         match self {
             Self::Mutex(guard) => guard.extend(lease).await,
             Self::Read(guard) => guard.extend(lease).await,
             Self::Write(guard) => guard.extend(lease).await,
             Self::Permit(guard) => guard.extend(lease).await,
-            Self::Most(guard) => guard.extend(lease).await,
-            Self::All(_) => Err(Error::Config(
+            Self::RedLock(guard) => guard.extend(lease).await,
+            Self::Multi(_) => Err(Error::Config(
                 "cannot renew several locks at once".to_owned(),
             )),
         }
     }
 
     pub(super) async fn release(self) -> Result<(), Error> {
-        ask!(self, guard => guard.release().await)
+        with_guard!(self, guard => guard.release().await)
     }
 
-    /// Lets it go on without this process.
+    /// Drops the guard without releasing the lock.
     pub(super) fn forget(self) {
         match self {
             Self::Mutex(guard) => drop(guard.forget()),
             Self::Read(guard) => drop(guard.forget()),
             Self::Write(guard) => drop(guard.forget()),
             Self::Permit(guard) => drop(guard.forget()),
-            Self::All(guard) => drop(guard.forget()),
-            Self::Most(guard) => guard.forget(),
+            Self::Multi(guard) => drop(guard.forget()),
+            Self::RedLock(guard) => guard.forget(),
         }
     }
 }
 
-/// Takes over a hold that `acquire` or `run` has made. What kind of lock it is of is found.
+/// Adopts a hold that `acquire` or `run` created, detecting the kind of lock.
 pub(super) async fn adopt(
     client: &Client,
-    lock: &Lock,
+    lock: &LockRef,
     hold: HoldId,
     lease: Duration,
-) -> Result<Held, Error> {
+) -> Result<AnyGuard, Error> {
     let name = &lock.name;
-    let kind = match lock.plain {
-        true => Some(LockKind::Plain),
-        false => client.status(name).await?.map(|status| status.kind),
+    let kind = if lock.plain {
+        Some(LockKind::Plain)
+    } else {
+        client.status(name).await?.map(|status| status.kind)
     };
     match kind {
         Some(LockKind::Plain) => {
             let mutex = client.mutex(name).wire(Wire::Plain).fixed_lease(lease);
-            mutex.adopt(hold).await.map(Held::Mutex)
+            mutex.adopt(hold).await.map(AnyGuard::Mutex)
         }
         Some(LockKind::ReadWrite) => {
             let lock = client.rw_lock(name).fixed_lease(lease);
             match lock.adopt_write(hold.clone()).await {
-                Err(Error::Lost(_)) => lock.adopt_read(hold).await.map(Held::Read),
-                held => held.map(Held::Write),
+                Err(Error::Lost(_)) => lock.adopt_read(hold).await.map(AnyGuard::Read),
+                result => result.map(AnyGuard::Write),
             }
         }
         Some(LockKind::Permits | LockKind::Number) => {
             let semaphore = client.permit_semaphore(name).fixed_lease(lease);
-            semaphore.adopt(hold).await.map(Held::Permit)
+            semaphore.adopt(hold).await.map(AnyGuard::Permit)
         }
-        // One without a line may get one before it is given back, and then the first is told.
+        // Adopt any mutex as fair: a fair waiter may join the queue before the release, and only a
+        // fair release notifies it.
         _ => {
             let mutex = client.fair_mutex(name).fixed_lease(lease);
-            mutex.adopt(hold).await.map(Held::Mutex)
+            mutex.adopt(hold).await.map(AnyGuard::Mutex)
         }
     }
 }

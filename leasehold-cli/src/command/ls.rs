@@ -3,18 +3,18 @@
 use leasehold::Client;
 use serde_json::Value;
 
-use crate::error::Failure;
+use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::{output, view};
 
-pub(super) async fn ls(client: &Client, pattern: &str, json: bool) -> Result<Exit, Failure> {
+pub(super) async fn ls(client: &Client, pattern: &str, json: bool) -> Result<Exit, CommandError> {
     let found = client.list(pattern).await?;
     if json {
         let rows: Vec<Value> = found.iter().map(view::json).collect();
-        output::say(&Value::from(rows).to_string())?;
+        output::print_line(&Value::from(rows).to_string())?;
     } else {
         for status in &found {
-            output::say(&view::rows(status))?;
+            output::print_line(&view::text(status))?;
         }
     }
     Ok(Exit::Success)

@@ -1,4 +1,4 @@
-//! The commands: functions from checked values to an exit code.
+//! The subcommands. Each takes validated arguments and returns an exit status.
 
 mod acquire;
 mod client;
@@ -18,71 +18,75 @@ mod warnings;
 
 use leasehold::{Client, Error};
 
-use crate::config::{Config, Lock, Patience, Place, Question, Task};
-use crate::error::{Failure, explain};
+use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
+use crate::error::{CommandError, report};
 use crate::exit::Exit;
 use crate::output;
 
-use client::{look, rehearsal};
-use session::reach;
+use client::{dry_run_client, lock_status};
+use session::connect_within;
 
-/// Runs the command in a runtime of its own.
+/// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {
-    let sources = config.place.sources.clone();
+    let sources = config.store.sources.clone();
     warnings::install(sources.clone());
-    // Renewals must go on while the main thread waits for a slow terminal.
+    // Renewals must continue while the main thread is blocked on a slow terminal.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build();
     match runtime {
         Ok(runtime) => runtime
-            .block_on(perform(config))
-            .unwrap_or_else(|failure| explain(failure, &sources)),
+            .block_on(dispatch(config))
+            .unwrap_or_else(|error| report(error, &sources)),
         Err(error) => {
-            output::complain(&format!("cannot start the async runtime: {error}"));
+            output::print_stderr(&format!("cannot start the async runtime: {error}"));
             Exit::Internal
         }
     }
 }
 
-async fn perform(config: Config) -> Result<Exit, Failure> {
-    let question = match config.task {
-        Task::Run(task) => return run::run(&config.place, task).await,
-        Task::Acquire(task) => return acquire::acquire(&config.place, task).await,
-        Task::Doctor { json } => return doctor::doctor(&config.place, json).await,
-        Task::Ask(question) => question,
+async fn dispatch(config: Config) -> Result<Exit, CommandError> {
+    let request = match config.task {
+        Task::Run(task) => return run::run(&config.store, task).await,
+        Task::Acquire(task) => return acquire::acquire(&config.store, task).await,
+        Task::Doctor { json } => return doctor::doctor(&config.store, json).await,
+        Task::Request(request) => request,
     };
-    match &question {
-        Question::Renew(task) => renew::rehearse(&config.place, task).await?,
-        Question::Count(task) => count::rehearse(&config.place, task).await?,
-        other => rehearse(&config.place, other.lock()).await?,
+    match &request {
+        Request::Renew(task) => renew::validate(&config.store, task).await?,
+        Request::Count(task) => count::validate(&config.store, task).await?,
+        other => validate(&config.store, other.lock()).await?,
     }
-    let (client, left) = reach(&config.place, "", question.patience()).await?;
-    let (names, expected) = hints::expected_by(&question);
-    let answer = ask(&client, question, left).await;
-    let answer = hints::add_hints(&client, &names, expected, answer).await;
+    let (client, wait_limit) = connect_within(&config.store, "", request.wait_limit()).await?;
+    let (names, expected) = hints::expected_by(&request);
+    let result = execute(&client, request, wait_limit).await;
+    let result = hints::add_hints(&client, &names, expected, result).await;
     client.close().await;
-    answer
+    result
 }
 
-async fn ask(client: &Client, question: Question, left: Patience) -> Result<Exit, Failure> {
-    match question {
-        Question::Status { lock, json } => status::status(client, &lock, json).await,
-        Question::Ls { pattern, json } => ls::ls(client, &pattern, json).await,
-        Question::Wait(task) => wait::wait(client, task, left).await,
-        Question::Renew(task) => renew::renew(client, task).await,
-        Question::Release { lock, hold } => release::release(client, &lock, hold).await,
-        Question::Unlock { lock } => unlock::unlock(client, &lock).await,
-        Question::Count(task) => count::count(client, &task, left).await,
+async fn execute(
+    client: &Client,
+    request: Request,
+    wait_limit: WaitLimit,
+) -> Result<Exit, CommandError> {
+    match request {
+        Request::Status { lock, json } => status::status(client, &lock, json).await,
+        Request::Ls { pattern, json } => ls::ls(client, &pattern, json).await,
+        Request::Wait(task) => wait::wait(client, task, wait_limit).await,
+        Request::Renew(task) => renew::renew(client, task).await,
+        Request::Release { lock, hold } => release::release(client, &lock, hold).await,
+        Request::Unlock { lock } => unlock::unlock(client, &lock).await,
+        Request::Count(task) => count::count(client, &task, wait_limit).await,
     }
 }
 
-/// Lets the library check a name on a store in this process, before anything is sent.
-async fn rehearse(place: &Place, lock: Option<&Lock>) -> Result<(), Error> {
+/// Validates the lock name on an in-memory store, before any request is sent.
+async fn validate(store: &StoreConfig, lock: Option<&LockRef>) -> Result<(), Error> {
     let Some(lock) = lock else { return Ok(()) };
-    let client = rehearsal(place, "");
-    let checked = look(&client, lock).await;
+    let client = dry_run_client(store, "");
+    let result = lock_status(&client, lock).await;
     client.close().await;
-    checked.map(drop)
+    result.map(drop)
 }

@@ -2,26 +2,26 @@
 
 use leasehold::{Client, Error};
 
-use super::client::rehearsal;
+use super::client::dry_run_client;
 use super::locks::adopt;
-use crate::config::{Place, Renew};
-use crate::error::Failure;
+use crate::config::{Renew, StoreConfig};
+use crate::error::CommandError;
 use crate::exit::Exit;
 
-pub(super) async fn renew(client: &Client, task: Renew) -> Result<Exit, Failure> {
-    let held = adopt(client, &task.lock, task.hold, task.lease).await?;
-    let extended = held.extend(task.lease).await;
-    // Whatever came of it, the hold is the script's, not ours to give back.
-    held.forget();
+pub(super) async fn renew(client: &Client, task: Renew) -> Result<Exit, CommandError> {
+    let guard = adopt(client, &task.lock, task.hold, task.lease).await?;
+    let extended = guard.extend(task.lease).await;
+    // The calling script still owns the hold, so do not release it, even after an error.
+    guard.forget();
     extended?;
     Ok(Exit::Success)
 }
 
-/// Lets the library check the lease on a store in this process, before anything is sent.
-pub(super) async fn rehearse(place: &Place, task: &Renew) -> Result<(), Error> {
-    let client = rehearsal(place, "");
+/// Validates the name and the lease on an in-memory store, before any request is sent.
+pub(super) async fn validate(store: &StoreConfig, task: &Renew) -> Result<(), Error> {
+    let client = dry_run_client(store, "");
     let mutex = client.mutex(&task.lock.name).fixed_lease(task.lease);
-    let checked = mutex.try_lock().await.map(drop);
+    let result = mutex.try_lock().await.map(drop);
     client.close().await;
-    checked
+    result
 }

@@ -10,245 +10,262 @@ use rustix::process::{Signal, kill_current_process_group};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::client::rehearsal;
+use super::client::dry_run_client;
 use super::hints::{self, Expected};
-use super::locks::{Held, Locks};
-use super::session::{Parting, Wanted, reach_all};
-use crate::config::{Patience, Place, Run};
-use crate::error::Failure;
+use super::locks::{AnyGuard, AnyLock};
+use super::session::{Acquisition, Cleanup, connect_all};
+use crate::config::{Run, StoreConfig, WaitLimit};
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{complain, quoted, span};
-use crate::signals::{Caught, Signals, asks_to_end};
-use crate::supervise::{Attendant, HOLD_VARIABLE, Job, Order, Report, bury_orphans, terminal};
+use crate::output::{format_duration, print_stderr, quoted};
+use crate::signals::{Caught, Signals, is_terminating};
+use crate::supervise::{
+    HOLD_VARIABLE, Instruction, Job, Report, SupervisorHandle, reap_orphans, terminal,
+};
 
-/// How often the lease is looked at, for the supervisor.
-const LOOK: Duration = Duration::from_millis(100);
-/// How long to wait for the last servers to hear that we go, when most have.
-const REST: Duration = Duration::from_millis(500);
-/// How long a stop of this process may take to arrive. A group that no shell watches never stops.
-const STOP: Duration = Duration::from_millis(100);
+/// How often `run` checks for a new lease deadline to send to the supervisor.
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to wait for the remaining clients to close once a majority has closed.
+const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long to wait for this process to be stopped. An orphaned process group ignores terminal stop
+/// signals.
+const SUSPEND_TIMEOUT: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(place: &Place, mut task: Run) -> Result<Exit, Failure> {
-    rehearse(place, &task).await?;
+pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, CommandError> {
+    validate(store, &task).await?;
     let mut signals = Signals::listen()?;
     let clients;
-    (clients, task.patience) = tokio::select! {
-        reached = reach_all(place, &task.label, task.patience) => reached?,
-        number = signals.end() => return Ok(Exit::Signal(number)),
+    (clients, task.wait_limit) = tokio::select! {
+        connected = connect_all(store, &task.label, task.wait_limit) => connected?,
+        number = signals.interrupted() => return Ok(Exit::Signal(number)),
     };
-    let mut parting = Parting::new();
-    let exit = under_lock(&clients, place, &task, &mut signals, &mut parting).await;
+    let mut cleanup = Cleanup::new();
+    let exit = run_under_lock(&clients, store, &task, &mut signals, &mut cleanup).await;
     let expected = Expected::Lock(task.locks.kind);
     let exit = hints::add_hints(&clients[0], &task.locks.names, expected, exit).await;
-    // What is left of a wait that ended may be a hold of the full length.
-    parting.begin(task.lease.length());
-    let _ = parting.bear(&mut signals, close(clients)).await;
+    // A cancelled acquisition may have left a hold with a full lease, which `close` releases.
+    cleanup.set_deadline(task.lease.length());
+    let _ = cleanup.run(&mut signals, close(clients)).await;
     exit
 }
 
-/// Closes all at once, since some may be silent.
+/// Closes the clients concurrently, because some servers may be unresponsive.
 async fn close(clients: Vec<Client>) {
-    let (mut closing, most) = (JoinSet::new(), clients.len() / 2 + 1);
+    let (mut closing, majority) = (JoinSet::new(), clients.len() / 2 + 1);
     for client in clients {
         closing.spawn(async move { client.close().await });
     }
-    for _ in 0..most {
+    for _ in 0..majority {
         closing.join_next().await;
     }
-    let _ = timeout(REST, closing.join_all()).await;
+    let _ = timeout(MINORITY_CLOSE_TIMEOUT, closing.join_all()).await;
 }
 
-/// Lets the library check all settings on a store in this process, before anything is sent.
-async fn rehearse(place: &Place, task: &Run) -> Result<(), Error> {
-    let count = place.urls.len().max(1);
-    let clients: Vec<_> = (0..count).map(|_| rehearsal(place, &task.label)).collect();
-    let checked = locks(&clients, place, task)?.take(Patience::Once).await;
-    let checked = checked.map(drop);
+/// Validates all settings on in-memory stores, before any request is sent.
+async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
+    let count = store.urls.len().max(1);
+    let clients: Vec<_> = (0..count)
+        .map(|_| dry_run_client(store, &task.label))
+        .collect();
+    let result = locks(&clients, store, task)?
+        .acquire(WaitLimit::NoWait)
+        .await;
+    let result = result.map(drop);
     close(clients).await;
-    checked
+    result
 }
 
-fn locks(clients: &[Client], place: &Place, task: &Run) -> Result<Locks, Error> {
+fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
     match clients {
-        [client] => Ok(Locks::new(client, &task.locks, task.lease)),
-        several => Locks::of_most(several, &task.locks, task.lease, place.longest_lease),
+        [client] => Ok(AnyLock::new(client, &task.locks, task.lease)),
+        several => AnyLock::red_lock(several, &task.locks, task.lease, store.longest_lease),
     }
 }
 
-async fn under_lock(
+async fn run_under_lock(
     clients: &[Client],
-    place: &Place,
+    store: &StoreConfig,
     task: &Run,
     signals: &mut Signals,
-    parting: &mut Parting,
-) -> Result<Exit, Failure> {
-    let wanted = Wanted {
+    cleanup: &mut Cleanup,
+) -> Result<Exit, CommandError> {
+    let acquisition = Acquisition {
         client: &clients[0],
-        wanted: &task.locks,
-        locks: &locks(clients, place, task)?,
-        patience: task.patience,
+        spec: &task.locks,
+        locks: &locks(clients, store, task)?,
+        wait_limit: task.wait_limit,
         busy: task.busy,
     };
-    let guard = match wanted.take(signals, parting).await? {
+    let guard = match acquisition.run(signals, cleanup).await? {
         Ok(guard) => guard,
         Err(exit) => return Ok(exit),
     };
-    let long_enough = sleep(task.min_hold);
-    let watch = Watch {
+    let min_hold = sleep(task.min_hold);
+    let execution = Execution {
         task,
-        place,
+        store,
         guard: &guard,
         signals,
         lost: false,
-        hurried: false,
+        signalled: false,
     };
-    let ended = watch.attend().await?;
-    // We may stay for long; what the command left behind is to end as it would without us.
-    tokio::spawn(bury_orphans());
-    parting.hurried = ended.hurried;
+    let outcome = execution.supervise().await?;
+    // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
+    tokio::spawn(reap_orphans());
+    cleanup.signalled = outcome.signalled;
     let lease = guard.lease();
-    if !ended.lost && !ended.hurried {
+    if !outcome.lost && !outcome.signalled {
         tokio::select! {
-            () = long_enough => {}
+            () = min_hold => {}
             () = lease.lost() => {}
-            _ = signals.end() => parting.hurried = true,
+            _ = signals.interrupted() => cleanup.signalled = true,
         }
     }
-    // Others may have a lost lock at once, since the command has ended; but not at any price.
-    parting.begin(if ended.lost {
+    // Release a lost lock too, so that waiters need not wait for it to expire, but allow little
+    // time for that.
+    cleanup.set_deadline(if outcome.lost {
         Duration::ZERO
     } else {
         lease.remaining()
     });
-    let given_back = parting.bear(signals, guard.hand_over()).await;
-    let exit = if ended.lost {
+    let released = cleanup.run(signals, guard.hand_over()).await;
+    let exit = if outcome.lost {
         Exit::Lost
     } else {
-        verdict(given_back, ended.exit)
+        exit_after_release(released, outcome.exit)
     };
-    if let Some(key) = ended.key.filter(|_| !matches!(exit, Exit::Lost)) {
-        // The terminal told the command alone; a script around us is to end as well.
-        let _ = kill_current_process_group(key);
+    if let Some(signal) = outcome
+        .keyboard_signal
+        .filter(|_| !matches!(exit, Exit::Lost))
+    {
+        // The terminal signalled only the command. Signal our group too, so that an enclosing
+        // script aborts.
+        let _ = kill_current_process_group(signal);
     }
     Ok(exit)
 }
 
-/// The exit of a command that ended with `exit`, after this answer to the release.
-fn verdict(given_back: Option<Result<bool, Error>>, exit: Exit) -> Exit {
-    let why = match given_back {
+/// Reports a failed release. Returns the command's `exit`, unless the release shows that the lock
+/// was lost.
+fn exit_after_release(released: Option<Result<bool, Error>>, exit: Exit) -> Exit {
+    let cause = match released {
         Some(Ok(_)) => return exit,
         Some(Err(Error::Lost(reason))) => {
-            complain(&format!("lock lost: {reason}"));
+            print_stderr(&format!("lock lost: {reason}"));
             return Exit::Lost;
         }
         Some(Err(error)) => format!(": {error}"),
         None => String::new(),
     };
-    complain(&format!(
-        "the release was not confirmed, so the lock may remain until its TTL expires{why}"
+    print_stderr(&format!(
+        "the release was not confirmed, so the lock may remain until its TTL expires{cause}"
     ));
     exit
 }
 
-/// What is watched over while the command runs.
-struct Watch<'a> {
+/// The state of `run` while the command executes.
+struct Execution<'a> {
     task: &'a Run,
-    place: &'a Place,
-    guard: &'a Held,
+    store: &'a StoreConfig,
+    guard: &'a AnyGuard,
     signals: &'a mut Signals,
-    /// The command was told to end, since the hold is lost or about to be.
+    /// Whether the command is being terminated because the lock is lost or about to expire.
     lost: bool,
-    /// A signal asked us to end.
-    hurried: bool,
+    /// Whether this process has received a terminating signal.
+    signalled: bool,
 }
 
 /// How the command ended.
-struct Ended {
+struct Outcome {
     exit: Exit,
     lost: bool,
-    hurried: bool,
-    /// The signal of a key, if one ended the command.
-    key: Option<Signal>,
+    signalled: bool,
+    /// The signal of Ctrl-C or Ctrl-\, if that killed the command.
+    keyboard_signal: Option<Signal>,
 }
 
-impl Watch<'_> {
-    /// Runs the command.
-    async fn attend(mut self) -> Result<Ended, Failure> {
+impl Execution<'_> {
+    /// Starts the supervisor and handles events until the command has exited.
+    async fn supervise(mut self) -> Result<Outcome, CommandError> {
         let lease = self.guard.lease();
-        let mut attendant = Attendant::start(Job {
+        let mut supervisor = SupervisorHandle::start(Job {
             command: &self.task.command,
             lease: &lease,
             grace: self.task.grace,
             hold_files: self.guard.hold_files()?,
             environment: self.environment(),
         })?;
-        let mut look = interval(LOOK.min(self.task.lease.length() / 10));
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let end = loop {
+        let mut lease_poll = interval(LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10));
+        lease_poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let report = loop {
             tokio::select! {
-                report = attendant.next() => match report {
+                report = supervisor.next() => match report {
                     Some(Report::Monitor(_) | Report::Started(_)) => {}
                     Some(Report::Draining(pid)) => self.report_drain(pid),
-                    Some(Report::Stopped(signal)) => self.stopped(signal, &mut attendant).await,
-                    Some(Report::Ending) => self.lose(),
-                    Some(Report::Stuck(count)) => stuck(count),
-                    end => break end,
+                    Some(Report::Stopped(signal)) => self.on_stop(signal, &mut supervisor).await,
+                    Some(Report::Expiring) => self.on_lock_lost(),
+                    Some(Report::Survivors(count)) => report_survivors(count),
+                    report => break report,
                 },
-                caught = self.signals.next() => drop(attendant.tell(match caught {
-                    Caught::Continued => go_on(terminal::is_for_command()),
-                    Caught::Passed(number) => {
-                        self.hurried |= asks_to_end(number);
-                        Order::Signal(number)
+                caught = self.signals.next() => drop(supervisor.send(match caught {
+                    Caught::Continued => resume(terminal::starts_in_foreground()),
+                    Caught::Forward(number) => {
+                        self.signalled |= is_terminating(number);
+                        Instruction::Signal(number)
                     }
                 })),
                 () = lease.lost(), if !self.lost => {
-                    // First of all, since a standard error that nobody reads holds us up.
-                    attendant.tell(Order::Lost);
-                    self.lose();
+                    // Notify the supervisor before printing, which blocks if stderr is a full pipe.
+                    supervisor.send(Instruction::Lost);
+                    self.on_lock_lost();
                 }
-                _ = look.tick() => attendant.follow(&lease),
+                _ = lease_poll.tick() => supervisor.sync_deadline(&lease),
             }
         };
-        let mut key = None;
-        let exit = match end {
-            Some(end) => {
-                key = self.key(end, attendant.in_front());
-                attendant.gone().await;
-                self.exit(end)
+        let mut keyboard_signal = None;
+        let exit = match report {
+            Some(report) => {
+                keyboard_signal = self.keyboard_signal(report, supervisor.in_foreground());
+                supervisor.wait().await;
+                self.exit(report)
             }
             None => {
-                complain("the supervisor was killed; terminating the command");
-                let left = attendant.clean_up(self.task.grace, &lease).await;
-                if left > 0 {
-                    stuck(left);
+                print_stderr("the supervisor was killed; terminating the command");
+                let survivors = supervisor.terminate_orphans(self.task.grace, &lease).await;
+                if survivors > 0 {
+                    report_survivors(survivors);
                 }
                 Exit::Internal
             }
         };
-        Ok(Ended {
+        Ok(Outcome {
             exit,
             lost: self.lost,
-            hurried: self.hurried,
-            key,
+            signalled: self.signalled,
+            keyboard_signal,
         })
     }
 
-    /// The key that ended the command: one that the terminal sent to nobody but it.
-    fn key(&self, end: Report, in_front: bool) -> Option<Signal> {
-        match end {
-            Report::Signaled(number) if in_front && !self.hurried => Signal::from_named_raw(number)
-                .filter(|signal| [Signal::INT, Signal::QUIT].contains(signal)),
+    /// Returns the signal that killed the command, if the terminal sent it to the command's group
+    /// alone.
+    fn keyboard_signal(&self, report: Report, in_foreground: bool) -> Option<Signal> {
+        match report {
+            Report::Signaled(number) if in_foreground && !self.signalled => {
+                Signal::from_named_raw(number)
+                    .filter(|signal| [Signal::INT, Signal::QUIT].contains(signal))
+            }
             _ => None,
         }
     }
 
-    /// What CMD is told. A token of a `run` around this one is not passed on: it is another lock's.
+    /// Returns the environment changes for CMD. Unsets the token of an enclosing `run`, which
+    /// belongs to another lock.
     fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
         let (holds, tokens) = (self.guard.holds(), self.guard.tokens());
         let lines = |lines: Vec<String>| Some(OsString::from(lines.join("\n")));
         let tokens: Vec<_> = tokens.iter().map(ToString::to_string).collect();
         let mut environment = vec![
-            ("LEASEHOLD_NAME", lines(self.task.locks.in_order())),
+            ("LEASEHOLD_NAME", lines(self.task.locks.sorted_names())),
             (
                 HOLD_VARIABLE,
                 lines(holds.iter().map(|(hold, _)| hold.to_string()).collect()),
@@ -258,18 +275,18 @@ impl Watch<'_> {
                 lines(tokens).filter(|tokens| !tokens.is_empty()),
             ),
         ];
-        environment.extend(self.place.environment());
+        environment.extend(self.store.environment());
         environment
     }
 
-    fn exit(&self, end: Report) -> Exit {
-        match end {
+    fn exit(&self, report: Report) -> Exit {
+        match report {
             Report::Exited(code) => Exit::Command(u8::try_from(code).unwrap_or(u8::MAX)),
             Report::Signaled(number) => Exit::Signal(number),
             Report::Failed(errno) => {
                 let error = io::Error::from_raw_os_error(errno);
-                let program = self.task.command.first().map(|it| it.to_string_lossy());
-                complain(&format!(
+                let program = self.task.command.first().map(|arg| arg.to_string_lossy());
+                print_stderr(&format!(
                     "cannot run {:?}: {error}",
                     program.unwrap_or_default()
                 ));
@@ -282,72 +299,78 @@ impl Watch<'_> {
             | Report::Draining(_)
             | Report::Started(_)
             | Report::Stopped(_)
-            | Report::Ending
-            | Report::Stuck(_) => Exit::Internal,
+            | Report::Expiring
+            | Report::Survivors(_) => Exit::Internal,
         }
     }
 
     /// Returns the lock names for use in a message.
     fn names(&self) -> String {
-        quoted(&self.task.locks.in_order(), " and ")
+        quoted(&self.task.locks.sorted_names(), " and ")
     }
 
     fn report_drain(&self, pid: i32) {
         let name = self.names();
-        complain(&format!(
+        print_stderr(&format!(
             "the command has exited; holding {name} until its descendants exit, including pid {pid}"
         ));
     }
 
-    /// Says once that the command has to end.
-    fn lose(&mut self) {
+    /// Records that the lock is lost or about to expire, and reports that once.
+    fn on_lock_lost(&mut self) {
         if !std::mem::replace(&mut self.lost, true) {
             let name = self.names();
-            complain(&match self.guard.lease().state() {
+            print_stderr(&match self.guard.lease().state() {
                 LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
                 _ => format!("the lease on {name} is about to expire; terminating the command"),
             });
             if let Some(error) = self.guard.lease().renewal_error() {
-                let error = self.place.sources.describe(&error);
-                complain(&format!("cannot renew {name}: {error}"));
+                let error = self.store.sources.describe(&error);
+                print_stderr(&format!("cannot renew {name}: {error}"));
             }
         }
     }
 
-    /// The command was stopped. In a terminal, this process stops too, so that the shell sees it.
-    async fn stopped(&mut self, signal: i32, attendant: &mut Attendant) {
-        let Some((_, foreground)) = terminal::standing() else {
+    /// Handles a stop of the command. In a terminal, stops this process too, so that the shell sees
+    /// the job as suspended.
+    async fn on_stop(&mut self, signal: i32, supervisor: &mut SupervisorHandle) {
+        let Some((_, foreground)) = terminal::foreground_state() else {
             return;
         };
         let by_terminal = [Signal::TTIN.as_raw(), Signal::TTOU.as_raw()].contains(&signal);
         if foreground && by_terminal {
-            // It asked for a terminal that it has, or gets now: it was brought to the front.
-            attendant.tell(go_on(true));
+            // The command stopped on terminal I/O while this job is in the foreground, so give it
+            // the terminal.
+            supervisor.send(resume(true));
             return;
         }
-        complain(&format!(
+        print_stderr(&format!(
             "suspended; the lease on {} expires in {} unless the job is resumed",
             self.names(),
-            span(self.guard.lease().remaining()),
+            format_duration(self.guard.lease().remaining()),
         ));
-        let halt = Signal::from_named_raw(signal).filter(|&halt| halt != Signal::STOP);
-        let _ = kill_current_process_group(halt.unwrap_or(Signal::TSTP));
-        // From here on we are stopped, if a shell watches this group, until it continues us.
-        let continued = timeout(STOP, self.signals.continued()).await.is_ok();
-        if continued || halt.is_some() {
-            attendant.tell(go_on(by_terminal || terminal::is_for_command()));
+        let stop_signal = Signal::from_named_raw(signal).filter(|&signal| signal != Signal::STOP);
+        let _ = kill_current_process_group(stop_signal.unwrap_or(Signal::TSTP));
+        // Under a job-control shell, this process is now stopped until the shell resumes it.
+        let continued = timeout(SUSPEND_TIMEOUT, self.signals.continued())
+            .await
+            .is_ok();
+        if continued || stop_signal.is_some() {
+            supervisor.send(resume(by_terminal || terminal::starts_in_foreground()));
         }
     }
 }
 
-fn stuck(count: impl fmt::Display) {
-    complain(&format!(
+fn report_survivors(count: impl fmt::Display) {
+    print_stderr(&format!(
         "cannot kill {count} of the command's processes; they may outlive the lease"
     ));
 }
 
-/// The command goes on; in the foreground if it `wants` that and it is ours.
-fn go_on(wants: bool) -> Order {
-    let foreground = wants && terminal::standing().is_some_and(|(_, foreground)| foreground);
-    Order::Continue { foreground }
+/// Returns the instruction to resume the command. It gets the terminal if `wants_terminal` is set
+/// and this job is in the foreground.
+fn resume(wants_terminal: bool) -> Instruction {
+    let foreground =
+        wants_terminal && terminal::foreground_state().is_some_and(|(_, foreground)| foreground);
+    Instruction::Continue { foreground }
 }

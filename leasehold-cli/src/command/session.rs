@@ -11,97 +11,105 @@ use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::client::{builder, connect, look};
-use super::locks::{Held, Locks};
-use crate::config::{self, Kind, Lock, Patience, Place};
+use super::client::{builder, connect, lock_status};
+use super::locks::{AnyGuard, AnyLock};
+use crate::config::{Kind, LockRef, LockSpec, StoreConfig, WaitLimit};
 use crate::exit::Exit;
-use crate::output::{complain, escaped, quoted, span};
+use crate::output::{escaped, format_duration, print_stderr, quoted};
 use crate::signals::Signals;
 use crate::view;
 
-/// Between two tries. A server that is down answers at once, and would be asked without an end.
-const PAUSE: Duration = Duration::from_millis(250);
-/// How long the store is told about a hold that is over anyway.
-const FAREWELL: Duration = Duration::from_secs(1);
-/// Back to the start of the line, and erase it.
-const CLEAR: &str = "\r\x1b[K";
+/// The delay between connection attempts. A refused connection fails immediately, so retries would
+/// otherwise spin.
+const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// How long cleanup may continue after the lease has expired.
+const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
+/// Moves the cursor to the start of the line and erases the line.
+const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Connects to all servers, of which some may be away. One alone is waited for.
-pub(super) async fn reach_all(
-    place: &Place,
+/// Creates one client per URL, and returns the remaining wait limit.
+///
+/// Several clients connect lazily, because a RedLock tolerates unreachable servers. A single client
+/// connects as in [`connect_within`].
+pub(super) async fn connect_all(
+    store: &StoreConfig,
     label: &str,
-    patience: Patience,
-) -> Result<(Vec<Client>, Patience), Error> {
-    if place.urls.len() < 2 {
-        let (client, left) = reach(place, label, patience).await?;
-        return Ok((vec![client], left));
+    wait_limit: WaitLimit,
+) -> Result<(Vec<Client>, WaitLimit), Error> {
+    if store.urls.len() < 2 {
+        let (client, remaining) = connect_within(store, label, wait_limit).await?;
+        return Ok((vec![client], remaining));
     }
     let mut clients = vec![];
-    for url in &place.urls {
-        clients.push(builder(place, label)?.lazy().connect(url).await?);
+    for url in &store.urls {
+        clients.push(builder(store, label)?.lazy().connect(url).await?);
     }
-    Ok((clients, patience))
+    Ok((clients, wait_limit))
 }
 
-/// Connects, and says what is left of the patience. Only a time that was named is spent on a server
-/// that cannot be reached: without one, a wrong address would be waited for.
-pub(super) async fn reach(
-    place: &Place,
+/// Connects, and returns the remaining wait limit.
+///
+/// Retries only if the wait has a timeout. Otherwise a mistyped address would block forever.
+pub(super) async fn connect_within(
+    store: &StoreConfig,
     label: &str,
-    patience: Patience,
-) -> Result<(Client, Patience), Error> {
-    let Patience::For(wait) = patience else {
-        return Ok((connect(place, label).await?, patience));
+    wait_limit: WaitLimit,
+) -> Result<(Client, WaitLimit), Error> {
+    let WaitLimit::Timeout(wait) = wait_limit else {
+        return Ok((connect(store, label).await?, wait_limit));
     };
     let start = Instant::now();
-    let mut told = false;
+    let mut reported = false;
     loop {
-        let tried = connect(place, label).await;
-        let left = wait.saturating_sub(start.elapsed());
-        match tried {
-            Ok(client) => return Ok((client, Patience::For(left))),
-            Err(error) if left.is_zero() || !error.is_retryable() => return Err(error),
-            Err(error) if !told => {
-                let error = place.sources.describe(&error);
-                complain(&format!("{error}; retrying for {}", span(left)));
+        let result = connect(store, label).await;
+        let remaining = wait.saturating_sub(start.elapsed());
+        match result {
+            Ok(client) => return Ok((client, WaitLimit::Timeout(remaining))),
+            Err(error) if remaining.is_zero() || !error.is_retryable() => return Err(error),
+            Err(error) if !reported => {
+                let error = store.sources.describe(&error);
+                print_stderr(&format!(
+                    "{error}; retrying for {}",
+                    format_duration(remaining)
+                ));
             }
             Err(_) => {}
         }
-        told = true;
-        sleep(PAUSE.min(left)).await;
+        reported = true;
+        sleep(CONNECT_RETRY_DELAY.min(remaining)).await;
     }
 }
 
-/// What is to be taken.
+/// An acquisition that shows its progress and that a signal can cancel.
 #[derive(Debug)]
-pub(super) struct Wanted<'a> {
+pub(super) struct Acquisition<'a> {
     pub(super) client: &'a Client,
-    pub(super) wanted: &'a config::Locks,
-    pub(super) locks: &'a Locks,
-    pub(super) patience: Patience,
-    /// The exit when another has it.
+    pub(super) spec: &'a LockSpec,
+    pub(super) locks: &'a AnyLock,
+    pub(super) wait_limit: WaitLimit,
+    /// The exit status if another client holds the lock.
     pub(super) busy: Exit,
 }
 
-impl Wanted<'_> {
-    /// Takes the lock; or says why not, and how the command is to end.
-    pub(super) async fn take(
+impl Acquisition<'_> {
+    /// Acquires the lock. Returns `Ok(Err(exit))` if it is busy or a signal cancelled the wait.
+    pub(super) async fn run(
         &self,
         signals: &mut Signals,
-        parting: &mut Parting,
-    ) -> Result<Result<Held, Exit>, Error> {
-        let taken = tokio::select! {
+        cleanup: &mut Cleanup,
+    ) -> Result<Result<AnyGuard, Exit>, Error> {
+        let guard = tokio::select! {
             biased;
-            number = signals.end() => {
-                parting.hurried = true;
+            number = signals.interrupted() => {
+                cleanup.signalled = true;
                 return Ok(Err(Exit::Signal(number)));
             }
-            taken = self.locks.take(self.patience) => taken?,
-            never = self.show() => match never {},
+            guard = self.locks.acquire(self.wait_limit) => guard?,
+            never = self.show_progress() => match never {},
         };
-        Ok(taken.ok_or_else(|| {
-            let names = quoted(&self.wanted.names, " or ");
-            complain(&match self.wanted.kind {
+        Ok(guard.ok_or_else(|| {
+            let names = quoted(&self.spec.names, " or ");
+            print_stderr(&match self.spec.kind {
                 Kind::Permit(_) => format!("semaphore {names} has no available permits"),
                 _ => format!("lock {names} is held by another client"),
             });
@@ -109,31 +117,31 @@ impl Wanted<'_> {
         }))
     }
 
-    /// Tells a person about the wait, until dropped.
-    async fn show(&self) -> Infallible {
-        let asked = self.wanted.asked();
-        let shares = matches!(self.wanted.kind, Kind::Read | Kind::Permit(_));
-        if self.patience == Patience::Forever && !shares {
-            warn(self.client, &asked).await;
+    /// Warns of a deadlock, then shows progress until dropped.
+    async fn show_progress(&self) -> Infallible {
+        let locks = self.spec.refs();
+        let is_shared = matches!(self.spec.kind, Kind::Read | Kind::Permit(_));
+        if self.wait_limit == WaitLimit::Unbounded && !is_shared {
+            warn_of_deadlock(self.client, &locks).await;
         }
-        show(self.client, &asked).await
+        show_progress(self.client, &locks).await
     }
 }
 
-/// Says if the wait is for a `run` that waits for us.
-async fn warn(client: &Client, locks: &[Lock]) {
-    let around = |variable| std::env::var(variable).unwrap_or_default();
-    let (names, holds) = (around("LEASEHOLD_NAME"), around("LEASEHOLD_HOLD"));
+/// Warns if an enclosing `leasehold run` holds one of `locks`.
+async fn warn_of_deadlock(client: &Client, locks: &[LockRef]) {
+    let inherited = |variable| std::env::var(variable).unwrap_or_default();
+    let (names, holds) = (inherited("LEASEHOLD_NAME"), inherited("LEASEHOLD_HOLD"));
     for lock in locks {
         if !names.lines().any(|name| name == lock.name) {
             continue;
         }
-        // The identity of a hold is unique, so that the same one is of the same store.
+        // Hold IDs are globally unique, so a match also proves that the store is the same.
         let outer = |holder: &Holder| holds.lines().any(|hold| hold == holder.hold.as_str());
-        if let Ok(Some(status)) = look(client, lock).await
+        if let Ok(Some(status)) = lock_status(client, lock).await
             && status.holders.iter().any(outer)
         {
-            complain(&format!(
+            print_stderr(&format!(
                 "warning: deadlock: lock {:?} is held by the enclosing `leasehold run`; use \
                  --no-wait or --wait to avoid waiting forever",
                 lock.name
@@ -142,25 +150,28 @@ async fn warn(client: &Client, locks: &[Lock]) {
     }
 }
 
-/// Shows who holds what is waited for, each second, until dropped.
-pub(super) async fn show(client: &Client, locks: &[Lock]) -> Infallible {
+/// Shows the current holder once per second until dropped, if stderr is a terminal.
+pub(super) async fn show_progress(client: &Client, locks: &[LockRef]) -> Infallible {
     if !io::stderr().is_terminal() {
         return pending().await;
     }
     sleep(Duration::from_secs(1)).await;
-    let line = Line;
+    let progress = Progress;
     loop {
-        line.show(&format!("waiting for {}", busy(client, locks).await));
+        progress.show(&format!(
+            "waiting for {}",
+            describe_first_held(client, locks).await
+        ));
         sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// The first that is not free, and who has it.
-async fn busy(client: &Client, locks: &[Lock]) -> String {
+/// Describes the first lock that is held, or the last lock if all are free.
+async fn describe_first_held(client: &Client, locks: &[LockRef]) -> String {
     let mut last = String::new();
     for lock in locks {
-        let (free, state) = match look(client, lock).await {
-            Ok(Some(status)) => (status.is_free(), view::in_short(&status)),
+        let (free, state) = match lock_status(client, lock).await {
+            Ok(Some(status)) => (status.is_free(), view::summary(&status)),
             Ok(None) => (true, "free".to_owned()),
             Err(error) => (false, escaped(&error.to_string())),
         };
@@ -172,70 +183,72 @@ async fn busy(client: &Client, locks: &[Lock]) -> String {
     last
 }
 
-/// A line on the terminal that goes away.
-struct Line;
+/// A status line on the terminal, erased on drop.
+struct Progress;
 
-impl Line {
+impl Progress {
     fn show(&self, text: &str) {
-        // In the background, the terminal belongs to others.
-        if tcgetpgrp(io::stderr()).is_ok_and(|front| front == getpgrp()) {
-            // A terminal that does not know its width says 0.
+        // A background job must not overwrite the output of the foreground job.
+        if tcgetpgrp(io::stderr()).is_ok_and(|group| group == getpgrp()) {
+            // A terminal of unknown width reports 0.
             let width = tcgetwinsize(io::stderr()).map_or(0, |size| usize::from(size.ws_col));
             let width = if width == 0 { 80 } else { width };
             // A line that wraps could not be erased.
             let text: String = text.chars().take(width - 1).collect();
-            print(&format!("{CLEAR}{text}"));
+            write_stderr(&format!("{CLEAR_LINE}{text}"));
         }
     }
 }
 
-impl Drop for Line {
+impl Drop for Progress {
     fn drop(&mut self) {
-        if tcgetpgrp(io::stderr()).is_ok_and(|front| front == getpgrp()) {
-            print(CLEAR);
+        if tcgetpgrp(io::stderr()).is_ok_and(|group| group == getpgrp()) {
+            write_stderr(CLEAR_LINE);
         }
     }
 }
 
-fn print(text: &str) {
+fn write_stderr(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
-/// How long to go on with what is only tidying up.
+/// Bounds the time that releasing locks and closing clients may take.
 #[derive(Debug)]
-pub(super) struct Parting {
-    by: Option<Instant>,
-    /// A signal asked us to end; the next one is meant.
-    pub(super) hurried: bool,
+pub(super) struct Cleanup {
+    deadline: Option<Instant>,
+    /// Whether a signal has already requested an exit. The next one aborts the cleanup.
+    pub(super) signalled: bool,
 }
 
-impl Parting {
+impl Cleanup {
     pub(super) const fn new() -> Self {
-        let (by, hurried) = (None, false);
-        Self { by, hurried }
+        Self {
+            deadline: None,
+            signalled: false,
+        }
     }
 
-    /// From now on, it ends soon after `left` is over: the store then forgets the hold by itself.
-    /// Only the first call counts.
-    pub(super) fn begin(&mut self, left: Duration) {
-        let by = || Instant::now() + left + FAREWELL;
-        self.by.get_or_insert_with(by);
+    /// Sets the deadline to shortly after `remaining`, when the store expires the hold anyway. Only
+    /// the first call has an effect.
+    pub(super) fn set_deadline(&mut self, remaining: Duration) {
+        let deadline = || Instant::now() + remaining + CLEANUP_MARGIN;
+        self.deadline.get_or_insert_with(deadline);
     }
 
-    /// Does `work` unless it takes too long, or a second signal comes: then none.
-    pub(super) async fn bear<T>(
+    /// Runs `work`. Returns `None` if the deadline passes or a second signal arrives first.
+    pub(super) async fn run<T>(
         &mut self,
         signals: &mut Signals,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let by = *self.by.get_or_insert_with(Instant::now);
-        let mut work = pin!(timeout_at(by, work));
+        let deadline = *self.deadline.get_or_insert_with(Instant::now);
+        let mut work = pin!(timeout_at(deadline, work));
         loop {
             tokio::select! {
                 biased;
-                done = &mut work => return done.ok(),
-                _ = signals.end() => if std::mem::replace(&mut self.hurried, true) {
-                    self.by = Some(Instant::now());
+                result = &mut work => return result.ok(),
+                _ = signals.interrupted() => if std::mem::replace(&mut self.signalled, true) {
+                    self.deadline = Some(Instant::now());
                     return None;
                 },
             }

@@ -3,24 +3,28 @@
 use leasehold::{Client, Status};
 use serde_json::json;
 
-use super::client::look;
-use crate::config::Lock;
-use crate::error::Failure;
+use super::client::lock_status;
+use crate::config::LockRef;
+use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::{output, view};
 
-pub(super) async fn status(client: &Client, lock: &Lock, json: bool) -> Result<Exit, Failure> {
-    let found = look(client, lock).await?;
+pub(super) async fn status(
+    client: &Client,
+    lock: &LockRef,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let found = lock_status(client, lock).await?;
     let line = match (&found, json) {
         (Some(status), true) => view::json(status).to_string(),
         (None, true) => json!({ "name": &lock.name, "held": false }).to_string(),
-        (Some(status), false) => view::rows(status),
+        (Some(status), false) => view::text(status),
         (None, false) => format!("{}: free", output::escaped(&lock.name)),
     };
-    output::say(&line)?;
-    // A number is there for those who share it, whether anybody has a part of it or not.
-    let there = |status: &Status| !status.is_free() || status.number.is_some();
-    Ok(if found.as_ref().is_some_and(there) {
+    output::print_line(&line)?;
+    // A semaphore, latch or counter counts as held whenever its key exists.
+    let is_held = |status: &Status| !status.is_free() || status.number.is_some();
+    Ok(if found.as_ref().is_some_and(is_held) {
         Exit::Success
     } else {
         Exit::Free

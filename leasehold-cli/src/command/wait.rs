@@ -5,81 +5,99 @@ use std::time::Duration;
 use leasehold::{Client, Error, LockKind, Status};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::client::look;
-use super::locks::OUTAGE;
+use super::client::lock_status;
+use super::locks::OUTAGE_TIMEOUT;
 use super::session;
-use crate::config::{Lock, Patience, Wait};
-use crate::error::Failure;
+use crate::config::{LockRef, Wait, WaitLimit};
+use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::complain;
+use crate::output::print_stderr;
 
-/// The first pause between two looks; each is twice as long as the one before.
-const PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
-/// How long the last look may take, beyond the time to wait.
-const LAST_LOOK: Duration = Duration::from_secs(1);
+/// The delay after the first poll. It doubles after each poll.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the final poll may run past the deadline.
+const FINAL_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn wait(client: &Client, task: Wait, left: Patience) -> Result<Exit, Failure> {
+pub(super) async fn wait(
+    client: &Client,
+    task: Wait,
+    wait_limit: WaitLimit,
+) -> Result<Exit, CommandError> {
     let free = tokio::select! {
-        free = until_free(client, &task, left) => free?,
-        never = session::show(client, std::slice::from_ref(&task.lock)) => match never {},
+        free = poll_until_free(client, &task, wait_limit) => free?,
+        never = session::show_progress(client, std::slice::from_ref(&task.lock)) => match never {},
     };
     if free {
         return Ok(Exit::Success);
     }
-    complain(&match task.semaphore {
-        true => format!("semaphore {:?} has no available permits", task.lock.name),
-        false => format!("lock {:?} is still held", task.lock.name),
+    print_stderr(&if task.semaphore {
+        format!("semaphore {:?} has no available permits", task.lock.name)
+    } else {
+        format!("lock {:?} is still held", task.lock.name)
     });
     Ok(task.busy)
 }
 
-/// Whether the lock got free in that time.
-async fn until_free(client: &Client, task: &Wait, patience: Patience) -> Result<bool, Error> {
+/// Polls until the lock is free. Returns `false` if the wait limit expires first.
+async fn poll_until_free(
+    client: &Client,
+    task: &Wait,
+    wait_limit: WaitLimit,
+) -> Result<bool, Error> {
     let mut semaphore = task.semaphore;
-    let mut answered = Instant::now();
-    let by = match patience {
-        Patience::For(longest) => answered.checked_add(longest),
-        Patience::Forever | Patience::Once => None,
+    let mut last_reply = Instant::now();
+    let deadline = match wait_limit {
+        WaitLimit::Timeout(timeout) => last_reply.checked_add(timeout),
+        WaitLimit::Unbounded | WaitLimit::NoWait => None,
     };
-    let mut pause = PAUSE;
+    let mut interval = MIN_POLL_INTERVAL;
     loop {
-        let last = by.is_some_and(|by| Instant::now() >= by);
-        let seen = seen(client, &task.lock, by).await;
-        match seen.and_then(|seen| is_free(task, &mut semaphore, seen)) {
+        let is_final = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        let status = poll(client, &task.lock, deadline).await;
+        match status.and_then(|status| check_free(task, &mut semaphore, status)) {
             Ok(true) => return Ok(true),
-            Ok(false) if last => return Ok(false),
-            Ok(false) => answered = Instant::now(),
-            Err(error) if !error.is_retryable() || last || answered.elapsed() >= OUTAGE => {
+            Ok(false) if is_final => return Ok(false),
+            Ok(false) => last_reply = Instant::now(),
+            Err(error)
+                if !error.is_retryable() || is_final || last_reply.elapsed() >= OUTAGE_TIMEOUT =>
+            {
                 return Err(error);
             }
             Err(_) => {}
         }
-        let next = Instant::now() + pause;
-        sleep_until(by.map_or(next, |by| by.min(next))).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        let next = Instant::now() + interval;
+        sleep_until(deadline.map_or(next, |deadline| deadline.min(next))).await;
+        interval = (interval * 2).min(MAX_POLL_INTERVAL);
     }
 }
 
-/// What stands there, unless the store takes too long to say it.
-async fn seen(client: &Client, lock: &Lock, by: Option<Instant>) -> Result<Option<Status>, Error> {
-    let Some(by) = by else {
-        return look(client, lock).await;
+/// Returns the lock's status, or a timeout error shortly after `deadline`.
+async fn poll(
+    client: &Client,
+    lock: &LockRef,
+    deadline: Option<Instant>,
+) -> Result<Option<Status>, Error> {
+    let Some(deadline) = deadline else {
+        return lock_status(client, lock).await;
     };
-    let by = by.max(Instant::now()) + LAST_LOOK;
-    let seen = timeout_at(by, look(client, lock)).await;
-    seen.unwrap_or(Err(Error::Timeout(LAST_LOOK)))
+    let deadline = deadline.max(Instant::now()) + FINAL_POLL_TIMEOUT;
+    let status = timeout_at(deadline, lock_status(client, lock)).await;
+    status.unwrap_or(Err(Error::Timeout(FINAL_POLL_TIMEOUT)))
 }
 
-/// Whether that is free. `semaphore` says whether it has been seen to be one.
-fn is_free(task: &Wait, semaphore: &mut bool, seen: Option<Status>) -> Result<bool, Error> {
-    let Some(status) = seen else {
-        // Of a semaphore that nobody has set up, no permit is free.
+/// Returns `true` if the wait is over.
+///
+/// Sets `semaphore` once the key has had leased permits: after the last is released, the key looks
+/// like any other number.
+fn check_free(task: &Wait, semaphore: &mut bool, status: Option<Status>) -> Result<bool, Error> {
+    let Some(status) = status else {
+        // A missing lock is free, but a missing semaphore has no permits.
         return Ok(!task.semaphore);
     };
     *semaphore |= status.kind == LockKind::Permits;
     match status.kind {
-        // Some may be out for ever; one that is free is what others wait for.
+        // Some permits may never be released, so wait for one instead of all.
         LockKind::Permits | LockKind::Number if *semaphore => Ok(status
             .number
             .is_some_and(|free| !free.starts_with(['-', '0']))),

@@ -33,7 +33,7 @@ impl Subscriber for Printer {
             let line = self.sources.translate(&format!("warning: {message:?}"));
             let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
             if printed.insert(line.clone()) {
-                output::complain(&line);
+                output::print_stderr(&line);
             }
         });
     }

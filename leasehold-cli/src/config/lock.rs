@@ -5,49 +5,50 @@ use std::time::Duration;
 use leasehold::Wire;
 
 use crate::cli;
-use crate::error::Wrong;
+use crate::error::UsageError;
 use crate::exit::Exit;
 
-/// As many as have room beside the other descriptors that CMD gets.
-pub(crate) const MOST_LOCKS: usize = 64;
+/// The most locks that `run` accepts. Their hold files must fit into one `SCM_RIGHTS` message to
+/// the supervisor.
+pub(crate) const MAX_LOCKS: usize = 64;
 
-/// A lock that is asked about. Its kind is found, but a plain one of another library is not.
+/// An existing lock. Its kind is detected, but another library's plain lock requires `--plain`.
 #[derive(Clone, Debug)]
-pub(crate) struct Lock {
+pub(crate) struct LockRef {
     pub(crate) name: String,
     pub(crate) plain: bool,
 }
 
-impl Lock {
+impl LockRef {
     pub(super) fn new(name: String, format: &cli::Format) -> Self {
         let plain = format.plain;
         Self { name, plain }
     }
 }
 
-/// What is to be taken: one semaphore's permit, or as many locks of one kind as there are names.
+/// What to acquire: one semaphore permit, or one lock per name, all of the same kind.
 #[derive(Debug)]
-pub(crate) struct Locks {
+pub(crate) struct LockSpec {
     pub(crate) names: Vec<String>,
     pub(crate) kind: Kind,
-    /// Whether each hold gets a token.
+    /// Whether each hold gets a fencing token.
     pub(crate) fenced: bool,
 }
 
-/// What kind of lock, as far as it can be taken.
+/// The kind of lock to acquire, and its mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Mutex(Wire),
     Fair,
     Read,
     Write,
-    /// One of so many permits.
+    /// One permit of a semaphore with this total.
     Permit(u32),
 }
 
-impl Locks {
-    pub(super) fn new(names: Vec<String>, form: &cli::Form) -> Result<Self, Wrong> {
-        let kind = match (form.kind, form.permits) {
+impl LockSpec {
+    pub(super) fn new(names: Vec<String>, args: &cli::LockArgs) -> Result<Self, UsageError> {
+        let kind = match (args.kind, args.permits) {
             (None | Some(cli::Kind::Semaphore), Some(0)) => {
                 return Err("--permits must be at least 1, got 0".into());
             }
@@ -58,15 +59,15 @@ impl Locks {
             (Some(_), Some(_)) => {
                 return Err("--permits requires --kind semaphore, or no --kind".into());
             }
-            (None | Some(cli::Kind::Mutex), None) if form.format.plain => Kind::Mutex(Wire::Plain),
+            (None | Some(cli::Kind::Mutex), None) if args.format.plain => Kind::Mutex(Wire::Plain),
             (None | Some(cli::Kind::Mutex), None) => Kind::Mutex(Wire::Redisson),
             (Some(cli::Kind::Fair), None) => Kind::Fair,
             (Some(cli::Kind::Read), None) => Kind::Read,
             (Some(cli::Kind::Write), None) => Kind::Write,
         };
         let mutex = matches!(kind, Kind::Mutex(_));
-        let fenced = form.fenced;
-        if form.format.plain && !mutex {
+        let fenced = args.fenced;
+        if args.format.plain && !mutex {
             return Err("--plain supports only --kind mutex".into());
         }
         if fenced && matches!(kind, Kind::Read | Kind::Permit(_)) {
@@ -75,9 +76,9 @@ impl Locks {
         if names.len() > 1 && matches!(kind, Kind::Permit(_)) {
             return Err(format!("--permits takes one name, got {}", names.len()));
         }
-        if names.len() > MOST_LOCKS {
+        if names.len() > MAX_LOCKS {
             return Err(format!(
-                "`run` takes at most {MOST_LOCKS} lock names, got {}",
+                "`run` takes at most {MAX_LOCKS} lock names, got {}",
                 names.len()
             ));
         }
@@ -89,57 +90,57 @@ impl Locks {
         Ok(locks)
     }
 
-    /// Their names, each once, in the order in which the holds of several are told.
-    pub(crate) fn in_order(&self) -> Vec<String> {
+    /// Returns the names, sorted and deduplicated. This is the order of a `MultiGuard`'s holds.
+    pub(crate) fn sorted_names(&self) -> Vec<String> {
         let mut names = self.names.clone();
         names.sort();
         names.dedup();
         names
     }
 
-    /// The same locks, to be asked about.
-    pub(crate) fn asked(&self) -> Vec<Lock> {
+    /// Returns a reference to each lock, for status queries.
+    pub(crate) fn refs(&self) -> Vec<LockRef> {
         let plain = self.kind == Kind::Mutex(Wire::Plain);
         let names = self.names.iter().cloned();
-        names.map(|name| Lock { name, plain }).collect()
+        names.map(|name| LockRef { name, plain }).collect()
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Wait {
-    pub(crate) lock: Lock,
-    /// It is known to be a semaphore: a number alone does not tell that.
+    pub(crate) lock: LockRef,
+    /// Whether the user named a semaphore. The key alone could also be a latch or a counter.
     pub(crate) semaphore: bool,
-    pub(crate) patience: Patience,
+    pub(crate) wait_limit: WaitLimit,
     pub(crate) busy: Exit,
 }
 
 /// How long to wait for the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Patience {
-    Forever,
-    Once,
-    For(Duration),
+pub(crate) enum WaitLimit {
+    Unbounded,
+    NoWait,
+    Timeout(Duration),
 }
 
-impl From<&cli::Patience> for Patience {
-    fn from(patience: &cli::Patience) -> Self {
-        match (patience.no_wait, patience.wait) {
-            (true, _) => Self::Once,
-            (false, Some(wait)) => Self::For(wait),
-            (false, None) => Self::Forever,
+impl From<&cli::WaitArgs> for WaitLimit {
+    fn from(args: &cli::WaitArgs) -> Self {
+        match (args.no_wait, args.wait) {
+            (true, _) => Self::NoWait,
+            (false, Some(wait)) => Self::Timeout(wait),
+            (false, None) => Self::Unbounded,
         }
     }
 }
 
-/// How long the lock is taken for.
+/// Whether the lease is fixed or renewed, and its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lease {
+pub(crate) enum LeaseMode {
     Fixed(Duration),
     Renewed(Duration),
 }
 
-impl Lease {
+impl LeaseMode {
     pub(crate) const fn length(self) -> Duration {
         match self {
             Self::Fixed(length) | Self::Renewed(length) => length,
@@ -147,6 +148,6 @@ impl Lease {
     }
 }
 
-pub(super) fn busy(asked: Option<u8>) -> Exit {
-    Exit::Busy(asked.unwrap_or(Exit::BUSY))
+pub(super) fn busy_exit(code: Option<u8>) -> Exit {
+    Exit::Busy(code.unwrap_or(Exit::BUSY))
 }

@@ -1,4 +1,4 @@
-//! Checked values: what is wrong with the input is found here, before anything is sent.
+//! Validates the parsed arguments, so that usage errors are reported before any request is sent.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,22 +10,22 @@ mod counts;
 mod lock;
 mod store;
 
-pub(crate) use counts::{Count, Number};
-use lock::busy;
-pub(crate) use lock::{Kind, Lease, Lock, Locks, MOST_LOCKS, Patience, Wait};
-pub(crate) use store::Place;
+pub(crate) use counts::{Count, CountOp};
+use lock::busy_exit;
+pub(crate) use lock::{Kind, LeaseMode, LockRef, LockSpec, MAX_LOCKS, Wait, WaitLimit};
+pub(crate) use store::StoreConfig;
 
 use crate::cli::{self, Cli, SemaphoreAction};
-use crate::error::Wrong;
+use crate::error::UsageError;
 use crate::exit::Exit;
 
-/// How long the library lets a label be, in bytes.
-const LONGEST_LABEL: usize = 100;
+/// The library's limit on the length of a label.
+const MAX_LABEL_BYTES: usize = 100;
 
-/// A command that makes sense.
+/// A validated command line.
 #[derive(Debug)]
 pub(crate) struct Config {
-    pub(crate) place: Place,
+    pub(crate) store: StoreConfig,
     pub(crate) task: Task,
 }
 
@@ -34,31 +34,31 @@ pub(crate) enum Task {
     Run(Run),
     Acquire(Acquire),
     Doctor { json: bool },
-    Ask(Question),
+    Request(Request),
 }
 
-/// What needs a store, but neither signals nor time to tidy up.
+/// A subcommand that needs a store, but no signal handling or cleanup.
 #[derive(Debug)]
-pub(crate) enum Question {
-    Status { lock: Lock, json: bool },
+pub(crate) enum Request {
+    Status { lock: LockRef, json: bool },
     Ls { pattern: String, json: bool },
     Wait(Wait),
     Renew(Renew),
-    Release { lock: Lock, hold: HoldId },
-    Unlock { lock: Lock },
+    Release { lock: LockRef, hold: HoldId },
+    Unlock { lock: LockRef },
     Count(Count),
 }
 
 #[derive(Debug)]
 pub(crate) struct Renew {
-    pub(crate) lock: Lock,
+    pub(crate) lock: LockRef,
     pub(crate) hold: HoldId,
     pub(crate) lease: Duration,
 }
 
-impl Question {
-    /// The lock that is asked about, if it is one.
-    pub(crate) fn lock(&self) -> Option<&Lock> {
+impl Request {
+    /// Returns the lock that the request refers to, if any.
+    pub(crate) fn lock(&self) -> Option<&LockRef> {
         match self {
             Self::Status { lock, .. } | Self::Release { lock, .. } | Self::Unlock { lock } => {
                 Some(lock)
@@ -69,23 +69,23 @@ impl Question {
         }
     }
 
-    /// How long an answer may take: only one waits for anything.
-    pub(crate) fn patience(&self) -> Patience {
+    /// Returns how long the request may wait.
+    pub(crate) fn wait_limit(&self) -> WaitLimit {
         match self {
-            Self::Wait(wait) => wait.patience,
-            Self::Count(count) => count.patience,
-            _ => Patience::Once,
+            Self::Wait(wait) => wait.wait_limit,
+            Self::Count(count) => count.wait_limit,
+            _ => WaitLimit::NoWait,
         }
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Run {
-    pub(crate) locks: Locks,
+    pub(crate) locks: LockSpec,
     pub(crate) command: Vec<OsString>,
-    pub(crate) patience: Patience,
+    pub(crate) wait_limit: WaitLimit,
     pub(crate) busy: Exit,
-    pub(crate) lease: Lease,
+    pub(crate) lease: LeaseMode,
     pub(crate) min_hold: Duration,
     pub(crate) grace: Duration,
     pub(crate) label: String,
@@ -93,56 +93,56 @@ pub(crate) struct Run {
 
 #[derive(Debug)]
 pub(crate) struct Acquire {
-    pub(crate) locks: Locks,
+    pub(crate) locks: LockSpec,
     pub(crate) lease: Duration,
-    pub(crate) patience: Patience,
+    pub(crate) wait_limit: WaitLimit,
     pub(crate) busy: Exit,
     pub(crate) label: String,
     pub(crate) json: bool,
 }
 
 impl TryFrom<Cli> for Config {
-    type Error = Wrong;
+    type Error = UsageError;
 
-    fn try_from(cli: Cli) -> Result<Self, Wrong> {
-        let place = Place::new(cli.global, |name| std::env::var_os(name))?;
+    fn try_from(cli: Cli) -> Result<Self, UsageError> {
+        let store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
         let task = match cli.command {
             cli::Command::Run(run) => Task::Run(run.try_into()?),
             cli::Command::Acquire(acquire) => Task::Acquire(acquire.try_into()?),
             cli::Command::Doctor(cli::Doctor { json }) => Task::Doctor { json },
-            other => Task::Ask(other.try_into()?),
+            other => Task::Request(other.try_into()?),
         };
-        Ok(Self { place, task })
+        Ok(Self { store, task })
     }
 }
 
-impl TryFrom<cli::Command> for Question {
-    type Error = Wrong;
+impl TryFrom<cli::Command> for Request {
+    type Error = UsageError;
 
-    fn try_from(command: cli::Command) -> Result<Self, Wrong> {
+    fn try_from(command: cli::Command) -> Result<Self, UsageError> {
         Ok(match command {
             cli::Command::Status(status) => Self::Status {
-                lock: Lock::new(status.name, &status.format),
+                lock: LockRef::new(status.name, &status.format),
                 json: status.json,
             },
             cli::Command::Ls(cli::Ls { pattern, json }) => Self::Ls { pattern, json },
             cli::Command::Wait(wait) => Self::Wait(Wait {
-                lock: Lock::new(wait.name, &wait.format),
+                lock: LockRef::new(wait.name, &wait.format),
                 semaphore: false,
-                patience: wait.wait.map_or(Patience::Forever, Patience::For),
-                busy: busy(wait.conflict_exit_code),
+                wait_limit: wait.wait.map_or(WaitLimit::Unbounded, WaitLimit::Timeout),
+                busy: busy_exit(wait.conflict_exit_code),
             }),
             cli::Command::Renew(renew) => Self::Renew(Renew {
-                lock: Lock::new(renew.name, &renew.format),
-                hold: hold(&renew.hold)?,
+                lock: LockRef::new(renew.name, &renew.format),
+                hold: parse_hold_id(&renew.hold)?,
                 lease: renew.lease.unwrap_or(Duration::from_secs(30)),
             }),
             cli::Command::Release(release) => Self::Release {
-                hold: hold(&release.hold)?,
-                lock: Lock::new(release.name, &release.format),
+                hold: parse_hold_id(&release.hold)?,
+                lock: LockRef::new(release.name, &release.format),
             },
             cli::Command::Unlock(unlock) if unlock.force => Self::Unlock {
-                lock: Lock::new(unlock.name, &unlock.format),
+                lock: LockRef::new(unlock.name, &unlock.format),
             },
             cli::Command::Unlock(_) => {
                 return Err(
@@ -168,7 +168,7 @@ impl TryFrom<cli::Command> for Question {
     }
 }
 
-fn hold(text: &str) -> Result<HoldId, Wrong> {
+fn parse_hold_id(text: &str) -> Result<HoldId, UsageError> {
     text.parse().map_err(|_| {
         let text = cli::redacted(text);
         format!("--hold must be a hold ID printed by `leasehold acquire`, got {text:?}")
@@ -176,56 +176,58 @@ fn hold(text: &str) -> Result<HoldId, Wrong> {
 }
 
 impl TryFrom<cli::Run> for Run {
-    type Error = Wrong;
+    type Error = UsageError;
 
-    fn try_from(run: cli::Run) -> Result<Self, Wrong> {
+    fn try_from(run: cli::Run) -> Result<Self, UsageError> {
         let lease = match (run.lease, run.ttl) {
-            (Some(lease), _) => Lease::Fixed(lease),
-            (None, ttl) => Lease::Renewed(ttl.unwrap_or(Duration::from_secs(30))),
+            (Some(lease), _) => LeaseMode::Fixed(lease),
+            (None, ttl) => LeaseMode::Renewed(ttl.unwrap_or(Duration::from_secs(30))),
         };
-        let min_hold = run.min_hold.map(|least| min_hold_within(least, lease));
+        let min_hold = run.min_hold.map(|min_hold| check_min_hold(min_hold, lease));
         Ok(Self {
             grace: grace(run.grace, lease)?,
             min_hold: min_hold.transpose()?.unwrap_or_default(),
-            label: run.label.label.unwrap_or_else(|| job(&run.command)),
-            locks: Locks::new(run.names, &run.form)?,
+            label: run
+                .label
+                .label
+                .unwrap_or_else(|| default_label(&run.command)),
+            locks: LockSpec::new(run.names, &run.lock_args)?,
             command: run.command,
-            patience: (&run.patience).into(),
-            busy: busy(run.patience.conflict_exit_code),
+            wait_limit: (&run.wait_args).into(),
+            busy: busy_exit(run.wait_args.conflict_exit_code),
             lease,
         })
     }
 }
 
 impl TryFrom<cli::Acquire> for Acquire {
-    type Error = Wrong;
+    type Error = UsageError;
 
-    fn try_from(acquire: cli::Acquire) -> Result<Self, Wrong> {
+    fn try_from(acquire: cli::Acquire) -> Result<Self, UsageError> {
         Ok(Self {
-            locks: Locks::new(vec![acquire.name], &acquire.form)?,
+            locks: LockSpec::new(vec![acquire.name], &acquire.lock_args)?,
             lease: acquire.lease,
-            patience: (&acquire.patience).into(),
-            busy: busy(acquire.patience.conflict_exit_code),
+            wait_limit: (&acquire.wait_args).into(),
+            busy: busy_exit(acquire.wait_args.conflict_exit_code),
             label: acquire.label.label.unwrap_or_default(),
             json: acquire.json,
         })
     }
 }
 
-/// What a command is called where nobody said what it is for: its file's name, as far as a label
-/// takes it.
-fn job(command: &[OsString]) -> String {
+/// Derives a valid label from the file name of the command.
+fn default_label(command: &[OsString]) -> String {
     let program = command.first().map(Path::new).and_then(Path::file_name);
     let name = program.unwrap_or_default().to_string_lossy();
-    let mut label: String = name.chars().filter(|each| !each.is_control()).collect();
-    while label.len() > LONGEST_LABEL {
+    let mut label: String = name.chars().filter(|c| !c.is_control()).collect();
+    while label.len() > MAX_LABEL_BYTES {
         label.pop();
     }
     label
 }
 
-fn grace(asked: Option<Duration>, lease: Lease) -> Result<Duration, Wrong> {
-    let Some(grace) = asked else {
+fn grace(requested: Option<Duration>, lease: LeaseMode) -> Result<Duration, UsageError> {
+    let Some(grace) = requested else {
         return Ok((lease.length() / 3).min(Duration::from_secs(5)));
     };
     if grace < Duration::from_millis(1) {
@@ -236,8 +238,8 @@ fn grace(asked: Option<Duration>, lease: Lease) -> Result<Duration, Wrong> {
     }
     if grace >= lease.length() / 2 {
         let flag = match lease {
-            Lease::Fixed(_) => "--lease",
-            Lease::Renewed(_) => "--ttl",
+            LeaseMode::Fixed(_) => "--lease",
+            LeaseMode::Renewed(_) => "--ttl",
         };
         return Err(format!(
             "--grace ({}) must be less than half of {flag} ({})",
@@ -248,15 +250,15 @@ fn grace(asked: Option<Duration>, lease: Lease) -> Result<Duration, Wrong> {
     Ok(grace)
 }
 
-fn min_hold_within(min_hold: Duration, lease: Lease) -> Result<Duration, Wrong> {
+fn check_min_hold(min_hold: Duration, lease: LeaseMode) -> Result<Duration, UsageError> {
     match lease {
-        // A little less than the lease can be relied upon.
-        Lease::Fixed(length) if min_hold >= length / 20 * 19 => Err(format!(
+        // The usable time is slightly shorter than the lease, to allow for clock drift.
+        LeaseMode::Fixed(length) if min_hold >= length / 20 * 19 => Err(format!(
             "--min-hold ({}) must be less than 95% of --lease ({}); use --ttl for a renewed lock",
             humantime::format_duration(min_hold),
             humantime::format_duration(length),
         )),
-        Lease::Fixed(_) | Lease::Renewed(_) => Ok(min_hold),
+        LeaseMode::Fixed(_) | LeaseMode::Renewed(_) => Ok(min_hold),
     }
 }
 
@@ -267,11 +269,11 @@ mod tests {
     use super::*;
 
     /// Parses `line` without the environment. `line` needs `--url`, to override `LEASEHOLD_URL`.
-    fn config(line: &str) -> Result<Config, Wrong> {
-        let words = ["leasehold"].into_iter().chain(line.split(' '));
+    fn config(line: &str) -> Result<Config, UsageError> {
+        let args = ["leasehold"].into_iter().chain(line.split(' '));
         Cli::command()
             .mut_args(|arg| arg.env(None))
-            .try_get_matches_from(words)
+            .try_get_matches_from(args)
             .and_then(|matches| Cli::from_arg_matches(&matches))
             .map_err(|error| error.to_string())?
             .try_into()
@@ -285,20 +287,20 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_those_of_the_help() {
+    fn the_defaults_match_the_help() {
         let run = run("--url redis://h run n -- true");
-        assert_eq!(run.patience, Patience::Forever);
-        assert_eq!(run.lease, Lease::Renewed(Duration::from_secs(30)));
+        assert_eq!(run.wait_limit, WaitLimit::Unbounded);
+        assert_eq!(run.lease, LeaseMode::Renewed(Duration::from_secs(30)));
         assert_eq!(run.grace, Duration::from_secs(5));
         assert_eq!(run.busy.code(), 75);
     }
 
     #[test]
-    fn a_time_has_units_or_is_a_number_of_seconds() {
+    fn a_duration_has_units_or_is_a_number_of_seconds() {
         for (text, millis) in [("5", 5000), ("0.5", 500), ("0", 0), ("1m30s", 90_000)] {
             let run = run(&format!("--url local: run -w {text} n -- true"));
             let wait = Duration::from_millis(millis);
-            assert_eq!(run.patience, Patience::For(wait), "{text}");
+            assert_eq!(run.wait_limit, WaitLimit::Timeout(wait), "{text}");
         }
         for bad in [".", "", "1.2.3", "1e3", "inf", "99999999999999999999"] {
             let line = format!("--url local: run -w {bad} n -- true");
@@ -329,13 +331,13 @@ mod tests {
     }
 
     #[test]
-    fn a_short_lease_has_a_short_grace() {
+    fn a_short_lease_shortens_the_default_grace_period() {
         let run = run("--url local: run --lease 3s n -- true");
         assert_eq!(run.grace, Duration::from_secs(1));
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn invalid_arguments_are_rejected() {
         for bad in [
             "run n -- true --url=",
             "run n",
@@ -393,10 +395,10 @@ mod tests {
             "release n",
             "release n --hold me",
         ] {
-            // The first row has its fault after the double hyphen: that is CMD's own business.
-            let verdict = config(&format!("--url local: {bad}"));
-            let own_business = bad.contains("-- true --url=");
-            assert_eq!(verdict.is_ok(), own_business, "{bad}: {verdict:?}");
+            // In the first row the invalid option follows `--`, so it belongs to CMD.
+            let result = config(&format!("--url local: {bad}"));
+            let belongs_to_cmd = bad.contains("-- true --url=");
+            assert_eq!(result.is_ok(), belongs_to_cmd, "{bad}: {result:?}");
         }
     }
 }

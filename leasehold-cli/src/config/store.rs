@@ -1,4 +1,4 @@
-//! Where the locks are, and where that is written.
+//! Resolves the store URLs and connection options from flags, files and the environment.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -10,94 +10,100 @@ use std::time::Duration;
 use leasehold::{Error, StoreUrl};
 
 use crate::cli::{Global, Sources, may_contain_password};
-use crate::error::Wrong;
+use crate::error::UsageError;
 use crate::output;
 
-/// Longer than any URL; a file may have no end.
-const LONGEST: u64 = 65_536;
-/// The permission to read for users other than the owner and the group.
-const OTHERS: u32 = 0o004;
-const DIRECTORY: &str = "LEASEHOLD_DIR";
-const URL: &str = "LEASEHOLD_URL";
-const URL_FILE: &str = "LEASEHOLD_URL_FILE";
+/// Bounds the read, because a file such as `/dev/zero` never ends.
+const MAX_URL_FILE_BYTES: u64 = 65_536;
+/// The mode bit that lets all users read a file.
+const WORLD_READABLE: u32 = 0o004;
+const DIR_VARIABLE: &str = "LEASEHOLD_DIR";
+const URL_VARIABLE: &str = "LEASEHOLD_URL";
+const URL_FILE_VARIABLE: &str = "LEASEHOLD_URL_FILE";
 
-/// Where the locks are, and how to get there.
+/// The store's URLs and connection options.
 #[derive(Debug)]
-pub(crate) struct Place {
-    /// None if nobody said: this machine. Several of servers that know nothing of each other.
+pub(crate) struct StoreConfig {
+    /// Empty for the default local store. Several URLs are the independent servers of a RedLock.
     pub(crate) urls: Vec<String>,
     /// The same URLs, parsed.
     pub(crate) parsed: Vec<StoreUrl>,
     /// The absolute form of `LEASEHOLD_DIR`.
     directory: Option<PathBuf>,
-    /// Where the URLs were read, if others can read it there, too.
-    file: Option<PathBuf>,
+    /// The file that supplied the URLs, if CMD can read it too.
+    url_file: Option<PathBuf>,
     pub(crate) prefix: String,
     pub(crate) cacert: Option<PathBuf>,
-    /// A certificate and its key.
+    /// The client certificate and its private key.
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
-    /// Where servers say that they are, and where they are reached.
-    pub(crate) addresses: Vec<(String, String)>,
-    /// How releases are announced in a cluster, if that was said.
+    /// Pairs of an announced address and the reachable one.
+    pub(crate) address_map: Vec<(String, String)>,
+    /// Whether to use sharded pub/sub in a cluster.
     pub(crate) sharded: Option<bool>,
-    /// How many replicas must have a lock, if that was said.
+    /// How many replicas must acknowledge a lock.
     pub(crate) replicas: Option<u32>,
-    /// The longest lease that anybody takes from several servers, if that was said.
+    /// The maximum TTL that any client of a RedLock uses.
     pub(crate) longest_lease: Option<Duration>,
     pub(crate) sources: Sources,
 }
 
-impl Place {
-    /// What was said, on the command line or else by a `variable` of the environment.
+impl StoreConfig {
+    /// Resolves the options. Flags take precedence over the environment, which `variable` reads.
     ///
-    /// Of the two variables the file wins: a `run` that had one gives both to CMD, and the URL
-    /// without its password.
+    /// `LEASEHOLD_URL_FILE` takes precedence over `LEASEHOLD_URL`: an enclosing `run` sets both,
+    /// and only the file contains the password.
     pub(crate) fn new(
         global: Global,
         variable: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, Wrong> {
-        let named = || variable(URL_FILE).map(PathBuf::from);
+    ) -> Result<Self, UsageError> {
+        let file_from_env = || variable(URL_FILE_VARIABLE).map(PathBuf::from);
         let file_option = if global.url_file.is_some() {
             "--url-file"
         } else {
-            URL_FILE
+            URL_FILE_VARIABLE
         };
-        let (said, file, source) = match (global.url, global.url_file.or_else(named)) {
+        let (urls, file, source) = match (global.url, global.url_file.or_else(file_from_env)) {
             (urls, None) if urls.is_empty() => {
-                let urls = variable(URL).map(OsString::into_string).transpose();
-                let urls = urls.map_err(|_| format!("{URL} is not valid UTF-8"))?;
+                let urls = variable(URL_VARIABLE)
+                    .map(OsString::into_string)
+                    .transpose();
+                let urls = urls.map_err(|_| format!("{URL_VARIABLE} is not valid UTF-8"))?;
                 (
                     urls.as_deref().map(lines).unwrap_or_default(),
                     None,
-                    URL.to_owned(),
+                    URL_VARIABLE.to_owned(),
                 )
             }
             (urls, Some(file)) if urls.is_empty() => {
                 let source = format!("{file_option} {file:?}");
-                (read(&file, file_option)?, lasting(&file), source)
+                (
+                    read_url_file(&file, file_option)?,
+                    rereadable_path(&file),
+                    source,
+                )
             }
             (urls, _) => (urls, None, "--url".to_owned()),
         };
-        // A variable that a template left empty must not turn into "this machine only".
-        if said.iter().any(String::is_empty) {
+        // An accidentally empty variable must not select the local store.
+        if urls.iter().any(String::is_empty) {
             return Err(format!("{source}: the URL is empty"));
         }
-        let parsed = parse(&said).map_err(|error| format!("{source}: {error}"))?;
+        let parsed = parse(&urls).map_err(|error| format!("{source}: {error}"))?;
         let distributed = !parsed.is_empty() && !parsed.iter().any(StoreUrl::is_local);
         // CMD would resolve a relative `local:` path in the file against its own directory.
         let is_relative = |(url, text): (&StoreUrl, &String)| {
             url.is_local() && url.without_passwords() != text.as_str()
         };
-        let file = file.filter(|_| !parsed.iter().zip(&said).any(is_relative));
+        let file = file.filter(|_| !parsed.iter().zip(&urls).any(is_relative));
         let mut sources = global.sources;
-        if !said.is_empty() {
+        if !urls.is_empty() {
             sources.insert("url", source.clone());
         }
         let is_default_directory = |url: &StoreUrl| url.without_passwords() == "local:";
-        if variable(DIRECTORY).is_some() && parsed.iter().all(is_default_directory) {
-            sources.insert("dir", DIRECTORY.to_owned());
+        if variable(DIR_VARIABLE).is_some() && parsed.iter().all(is_default_directory) {
+            sources.insert("dir", DIR_VARIABLE.to_owned());
         }
-        match said.as_slice() {
+        match urls.as_slice() {
             [_, _, ..] if !distributed => Err(format!(
                 "{source}: a local: URL cannot be combined with other URLs"
             )),
@@ -107,14 +113,14 @@ impl Place {
                     .into(),
             ),
             _ => Ok(Self {
-                urls: said,
+                urls,
                 parsed,
-                directory: variable(DIRECTORY).map(PathBuf::from).map(absolute),
-                file,
+                directory: variable(DIR_VARIABLE).map(PathBuf::from).map(absolute),
+                url_file: file,
                 prefix: global.prefix.unwrap_or_default(),
                 cacert: global.cacert.map(absolute),
                 identity: global.cert.map(absolute).zip(global.key.map(absolute)),
-                addresses: global.map_address,
+                address_map: global.map_address,
                 sharded: global.sharded_pubsub,
                 replicas: global.replicas,
                 longest_lease: global.longest_lease,
@@ -123,13 +129,16 @@ impl Place {
         }
     }
 
-    /// By what a `leasehold` that CMD starts finds the same locks, or fails.
+    /// Returns the variables that make a nested `leasehold` use the same store. `None` unsets one.
     ///
-    /// A file that was named around this command, but not used, is not passed on.
+    /// An inherited `LEASEHOLD_URL_FILE` is unset if `--url` overrode it.
     pub(crate) fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
         let mut environment = vec![
             ("LEASEHOLD_PREFIX", Some(OsString::from(&self.prefix))),
-            (URL_FILE, self.file.as_ref().map(OsString::from)),
+            (
+                URL_FILE_VARIABLE,
+                self.url_file.as_ref().map(OsString::from),
+            ),
         ];
         if !self.urls.is_empty() {
             let urls: Vec<_> = self
@@ -137,10 +146,10 @@ impl Place {
                 .iter()
                 .map(StoreUrl::without_passwords)
                 .collect();
-            environment.push((URL, Some(urls.join(OsStr::new("\n")))));
+            environment.push((URL_VARIABLE, Some(urls.join(OsStr::new("\n")))));
         }
         let files = [
-            (DIRECTORY, self.directory.as_ref()),
+            (DIR_VARIABLE, self.directory.as_ref()),
             ("LEASEHOLD_CACERT", self.cacert.as_ref()),
             (
                 "LEASEHOLD_CERT",
@@ -152,31 +161,31 @@ impl Place {
             .into_iter()
             .filter_map(|(name, file)| Some((name, Some(file?.into()))));
         environment.extend(files);
-        if !self.addresses.is_empty() {
+        if !self.address_map.is_empty() {
             let pairs = self
-                .addresses
+                .address_map
                 .iter()
                 .map(|(from, to)| format!("{from}={to}"));
             let pairs: Vec<_> = pairs.collect();
             environment.push(("LEASEHOLD_MAP_ADDRESS", Some(pairs.join(",").into())));
         }
         if let Some(sharded) = self.sharded {
-            let said = if sharded { "yes" } else { "no" };
-            environment.push(("LEASEHOLD_SHARDED_PUBSUB", Some(said.into())));
+            let value = if sharded { "yes" } else { "no" };
+            environment.push(("LEASEHOLD_SHARDED_PUBSUB", Some(value.into())));
         }
         if let Some(longest) = self.longest_lease {
-            let said = format!("{}ms", longest.as_millis());
-            environment.push(("LEASEHOLD_LONGEST_LEASE", Some(said.into())));
+            let value = format!("{}ms", longest.as_millis());
+            environment.push(("LEASEHOLD_LONGEST_LEASE", Some(value.into())));
         }
         if let Some(replicas) = self.replicas {
-            let said = replicas.to_string();
-            environment.push(("LEASEHOLD_REPLICAS", Some(said.into())));
+            let value = replicas.to_string();
+            environment.push(("LEASEHOLD_REPLICAS", Some(value.into())));
         }
         environment
     }
 }
 
-fn parse(urls: &[String]) -> Result<Vec<StoreUrl>, Wrong> {
+fn parse(urls: &[String]) -> Result<Vec<StoreUrl>, UsageError> {
     let parse = |(url, position): (&String, usize)| {
         url.parse::<StoreUrl>().map_err(|error| {
             let reason = match error {
@@ -197,14 +206,14 @@ fn absolute(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
 
-/// The path by which CMD can read the file again; none for a pipe, which is empty by then.
-fn lasting(file: &Path) -> Option<PathBuf> {
+/// Returns the absolute path if CMD can read the file again. A pipe would be empty by then.
+fn rereadable_path(file: &Path) -> Option<PathBuf> {
     file.is_file()
         .then(|| std::path::absolute(file).ok())
         .flatten()
 }
 
-/// The URLs, one in each line.
+/// Splits `text` into lines. Unlike [`str::lines`], returns one empty line for an empty string.
 fn lines(text: &str) -> Vec<String> {
     let text = text.strip_suffix('\n').unwrap_or(text);
     let lines = text.split('\n');
@@ -213,20 +222,20 @@ fn lines(text: &str) -> Vec<String> {
 }
 
 /// Reads the URLs from the file that `option` names. No message quotes its contents.
-fn read(path: &Path, option: &str) -> Result<Vec<String>, Wrong> {
+fn read_url_file(path: &Path, option: &str) -> Result<Vec<String>, UsageError> {
     if path.as_os_str().is_empty() {
         return Err(format!("{option} is empty; expected a file name"));
     }
     if may_contain_password(&path.to_string_lossy()) && !path.exists() {
         return Err(format!(
-            "{option} takes a file name; for a URL, use --url or {URL}"
+            "{option} takes a file name; for a URL, use --url or {URL_VARIABLE}"
         ));
     }
     let unreadable = |error: io::Error| format!("cannot read {option} {path:?}: {error}");
     let file = File::open(path).map_err(unreadable)?;
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();
     let mut content = String::new();
-    file.take(LONGEST)
+    file.take(MAX_URL_FILE_BYTES)
         .read_to_string(&mut content)
         .map_err(unreadable)?;
     let urls = lines(&content);
@@ -236,8 +245,8 @@ fn read(path: &Path, option: &str) -> Result<Vec<String>, Wrong> {
         ));
     }
     let has_password = |url: &String| url.parse().is_ok_and(|url: StoreUrl| url.has_password());
-    if mode & OTHERS != 0 && urls.iter().any(has_password) {
-        output::complain(&format!(
+    if mode & WORLD_READABLE != 0 && urls.iter().any(has_password) {
+        output::print_stderr(&format!(
             "warning: {option} {path:?} contains a password and is world-readable; use chmod 600"
         ));
     }
@@ -248,11 +257,11 @@ fn read(path: &Path, option: &str) -> Result<Vec<String>, Wrong> {
 mod tests {
     use super::*;
 
-    fn place(
+    fn first_url(
         url: Option<&str>,
         variable: Option<&str>,
         require_distributed: bool,
-    ) -> Result<Option<String>, Wrong> {
+    ) -> Result<Option<String>, UsageError> {
         let global = Global {
             url: url.map(str::to_owned).into_iter().collect(),
             url_file: None,
@@ -267,34 +276,38 @@ mod tests {
             longest_lease: None,
             sources: Sources::default(),
         };
-        let variable = |name: &str| variable.filter(|_| name == URL).map(OsString::from);
-        Place::new(global, variable).map(|place| place.urls.into_iter().next())
+        let variable = |name: &str| {
+            variable
+                .filter(|_| name == URL_VARIABLE)
+                .map(OsString::from)
+        };
+        StoreConfig::new(global, variable).map(|store| store.urls.into_iter().next())
     }
 
     #[test]
-    fn what_is_said_on_the_line_beats_the_environment() {
+    fn a_flag_overrides_the_environment() {
         let at = |url: &str| Ok(Some(url.to_owned()));
-        assert_eq!(place(None, None, false), Ok(None));
-        assert_eq!(place(None, Some("redis://e"), false), at("redis://e"));
-        let both = place(Some("redis://l"), Some("redis://e"), true);
+        assert_eq!(first_url(None, None, false), Ok(None));
+        assert_eq!(first_url(None, Some("redis://e"), false), at("redis://e"));
+        let both = first_url(Some("redis://l"), Some("redis://e"), true);
         assert_eq!(both, at("redis://l"));
     }
 
     #[test]
-    fn an_empty_url_is_not_this_machine() {
-        assert!(place(Some(""), None, false).is_err());
-        assert!(place(None, Some(""), false).is_err());
+    fn an_empty_url_is_rejected() {
+        assert!(first_url(Some(""), None, false).is_err());
+        assert!(first_url(None, Some(""), false).is_err());
     }
 
     #[test]
-    fn this_machine_is_not_distributed() {
-        assert!(place(None, None, true).is_err());
-        assert!(place(Some("local:"), None, true).is_err());
+    fn require_distributed_rejects_the_local_store() {
+        assert!(first_url(None, None, true).is_err());
+        assert!(first_url(Some("local:"), None, true).is_err());
     }
 
     #[test]
-    fn the_command_never_sees_the_password() {
-        for (url, seen) in [
+    fn passwords_are_removed_from_the_exported_url() {
+        for (url, expected) in [
             ("redis://h:1/0", "redis://h:1/0"),
             ("redis://:secret@h/0", "redis://h/0"),
             ("redis://user:secret@h", "redis://user@h"),
@@ -317,7 +330,7 @@ mod tests {
             ("unix:///run/a@b/s", "unix:///run/a@b/s"),
         ] {
             let parsed: StoreUrl = url.parse().unwrap();
-            assert_eq!(parsed.without_passwords(), seen, "{url}");
+            assert_eq!(parsed.without_passwords(), expected, "{url}");
         }
     }
 }

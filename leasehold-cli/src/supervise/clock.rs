@@ -1,10 +1,11 @@
-//! The clock that both sides of a supervision read: it counts suspend, as the store's does.
+//! The clock that `run` and the supervisor share. It advances during system suspend, as a lease
+//! does.
 
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Milliseconds since boot.
+/// Returns the milliseconds since boot.
 pub(super) fn now() -> u64 {
     let time = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -12,7 +13,7 @@ pub(super) fn now() -> u64 {
     seconds * 1000 + millis
 }
 
-/// A length in whole milliseconds, rounded down.
-pub(super) fn millis(length: Duration) -> u64 {
-    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
+/// Converts a duration to milliseconds, rounding down.
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Waiting for the descendants of a command that exited after a signal.
+//! Waits for the descendants of a command that exited after a signal.
 
 use std::collections::HashSet;
 
@@ -8,10 +8,10 @@ use super::clock;
 use super::processes::{children, signal_group, subtrees};
 use crate::signals::SignalSet;
 
-/// Milliseconds after which the user is told why `run` has not exited.
-const NOTICE_DELAY: u64 = 2_000;
+/// How long to wait before reporting why `run` has not exited.
+const NOTICE_DELAY_MS: u64 = 2_000;
 
-/// Tracks which descendants have been asked to exit.
+/// Tracks which descendants have been sent `SIGTERM`.
 ///
 /// Many programs abort their cleanup on a second signal. So a process gets `SIGTERM` only if the
 /// original signal missed it, and only once it has no parent that could forward the signal.
@@ -32,7 +32,7 @@ impl Drain {
             received,
             terminated_groups: HashSet::new(),
             terminated_processes: HashSet::new(),
-            notice_at: Some(clock::now() + NOTICE_DELAY),
+            notice_at: Some(clock::now() + NOTICE_DELAY_MS),
         }
     }
 
@@ -53,8 +53,8 @@ impl Drain {
         }
     }
 
-    /// Whether `pid` is a script's background job that ignored the signal. A shell starts those
-    /// with `SIGINT` and `SIGQUIT` ignored.
+    /// Returns `true` if `pid` is a script's background job that ignored the signal. A shell starts
+    /// those with `SIGINT` and `SIGQUIT` ignored.
     fn is_immune_job(&self, pid: Pid) -> bool {
         let required = self.received | Signal::INT.into() | Signal::QUIT.into();
         !self.received.contains(Signal::TERM.into())

@@ -1,4 +1,4 @@
-//! The side of `run`.
+//! Starts and controls the supervisor from `run`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -14,39 +14,40 @@ use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
-use super::ipc::{Received, Sender};
-use super::kill_schedule::{STUBBORN, kill_time};
+use super::ipc::{Receiver, Sender};
+use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
 use super::processes::{all_reaped, descendants, reap_exited, signal_all};
-use super::protocol::{Order, Report};
+use super::protocol::{Instruction, Report};
 use super::role::Role;
 use super::{clock, ipc, launcher, terminal};
 
-/// What is to be supervised.
+/// The command to supervise, and its lease.
 #[derive(Debug)]
 pub(crate) struct Job<'a> {
     pub(crate) command: &'a [OsString],
     pub(crate) lease: &'a Lease,
     pub(crate) grace: Duration,
     pub(crate) hold_files: Vec<File>,
-    /// How the command's environment differs from ours: what is set, and what is not there.
+    /// The variables to set for the command. `None` unsets one.
     pub(crate) environment: Vec<(&'static str, Option<OsString>)>,
 }
 
-/// A running supervisor, as `run` sees it. When this process dies, the supervisor ends the command.
+/// A running supervisor. If this process dies, the supervisor terminates the command.
 #[derive(Debug)]
-pub(crate) struct Attendant {
+pub(crate) struct SupervisorHandle {
     child: Child,
-    reports: Received,
-    orders: Sender,
+    reports: Receiver,
+    instructions: Sender,
     group: Option<Pid>,
     monitor: Option<Pid>,
     /// The monitor kills the command's descendants once this and the supervisor's copy are closed.
     _liveness: PipeWriter,
-    told: u64,
-    in_front: bool,
+    /// The last deadline that the supervisor was sent.
+    sent_deadline: u64,
+    in_foreground: bool,
 }
 
-impl Attendant {
+impl SupervisorHandle {
     /// Starts the supervisor, which starts the command.
     pub(crate) fn start(job: Job<'_>) -> io::Result<Self> {
         // If the supervisor is killed, the command becomes our child.
@@ -54,7 +55,8 @@ impl Attendant {
         let (ours, theirs) = StdStream::pair()?;
         let (stdin, stdout) = (io::stdin(), io::stdout());
         for hold_file in &job.hold_files {
-            // It goes over the socket; inherited by number, the command would have it twice.
+            // The file is passed over the socket. If it were also inherited, the command would have
+            // two copies.
             fcntl_setfd(hold_file, FdFlags::CLOEXEC)?;
         }
         let argv_file = launcher::argv_file(job.command)?;
@@ -67,20 +69,20 @@ impl Attendant {
             liveness_writer.as_fd(),
         ];
         descriptors.extend(job.hold_files.iter().map(AsFd::as_fd));
-        ipc::pass(&ours, &descriptors)?;
+        ipc::send_fds(&ours, &descriptors)?;
 
         let deadline = deadline(job.lease);
         let mut command = Command::from(Role::Supervisor.command());
         command
             .arg(format!("--deadline={deadline}"))
             .arg(format!("--grace={}", clock::millis(job.grace).max(1)));
-        let standing = terminal::standing();
-        let in_front =
-            standing.is_some_and(|(_, foreground)| foreground) && terminal::is_for_command();
-        if let Some((group, _)) = standing {
+        let job_control = terminal::foreground_state();
+        let in_foreground = job_control.is_some_and(|(_, foreground)| foreground)
+            && terminal::starts_in_foreground();
+        if let Some((group, _)) = job_control {
             command.arg(format!("--terminal-of={}", group.as_raw_nonzero()));
         }
-        command.args(in_front.then_some("--foreground"));
+        command.args(in_foreground.then_some("--foreground"));
         command.arg(format!("--hold-files={}", job.hold_files.len()));
         for (name, value) in job.environment {
             match value {
@@ -93,20 +95,20 @@ impl Attendant {
             .stdout(Stdio::null())
             .process_group(0)
             .spawn()?;
-        let (reports, orders) = ipc::split(ours)?;
+        let (reports, instructions) = ipc::split(ours)?;
         Ok(Self {
             child,
             reports,
-            orders,
+            instructions,
             group: None,
             monitor: None,
             _liveness: liveness_writer,
-            told: deadline,
-            in_front,
+            sent_deadline: deadline,
+            in_foreground,
         })
     }
 
-    /// What the supervisor says next; none when it has ended. Cancel safe.
+    /// Returns the next report, or `None` once the supervisor has exited. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Report> {
         loop {
             let line = self.reports.next_line().await.ok().flatten()?;
@@ -114,52 +116,54 @@ impl Attendant {
             match report {
                 Report::Monitor(pid) => self.monitor = Pid::from_raw(pid),
                 Report::Started(pid) => self.group = Pid::from_raw(pid),
-                Report::Stopped(_) => self.in_front = false,
+                Report::Stopped(_) => self.in_foreground = false,
                 _ => {}
             }
             return Some(report);
         }
     }
 
-    /// Tells the supervisor something. One that does not listen acts by the deadline it knows.
-    pub(crate) fn tell(&mut self, order: Order) -> bool {
-        if let Order::Continue { foreground } = order {
-            self.in_front |= foreground;
+    /// Sends `instruction` without blocking, and returns whether it was written. A supervisor that
+    /// misses it still enforces the last deadline it received.
+    pub(crate) fn send(&mut self, instruction: Instruction) -> bool {
+        if let Instruction::Continue { foreground } = instruction {
+            self.in_foreground |= foreground;
         }
-        self.orders.send(order)
+        self.instructions.send(instruction)
     }
 
-    /// Whether the terminal's keys reach the command and nobody else, or did when it ended.
-    pub(crate) fn in_front(&self) -> bool {
-        self.in_front
+    /// Returns `true` if the command's group has the terminal's foreground, or had it at exit.
+    pub(crate) fn in_foreground(&self) -> bool {
+        self.in_foreground
     }
 
-    /// Tells the supervisor if the lease has grown, and continues it should it be stopped.
-    pub(crate) fn follow(&mut self, lease: &Lease) {
+    /// Resumes the supervisor in case it was stopped, and sends the deadline if the lease has been
+    /// extended.
+    pub(crate) fn sync_deadline(&mut self, lease: &Lease) {
         let pid = self.child.id().and_then(|pid| i32::try_from(pid).ok());
         if let Some(pid) = pid.and_then(Pid::from_raw) {
             let _ = kill_process(pid, Signal::CONT);
         }
         let deadline = deadline(lease);
-        // Less is only the clock's grain.
-        if deadline > self.told + 2 && self.tell(Order::Lease(deadline)) {
-            self.told = deadline;
+        // A smaller difference is rounding error, not a renewal.
+        if deadline > self.sent_deadline + 2 && self.send(Instruction::Lease(deadline)) {
+            self.sent_deadline = deadline;
         }
     }
 
-    /// Waits until the supervisor and its descriptors are gone.
-    pub(crate) async fn gone(&mut self) {
+    /// Waits until the supervisor has exited, which closes its file descriptors.
+    pub(crate) async fn wait(&mut self) {
         let _ = self.child.wait().await;
     }
 
-    /// Ends what a killed supervisor has left behind, as it would have done: before the lease
-    /// ends. How many processes cannot be ended.
+    /// Terminates the command after the supervisor was killed, before the lease expires. Returns
+    /// the number of processes that could not be killed.
     ///
-    /// Should this process have had other children before it became `run`, they end as well:
-    /// the command cannot be told from them, and must not outlive the lock.
-    pub(crate) async fn clean_up(mut self, grace: Duration, lease: &Lease) -> usize {
+    /// Children that this process had before it executed `leasehold` are terminated too. They
+    /// cannot be distinguished from the command's processes, which must not outlive the lock.
+    pub(crate) async fn terminate_orphans(mut self, grace: Duration, lease: &Lease) -> usize {
         let mut group = self.group;
-        self.gone().await;
+        self.wait().await;
         let grace = clock::millis(grace);
         let start = clock::now();
         let kill_at = kill_time(start.saturating_add(grace), deadline(lease), grace).max(start);
@@ -171,7 +175,7 @@ impl Attendant {
             if all_reaped(&mut self.monitor) {
                 return 0;
             }
-            if now >= kill_at.saturating_add(STUBBORN) {
+            if now >= kill_at.saturating_add(KILL_TIMEOUT_MS) {
                 return descendants(self.monitor).len();
             }
             if now >= kill_at {
@@ -183,7 +187,8 @@ impl Attendant {
     }
 }
 
-/// When the lease ends, on the clock that both sides read. Never too late: the clock is read first.
+/// Returns when the lease expires, on the shared clock. Reads the clock first, so that a delay
+/// makes the result early instead of late.
 fn deadline(lease: &Lease) -> u64 {
     let now = clock::now();
     now.saturating_add(clock::millis(lease.remaining()))

@@ -1,6 +1,8 @@
-//! The socket between `run` and its supervisor: lines both ways, and once some descriptors.
+//! The socket between `run` and its supervisor. It carries file descriptors once, then lines in
+//! both directions.
 //!
-//! Descriptors are not inherited by number, so nothing else that is started can inherit them.
+//! The descriptors are passed instead of inherited, so that no other child process can inherit
+//! them.
 
 use std::fmt::Display;
 use std::io::{self, IoSlice, IoSliceMut, Write};
@@ -14,37 +16,37 @@ use rustix::net::{
 };
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 
-use crate::config::MOST_LOCKS;
+use crate::config::MAX_LOCKS;
 
-/// The lines that the other side sends; they end when it dies.
-pub(super) type Received = Lines<BufReader<tokio::net::UnixStream>>;
+/// The lines from the peer. The stream ends when the peer exits.
+pub(super) type Receiver = Lines<BufReader<tokio::net::UnixStream>>;
 
-/// Where lines for the other side are written.
+/// The write half of the socket.
 #[derive(Debug)]
 pub(super) struct Sender(UnixStream);
 
 impl Sender {
-    /// Sends a line. Whether it was sent: one who is dead or does not read is not waited for.
+    /// Sends a line without blocking. Returns `false` if the peer has exited or the buffer is full.
     pub(super) fn send(&self, line: impl Display) -> bool {
         let line = format!("{line}\n");
         matches!((&self.0).write(line.as_bytes()), Ok(sent) if sent == line.len())
     }
 }
 
-/// Both directions of the socket.
-pub(super) fn split(socket: UnixStream) -> io::Result<(Received, Sender)> {
+/// Splits the socket into its read and write halves.
+pub(super) fn split(socket: UnixStream) -> io::Result<(Receiver, Sender)> {
     socket.set_nonblocking(true)?;
     let sender = Sender(socket.try_clone()?);
-    let received = BufReader::new(tokio::net::UnixStream::from_std(socket)?).lines();
-    Ok((received, sender))
+    let receiver = BufReader::new(tokio::net::UnixStream::from_std(socket)?).lines();
+    Ok((receiver, sender))
 }
 
 /// Standard input and output, the argv file, both ends of the liveness pipe, and the hold files.
-const MOST: usize = 5 + MOST_LOCKS;
+const MAX_FDS: usize = 5 + MAX_LOCKS;
 
-/// Sends descriptors, before any line.
-pub(super) fn pass(socket: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MOST))];
+/// Sends file descriptors. Must precede the first line.
+pub(super) fn send_fds(socket: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     if !control.push(SendAncillaryMessage::ScmRights(descriptors)) {
         return Err(io::Error::other("too many descriptors"));
@@ -58,9 +60,9 @@ pub(super) fn pass(socket: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> io::R
     Ok(())
 }
 
-/// Receives what [`pass`] sent.
-pub(super) fn receive(socket: &UnixStream) -> io::Result<Vec<OwnedFd>> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MOST))];
+/// Receives the file descriptors from [`send_fds`].
+pub(super) fn receive_fds(socket: &UnixStream) -> io::Result<Vec<OwnedFd>> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];
     let iov = &mut [IoSliceMut::new(&mut byte)];

@@ -1,15 +1,14 @@
 //! When the command is sent `SIGKILL`, and for how long.
 
-/// How long before the end of the lease everything is killed, in milliseconds; half the grace if
-/// that is less.
-const LEAD: u64 = 500;
-/// How long is tried to kill before those that cannot be killed, such as root's, are left alone:
-/// milliseconds.
-pub(super) const STUBBORN: u64 = 2_000;
+/// How long before the lease expires `SIGKILL` is sent, unless half the grace period is shorter.
+const KILL_MARGIN_MS: u64 = 500;
+/// How long to keep sending `SIGKILL` before giving up on a process, such as one that root owns.
+pub(super) const KILL_TIMEOUT_MS: u64 = 2_000;
 
-/// When to send `SIGKILL`: at `requested`, or shortly before the lease's `deadline` if sooner.
+/// Returns when to send `SIGKILL`: at `requested`, or shortly before the lease's `deadline` if that
+/// is sooner.
 pub(super) fn kill_time(requested: u64, deadline: u64, grace: u64) -> u64 {
-    requested.min(deadline.saturating_sub(LEAD.min(grace / 2)))
+    requested.min(deadline.saturating_sub(KILL_MARGIN_MS.min(grace / 2)))
 }
 
 #[cfg(test)]

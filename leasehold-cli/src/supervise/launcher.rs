@@ -26,8 +26,8 @@ use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use super::ipc;
 use super::role::Role;
 
-/// How much of a file tells text from a program of another machine.
-const HEAD: u64 = 512;
+/// How much of a file is read to distinguish a script from a binary for another architecture.
+const TEXT_PROBE_BYTES: u64 = 512;
 /// The search path if `PATH` is unset.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
@@ -65,7 +65,7 @@ impl Launcher {
 
     /// Tells the launcher to execute the command in `argv_file`, and waits for the result.
     pub(super) fn exec(mut self, argv_file: OwnedFd, stdin: OwnedFd) -> io::Result<()> {
-        ipc::pass(&self.socket, &[argv_file.as_fd(), stdin.as_fd()])?;
+        ipc::send_fds(&self.socket, &[argv_file.as_fd(), stdin.as_fd()])?;
         let mut errno = [0; 4];
         match self.socket.read_exact(&mut errno) {
             Ok(()) => Err(io::Error::from_raw_os_error(i32::from_ne_bytes(errno))),
@@ -92,7 +92,7 @@ fn launch(socket: &UnixStream) -> io::Result<Infallible> {
         return Err(Errno::ESRCH.into());
     }
     let [argv_file, stdin] =
-        <[OwnedFd; 2]>::try_from(ipc::receive(socket)?).map_err(|_| Errno::EBADF)?;
+        <[OwnedFd; 2]>::try_from(ipc::receive_fds(socket)?).map_err(|_| Errno::EBADF)?;
     let mut argv = Vec::new();
     for argument in BufReader::new(File::from(argv_file)).split(0) {
         argv.push(CString::new(argument?)?);
@@ -127,7 +127,7 @@ fn exec(argv: &[CString]) -> io::Result<Infallible> {
     Err(failure.into())
 }
 
-/// The paths at which to try `program`, in order.
+/// Returns the paths at which to try `program`, in order.
 fn candidates(program: &OsStr) -> Vec<PathBuf> {
     if program.is_empty() || program.as_bytes().contains(&b'/') {
         return vec![program.into()];
@@ -139,6 +139,6 @@ fn candidates(program: &OsStr) -> Vec<PathBuf> {
 
 fn is_text(path: &Path) -> bool {
     let mut head = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(HEAD).read_to_end(&mut head));
+    let read = File::open(path).and_then(|file| file.take(TEXT_PROBE_BYTES).read_to_end(&mut head));
     read.is_ok() && !head.contains(&0)
 }

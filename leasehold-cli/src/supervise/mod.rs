@@ -1,9 +1,9 @@
-//! Who ends the command when `run` cannot.
+//! Terminates the command before its lease expires, even if `run` hangs or is killed.
 //!
-//! `run` starts this program once more, as a supervisor in a process group of its own, and the
-//! supervisor starts the command in another. It needs no store: `run` tells it until when the
-//! lease lasts, and it ends the command before that, whatever becomes of `run`. If both are
-//! killed, the kernel kills the command ([`launcher`]) and the [`monitor`] kills its descendants.
+//! `run` starts this binary again as a supervisor in a new process group, and the supervisor starts
+//! the command in another. The supervisor never contacts the store: `run` sends it each new lease
+//! deadline. If both are killed, the kernel kills the command ([`launcher`]) and the [`monitor`]
+//! kills its descendants.
 
 mod clock;
 mod drain;
@@ -18,14 +18,14 @@ mod role;
 mod supervisor;
 pub(crate) mod terminal;
 
-pub(crate) use handle::{Attendant, Job};
+pub(crate) use handle::{Job, SupervisorHandle};
 pub(crate) use monitor::HOLD_VARIABLE;
-pub(crate) use processes::bury_orphans;
-pub(crate) use protocol::{Order, Report};
+pub(crate) use processes::reap_orphans;
+pub(crate) use protocol::{Instruction, Report};
 pub(crate) use role::Role;
 
 use crate::exit::Exit;
-use crate::output::complain;
+use crate::output::print_stderr;
 
 /// Runs this process in `role`.
 pub(crate) fn run_as(role: Role) -> Exit {
@@ -38,7 +38,7 @@ pub(crate) fn run_as(role: Role) -> Exit {
     };
     if let Err(error) = result {
         let name = role.name().to_string_lossy();
-        complain(&format!(
+        print_stderr(&format!(
             "{name}, an internal process of `run`, failed: {error}"
         ));
         return Exit::Internal;

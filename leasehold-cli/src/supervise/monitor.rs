@@ -17,11 +17,11 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::process::{Pid, Signal, getpgrp, kill_current_process_group, kill_process};
 
 use super::clock;
-use super::kill_schedule::STUBBORN;
+use super::kill_schedule::KILL_TIMEOUT_MS;
 use super::processes::{Process, subtrees};
 use super::role::Role;
 
-/// The environment variable that gives the command its hold id.
+/// The environment variable that contains the command's hold ID.
 pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";
 
 /// Starts the monitor in `group`, reading from `liveness_pipe`.
@@ -56,7 +56,7 @@ pub(super) fn main() -> io::Result<()> {
     // Orphans now belong to init. Only the inherited hold id identifies those outside the group.
     let in_job =
         |process: &Process| in_group(process) || (!hold.is_empty() && process.has_env(&entry));
-    let deadline = clock::now() + STUBBORN;
+    let deadline = clock::now() + KILL_TIMEOUT_MS;
     while kill_subtrees(in_job) > 0 && clock::now() < deadline {
         std::thread::sleep(Duration::from_millis(10));
     }

@@ -28,7 +28,8 @@ impl Process {
         Pid::from_raw(self.group.max(0))
     }
 
-    /// Whether the process was started with `entry`, a `NAME=value` pair, in its environment.
+    /// Returns `true` if the process was started with `entry`, a `NAME=value` pair, in its
+    /// environment.
     pub(super) fn has_env(&self, entry: &str) -> bool {
         let environ = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
         environ
@@ -37,38 +38,38 @@ impl Process {
     }
 }
 
-/// All living descendants of this process, except the monitor.
+/// Returns the live descendants of this process, except the monitor.
 ///
-/// Orphans among them are children of this process, a subreaper, so none escapes.
+/// This process is a subreaper, so orphans become its children and are included.
 pub(super) fn descendants(monitor: Option<Pid>) -> Vec<Pid> {
-    living_below(getpid().as_raw_nonzero().get(), &table())
+    live_descendants(getpid().as_raw_nonzero().get(), &process_table())
         .into_iter()
         .filter_map(|process| Pid::from_raw(process.pid))
         .filter(|&pid| Some(pid) != monitor)
         .collect()
 }
 
-/// The id and the process group of each living child of this process.
+/// Returns the pid and the process group of each live child of this process.
 pub(super) fn children() -> Vec<(Pid, Pid)> {
     let parent = getpid().as_raw_nonzero().get();
-    table()
+    process_table()
         .iter()
         .filter(|process| process.parent == parent && !process.dead)
         .filter_map(|process| process.pid().zip(process.group()))
         .collect()
 }
 
-/// The living processes that match `is_root` or descend from a match, except this process.
+/// Returns the live processes that match `is_root` or descend from a match, except this process.
 ///
 /// Parents precede their children, so that a shell is signalled before it can start its next step.
 pub(super) fn subtrees(is_root: impl Fn(&Process) -> bool) -> Vec<Pid> {
-    let all = table();
+    let all = process_table();
     let roots: Vec<_> = all.iter().filter(|process| is_root(process)).collect();
     let mut seen = HashSet::from([getpid()]);
     roots
         .iter()
         .filter(|root| !roots.iter().any(|other| other.pid == root.parent))
-        .flat_map(|&&root| std::iter::once(root).chain(living_below(root.pid, &all)))
+        .flat_map(|&&root| std::iter::once(root).chain(live_descendants(root.pid, &all)))
         .filter_map(|process| {
             process
                 .pid()
@@ -77,7 +78,8 @@ pub(super) fn subtrees(is_root: impl Fn(&Process) -> bool) -> Vec<Pid> {
         .collect()
 }
 
-/// Whether every descendant has exited and been reaped. Kills the monitor once it is the last.
+/// Returns `true` if every descendant has exited and been reaped. Kills the monitor once it is the
+/// last.
 pub(super) fn all_reaped(monitor: &mut Option<Pid>) -> bool {
     if !descendants(*monitor).is_empty() {
         return false;
@@ -108,35 +110,35 @@ pub(super) fn signal_all(group: Option<Pid>, signal: Signal) {
     if let Some(group) = group {
         signal_group(group, signal);
     }
-    let number = group.map_or(0, |group| group.as_raw_nonzero().get());
-    for process in living_below(getpid().as_raw_nonzero().get(), &table()) {
-        if let Some(pid) = Pid::from_raw(process.pid).filter(|_| process.group != number) {
-            // It may have ended meanwhile.
+    let group_id = group.map_or(0, |group| group.as_raw_nonzero().get());
+    for process in live_descendants(getpid().as_raw_nonzero().get(), &process_table()) {
+        if let Some(pid) = Pid::from_raw(process.pid).filter(|_| process.group != group_id) {
+            // The process may have exited since the scan.
             let _ = kill_process(pid, signal);
         }
     }
 }
 
-/// Sends `signal` to the group. A group that has ended is no error.
+/// Sends `signal` to the group, if it still exists.
 pub(super) fn signal_group(group: Pid, signal: Signal) {
     let _ = kill_process_group(group, signal);
 }
 
-/// Leaves orphans to others from now on, and collects those that this process has already.
+/// Stops adopting orphans, and reaps those already adopted as they exit.
 ///
-/// To be polled when no child is waited for by its number any more.
-pub(crate) async fn bury_orphans() {
+/// This reaps any child, so call it only when no other code waits for a specific pid.
+pub(crate) async fn reap_orphans() {
     let _ = set_child_subreaper(None);
-    let Ok(mut ended) = signal(SignalKind::child()) else {
+    let Ok(mut sigchld) = signal(SignalKind::child()) else {
         return;
     };
     loop {
         reap_exited();
-        ended.recv().await;
+        sigchld.recv().await;
     }
 }
 
-fn table() -> Vec<Process> {
+fn process_table() -> Vec<Process> {
     let Ok(entries) = fs::read_dir("/proc") else {
         return Vec::new();
     };
@@ -144,13 +146,13 @@ fn table() -> Vec<Process> {
         .filter_map(|entry| {
             let name = entry.ok()?.file_name();
             let pid: i32 = name.to_str()?.parse().ok()?;
-            parse(&fs::read(format!("/proc/{pid}/stat")).ok()?)
+            parse_stat(&fs::read(format!("/proc/{pid}/stat")).ok()?)
         })
         .collect()
 }
 
-/// Reads a line of /proc/PID/stat. The name of the program may hold spaces and parentheses.
-fn parse(stat: &[u8]) -> Option<Process> {
+/// Parses `/proc/PID/stat`. The program name may contain spaces and parentheses.
+fn parse_stat(stat: &[u8]) -> Option<Process> {
     let stat = String::from_utf8_lossy(stat);
     let (pid, rest) = stat.split_once(' ')?;
     let mut fields = rest[rest.rfind(')')? + 1..].split_ascii_whitespace();
@@ -164,7 +166,7 @@ fn parse(stat: &[u8]) -> Option<Process> {
     })
 }
 
-fn living_below(root: i32, all: &[Process]) -> Vec<Process> {
+fn live_descendants(root: i32, all: &[Process]) -> Vec<Process> {
     let mut found: Vec<Process> = Vec::new();
     let mut parents = vec![root];
     while let Some(parent) = parents.pop() {
@@ -182,8 +184,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_name_with_parentheses_is_read() {
-        let process = parse(b"42 (a) S (b) Z 7 40 1 0").unwrap();
+    fn a_program_name_with_parentheses_is_parsed() {
+        let process = parse_stat(b"42 (a) S (b) Z 7 40 1 0").unwrap();
         let (pid, parent, group) = (42, 7, 40);
         let dead = true;
         assert_eq!(
@@ -201,12 +203,12 @@ mod tests {
     fn a_zombie_with_running_threads_is_alive() {
         for (threads, dead) in [(1, true), (2, false)] {
             let stat = format!("42 (a) Z 7 40 40 0 -1 4 9 0 0 0 0 0 0 0 20 0 {threads} 0 99");
-            assert_eq!(parse(stat.as_bytes()).unwrap().dead, dead);
+            assert_eq!(parse_stat(stat.as_bytes()).unwrap().dead, dead);
         }
     }
 
     #[test]
-    fn descendants_of_the_dead_are_found() {
+    fn descendants_of_a_zombie_are_found() {
         let process = |pid, parent, dead| Process {
             pid,
             parent,
@@ -218,7 +220,7 @@ mod tests {
             process(3, 2, false),
             process(4, 9, false),
         ];
-        let below: Vec<i32> = living_below(1, &all).iter().map(|p| p.pid).collect();
-        assert_eq!(below, [3]);
+        let descendants: Vec<i32> = live_descendants(1, &all).iter().map(|p| p.pid).collect();
+        assert_eq!(descendants, [3]);
     }
 }

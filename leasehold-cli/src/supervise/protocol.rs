@@ -1,47 +1,47 @@
-//! What `run` and its supervisor tell each other: one line each.
+//! The messages between `run` and its supervisor, one per line.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// From `run` to the supervisor. The end of the stream means that `run` died.
+/// A message from `run` to the supervisor. End of file means that `run` has died.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// The lease lasts until then: milliseconds on the clock since boot.
+pub(crate) enum Instruction {
+    /// The new lease deadline, in milliseconds since boot.
     Lease(u64),
-    /// The hold is lost: end the command now.
+    /// The lock is lost: terminate the command now.
     Lost,
-    /// Pass this signal to the command's group.
+    /// Forward this signal to the command's group.
     Signal(i32),
-    /// Continue the command, and give it the terminal if it is ours to give.
+    /// Resume the command, in the terminal's foreground if `foreground` is set.
     Continue { foreground: bool },
 }
 
-/// From the supervisor to `run`.
+/// A message from the supervisor to `run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
     /// The monitor has this process id.
     Monitor(i32),
-    /// The command runs, in a group of this number.
+    /// The command is running with this pid, which is also the ID of its process group.
     Started(i32),
-    /// The command could not be started, with this error number.
+    /// The command could not be started, with this errno.
     Failed(i32),
     /// The command was stopped by this signal.
     Stopped(i32),
-    /// The lease would end within the grace: the command is being ended.
-    Ending,
+    /// The lease expires within the grace period, so the command is being terminated.
+    Expiring,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
     Draining(i32),
-    /// So many processes cannot be ended; they may outlive the lease.
-    Stuck(i32),
+    /// This many processes could not be killed, and may outlive the lease.
+    Survivors(i32),
     Exited(i32),
     Signaled(i32),
 }
 
-/// A line that is no message.
+/// The line is not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Garbled;
+pub(crate) struct ParseError;
 
-impl fmt::Display for Order {
+impl fmt::Display for Instruction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lease(deadline) => write!(f, "lease {deadline}"),
@@ -53,17 +53,17 @@ impl fmt::Display for Order {
     }
 }
 
-impl FromStr for Order {
-    type Err = Garbled;
+impl FromStr for Instruction {
+    type Err = ParseError;
 
-    fn from_str(line: &str) -> Result<Self, Garbled> {
+    fn from_str(line: &str) -> Result<Self, ParseError> {
         Ok(match split(line) {
             ("lease", deadline) => Self::Lease(number(deadline)?),
             ("lost", "") => Self::Lost,
             ("signal", signal) => Self::Signal(number(signal)?),
             ("continue", "foreground") => Self::Continue { foreground: true },
             ("continue", "") => Self::Continue { foreground: false },
-            _ => return Err(Garbled),
+            _ => return Err(ParseError),
         })
     }
 }
@@ -75,9 +75,9 @@ impl fmt::Display for Report {
             Self::Started(pid) => write!(f, "started {pid}"),
             Self::Failed(errno) => write!(f, "failed {errno}"),
             Self::Stopped(signal) => write!(f, "stopped {signal}"),
-            Self::Ending => write!(f, "ending"),
+            Self::Expiring => write!(f, "ending"),
             Self::Draining(pid) => write!(f, "draining {pid}"),
-            Self::Stuck(count) => write!(f, "stuck {count}"),
+            Self::Survivors(count) => write!(f, "stuck {count}"),
             Self::Exited(code) => write!(f, "exited {code}"),
             Self::Signaled(signal) => write!(f, "signaled {signal}"),
         }
@@ -85,20 +85,20 @@ impl fmt::Display for Report {
 }
 
 impl FromStr for Report {
-    type Err = Garbled;
+    type Err = ParseError;
 
-    fn from_str(line: &str) -> Result<Self, Garbled> {
+    fn from_str(line: &str) -> Result<Self, ParseError> {
         Ok(match split(line) {
             ("monitor", pid) => Self::Monitor(number(pid)?),
             ("started", pid) => Self::Started(number(pid)?),
             ("failed", errno) => Self::Failed(number(errno)?),
             ("stopped", signal) => Self::Stopped(number(signal)?),
-            ("ending", "") => Self::Ending,
+            ("ending", "") => Self::Expiring,
             ("draining", pid) => Self::Draining(number(pid)?),
-            ("stuck", count) => Self::Stuck(number(count)?),
+            ("stuck", count) => Self::Survivors(number(count)?),
             ("exited", code) => Self::Exited(number(code)?),
             ("signaled", signal) => Self::Signaled(number(signal)?),
-            _ => return Err(Garbled),
+            _ => return Err(ParseError),
         })
     }
 }
@@ -107,8 +107,8 @@ fn split(line: &str) -> (&str, &str) {
     line.split_once(' ').unwrap_or((line, ""))
 }
 
-fn number<N: FromStr>(text: &str) -> Result<N, Garbled> {
-    text.parse().map_err(|_| Garbled)
+fn number<N: FromStr>(text: &str) -> Result<N, ParseError> {
+    text.parse().map_err(|_| ParseError)
 }
 
 #[cfg(test)]
@@ -116,15 +116,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_read_back() {
-        for order in [
-            Order::Lease(u64::MAX),
-            Order::Lost,
-            Order::Signal(15),
-            Order::Continue { foreground: true },
-            Order::Continue { foreground: false },
+    fn instructions_round_trip() {
+        for instruction in [
+            Instruction::Lease(u64::MAX),
+            Instruction::Lost,
+            Instruction::Signal(15),
+            Instruction::Continue { foreground: true },
+            Instruction::Continue { foreground: false },
         ] {
-            assert_eq!(order.to_string().parse(), Ok(order));
+            assert_eq!(instruction.to_string().parse(), Ok(instruction));
         }
         for bad in [
             "",
@@ -134,20 +134,20 @@ mod tests {
             "lost 1",
             "continue there",
         ] {
-            assert_eq!(bad.parse::<Order>(), Err(Garbled), "{bad:?}");
+            assert_eq!(bad.parse::<Instruction>(), Err(ParseError), "{bad:?}");
         }
     }
 
     #[test]
-    fn reports_read_back() {
+    fn reports_round_trip() {
         for report in [
             Report::Monitor(4712),
             Report::Started(4711),
             Report::Failed(2),
             Report::Stopped(20),
-            Report::Ending,
+            Report::Expiring,
             Report::Draining(4712),
-            Report::Stuck(3),
+            Report::Survivors(3),
             Report::Exited(255),
             Report::Signaled(9),
         ] {

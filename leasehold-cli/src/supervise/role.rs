@@ -13,7 +13,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The role of this process, unless a user started it.
+    /// Returns the role of this process, or `None` if a user started it.
     pub(crate) fn from_args() -> Option<Self> {
         let first = std::env::args_os().nth(1)?;
         [Self::Supervisor, Self::Launcher, Self::Monitor]
@@ -21,16 +21,17 @@ impl Role {
             .find(|role| first == role.argument())
     }
 
-    /// A command that starts a process in the role.
+    /// Returns a command that starts a process in this role.
     pub(super) fn command(self) -> Command {
-        // Not by its path: the file may have been replaced while we waited for the lock.
+        // Avoid the binary's path: the file may have been replaced during the wait for the lock.
         let mut command = Command::new("/proc/self/exe");
         command.arg0(OsStr::from_bytes(self.name().to_bytes()));
         command.arg(self.argument());
         command
     }
 
-    /// The process name and `argv[0]`. They omit "leasehold", so that `pkill` spares the process.
+    /// Returns the process name and `argv[0]`. They omit "leasehold", so that `pkill leasehold`
+    /// does not match.
     pub(super) fn name(self) -> &'static CStr {
         match self {
             Self::Supervisor => c"hold-supervisor",

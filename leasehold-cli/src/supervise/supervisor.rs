@@ -1,4 +1,4 @@
-//! The supervisor's side.
+//! The supervisor process: starts the command, forwards signals and enforces the lease deadline.
 
 use std::collections::HashSet;
 use std::io;
@@ -17,26 +17,26 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::drain::Drain;
-use super::ipc::{Received, Sender};
-use super::kill_schedule::{STUBBORN, kill_time};
+use super::ipc::{Receiver, Sender};
+use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
 use super::launcher::Launcher;
 use super::processes::{
     all_reaped, children, descendants, kill_and_reap, signal_all, signal_group,
 };
-use super::protocol::{Order, Report};
+use super::protocol::{Instruction, Report};
 use super::terminal::Terminal;
 use super::{clock, ipc, monitor};
 use crate::signals::{SignalSet, catch, terminating};
 
-/// How long the command may take to end when `run` has died; the grace if that is less.
-const ORPHAN_GRACE: u64 = 2_000;
-/// Timers stop in suspend, so the clock is looked at this often.
-const LOOK: u64 = 500;
+/// The upper limit on the grace period after `run` has died.
+const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
+/// The longest sleep between clock checks. Timers do not advance during system suspend.
+const CLOCK_POLL_INTERVAL_MS: u64 = 500;
 
 /// The arguments that `run` passes to the supervisor.
 #[derive(Debug, Parser)]
 struct Args {
-    /// When the lease ends: milliseconds on the clock since boot.
+    /// When the lease expires, in milliseconds since boot.
     #[arg(long)]
     deadline: u64,
 
@@ -57,7 +57,7 @@ struct Args {
     hold_files: usize,
 }
 
-/// Supervises one command, from its start until it has ended.
+/// Runs the supervisor until the command has exited.
 pub(super) fn main() -> io::Result<()> {
     let args = Args::try_parse_from(std::env::args_os().skip(1))
         .map_err(|error| io::Error::other(error.kind().to_string()))?;
@@ -68,7 +68,7 @@ pub(super) fn main() -> io::Result<()> {
 }
 
 async fn supervise(args: Args) -> io::Result<()> {
-    // A service manager may signal everybody; we must outlive the command.
+    // A service manager may signal every process, but the supervisor must outlive the command.
     let signalled = Arc::new(AtomicBool::new(false));
     for number in terminating() {
         signal_hook::flag::register(number, Arc::clone(&signalled))?;
@@ -78,18 +78,18 @@ async fn supervise(args: Args) -> io::Result<()> {
     set_child_subreaper(Some(getpid()))?;
 
     let socket = StdStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let given = Given::receive(&socket, args.hold_files)?;
+    let descriptors = Descriptors::receive(&socket, args.hold_files)?;
     let owner = args.terminal_of.and_then(Pid::from_raw);
-    // A terminal that hung up meanwhile asks for no manners.
+    // If the terminal has hung up in the meantime, run without job control.
     let terminal = owner.and_then(|owner| Terminal::new(owner).ok());
-    let (orders, reports) = ipc::split(socket)?;
+    let (instructions, reports) = ipc::split(socket)?;
 
     if clock::now().saturating_add(args.grace) >= args.deadline {
-        reports.send(Report::Ending);
+        reports.send(Report::Expiring);
         reports.send(Report::Signaled(Signal::TERM.as_raw()));
         return Ok(());
     }
-    let started = match given.start(&reports) {
+    let started = match descriptors.start(&reports) {
         Ok(started) => started,
         Err(error) => {
             let invalid = rustix::io::Errno::INVAL.raw_os_error();
@@ -108,46 +108,49 @@ async fn supervise(args: Args) -> io::Result<()> {
         signalled,
         forwarded: SignalSet::default(),
         stopped: false,
-        ended: None,
+        exit: None,
         drain: None,
-        ending: None,
+        termination: None,
     };
     if args.foreground {
-        supervisor.obey(Order::Continue { foreground: true });
+        supervisor.handle(Instruction::Continue { foreground: true });
     }
-    let mut orders = Some(orders);
+    let mut instructions = Some(instructions);
     while !supervisor.is_done() {
         tokio::select! {
             biased;
-            order = next(&mut orders) => match order {
-                Some(line) => line.parse().into_iter().for_each(|order| supervisor.obey(order)),
-                None => supervisor.orphaned(),
+            instruction = next_instruction(&mut instructions) => match instruction {
+                Some(line) => if let Ok(instruction) = line.parse() {
+                    supervisor.handle(instruction);
+                },
+                None => supervisor.on_parent_exit(),
             },
             _ = children.recv() => {}
-            () = sleep(supervisor.nap()) => {}
+            () = sleep(supervisor.sleep_duration()) => {}
         }
         supervisor.reap();
-        supervisor.keep_time();
+        supervisor.enforce_deadlines();
         supervisor.poll_drain();
     }
-    supervisor.leave();
+    supervisor.finish();
     Ok(())
 }
 
-/// The next order. None once, when `run` has died; after that there are no more.
-async fn next(orders: &mut Option<Received>) -> Option<String> {
-    let Some(lines) = orders else {
+/// Returns the next line from `run`. Returns `None` once when `run` dies, and never completes after
+/// that.
+async fn next_instruction(instructions: &mut Option<Receiver>) -> Option<String> {
+    let Some(lines) = instructions else {
         return std::future::pending().await;
     };
     let line = lines.next_line().await.ok().flatten();
     if line.is_none() {
-        *orders = None;
+        *instructions = None;
     }
     line
 }
 
-/// What `run` hands over for the command.
-struct Given {
+/// The file descriptors that `run` passes to the supervisor.
+struct Descriptors {
     stdin: OwnedFd,
     stdout: OwnedFd,
     argv_file: OwnedFd,
@@ -165,10 +168,10 @@ struct Started {
     _holds: Vec<OwnedFd>,
 }
 
-impl Given {
+impl Descriptors {
     fn receive(socket: &StdStream, hold_files: usize) -> io::Result<Self> {
-        let mut given = ipc::receive(socket)?.into_iter();
-        let fixed: Vec<_> = given.by_ref().take(5).collect();
+        let mut descriptors = ipc::receive_fds(socket)?.into_iter();
+        let fixed: Vec<_> = descriptors.by_ref().take(5).collect();
         let Ok([stdin, stdout, argv_file, liveness_reader, liveness_writer]) =
             <[OwnedFd; 5]>::try_from(fixed)
         else {
@@ -176,7 +179,7 @@ impl Given {
                 "the parent process passed too few file descriptors",
             ));
         };
-        let holds: Vec<_> = given.collect();
+        let holds: Vec<_> = descriptors.collect();
         if holds.len() != hold_files {
             return Err(io::Error::other(
                 "the parent process did not pass one file descriptor per local lock",
@@ -217,7 +220,7 @@ impl Given {
 }
 
 struct Supervisor {
-    /// The command's process number, and that of its group.
+    /// The command's pid, which is also the ID of its process group.
     group: Pid,
     /// The monitor, until it is reaped.
     monitor: Option<Pid>,
@@ -229,38 +232,38 @@ struct Supervisor {
     signalled: Arc<AtomicBool>,
     /// The signals that `run` has forwarded.
     forwarded: SignalSet,
-    /// Whether `run` has been told of a stop and has not yet continued the command.
+    /// Whether a stop has been reported and `run` has not yet resumed the command.
     stopped: bool,
-    /// How the command ended, if it has.
-    ended: Option<Report>,
+    /// The command's exit status, once it has exited.
+    exit: Option<Report>,
     /// Set if the command exited after a signal.
     drain: Option<Drain>,
-    ending: Option<Ending>,
+    termination: Option<Termination>,
 }
 
-/// TERM was sent.
-struct Ending {
+/// The state after `SIGTERM` has been sent.
+struct Termination {
     kill_at: u64,
     gave_up: bool,
 }
 
 impl Supervisor {
-    fn obey(&mut self, order: Order) {
-        match order {
-            Order::Lease(deadline) => self.deadline = self.deadline.max(deadline),
-            Order::Lost => self.end(clock::now() + self.grace),
-            Order::Signal(number) => {
+    fn handle(&mut self, instruction: Instruction) {
+        match instruction {
+            Instruction::Lease(deadline) => self.deadline = self.deadline.max(deadline),
+            Instruction::Lost => self.terminate(clock::now() + self.grace),
+            Instruction::Signal(number) => {
                 if let Some(signal) = Signal::from_named_raw(number) {
                     self.forward(signal);
                 }
             }
-            Order::Continue { foreground } => {
+            Instruction::Continue { foreground } => {
                 self.stopped = false;
-                let Some(group) = self.living_group() else {
+                let Some(group) = self.live_group() else {
                     return;
                 };
                 if let Some(terminal) = self.terminal.as_mut().filter(|_| foreground) {
-                    terminal.lend(group);
+                    terminal.delegate_to(group);
                 }
                 signal_group(group, Signal::CONT);
             }
@@ -270,7 +273,7 @@ impl Supervisor {
     /// Signals the command's group or, once the command has exited, the groups of its orphans.
     fn forward(&mut self, signal: Signal) {
         self.forwarded = self.forwarded | signal.into();
-        let groups = match self.ended {
+        let groups = match self.exit {
             None => HashSet::from([self.group]),
             Some(_) => children().into_iter().map(|(_, group)| group).collect(),
         };
@@ -279,54 +282,60 @@ impl Supervisor {
         }
     }
 
-    fn orphaned(&mut self) {
-        self.end(clock::now() + self.grace.min(ORPHAN_GRACE));
+    fn on_parent_exit(&mut self) {
+        self.terminate(clock::now() + self.grace.min(MAX_ORPHAN_GRACE_MS));
     }
 
-    /// Asks everything to end, and plans to kill it then, or when the lease is nearly over.
-    fn end(&mut self, kill_at: u64) {
+    /// Sends `SIGTERM` to all descendants, and schedules `SIGKILL` for `kill_at` or shortly before
+    /// the lease expires, whichever is sooner.
+    fn terminate(&mut self, kill_at: u64) {
         let kill_at = kill_time(kill_at, self.deadline, self.grace).max(clock::now());
-        if let Some(ending) = &mut self.ending {
-            ending.kill_at = ending.kill_at.min(kill_at);
+        if let Some(termination) = &mut self.termination {
+            termination.kill_at = termination.kill_at.min(kill_at);
             return;
         }
-        self.ending = Some(Ending {
+        self.termination = Some(Termination {
             kill_at,
             gave_up: false,
         });
-        signal_all(self.living_group(), Signal::TERM);
-        // What is stopped does not hear.
-        signal_all(self.living_group(), Signal::CONT);
+        signal_all(self.live_group(), Signal::TERM);
+        // A stopped process cannot handle the signal.
+        signal_all(self.live_group(), Signal::CONT);
     }
 
-    /// The group, while its number cannot be another's. Its later members are descendants anyway.
-    fn living_group(&self) -> Option<Pid> {
-        (self.ended.is_none() || self.monitor.is_some()).then_some(self.group)
+    /// Returns the command's group while its ID cannot have been reused. Members that remain after
+    /// that are still found as descendants.
+    fn live_group(&self) -> Option<Pid> {
+        (self.exit.is_none() || self.monitor.is_some()).then_some(self.group)
     }
 
-    /// Does what is due by the clock.
-    fn keep_time(&mut self) {
+    /// Sends `SIGTERM` or `SIGKILL` if it is due.
+    fn enforce_deadlines(&mut self) {
         let now = clock::now();
         let expiring = now.saturating_add(self.grace) >= self.deadline;
-        if expiring && self.ending.is_none() && !self.is_done() {
-            self.reports.send(Report::Ending);
-            self.end(self.deadline);
+        if expiring && self.termination.is_none() && !self.is_done() {
+            self.reports.send(Report::Expiring);
+            self.terminate(self.deadline);
             return;
         }
-        let group = self.living_group();
-        if let Some(ending) = self.ending.as_mut().filter(|ending| now >= ending.kill_at) {
+        let group = self.live_group();
+        if let Some(termination) = self
+            .termination
+            .as_mut()
+            .filter(|termination| now >= termination.kill_at)
+        {
             signal_all(group, Signal::KILL);
-            ending.gave_up = now >= ending.kill_at.saturating_add(STUBBORN);
+            termination.gave_up = now >= termination.kill_at.saturating_add(KILL_TIMEOUT_MS);
         }
     }
 
-    /// Collects children that ended or stopped, adopted ones as well.
+    /// Handles every child that has exited or stopped, including adopted ones.
     fn reap(&mut self) {
         let options = WaitOptions::NOHANG | WaitOptions::UNTRACED;
         while let Ok(Some((pid, status))) = wait(options) {
             if let Some(signal) = status.stopping_signal() {
                 self.on_stop(pid, signal);
-            } else if pid == self.group && self.ended.is_none() {
+            } else if pid == self.group && self.exit.is_none() {
                 self.on_exit(status);
             } else if Some(pid) == self.monitor {
                 self.monitor = None;
@@ -339,7 +348,7 @@ impl Supervisor {
         let orphan = self.drain.is_some() && !self.stopped && getpgid(Some(pid)) == Ok(self.group);
         if pid == self.group || orphan {
             if let Some(terminal) = &mut self.terminal {
-                terminal.take_back();
+                terminal.restore();
             }
             self.stopped = true;
             self.reports.send(Report::Stopped(signal));
@@ -349,7 +358,7 @@ impl Supervisor {
     /// Records the command's exit, and starts a drain unless the command ended by itself.
     fn on_exit(&mut self, status: WaitStatus) {
         let killed = status.terminating_signal().map(Report::Signaled);
-        self.ended = status.exit_status().map(Report::Exited).or(killed);
+        self.exit = status.exit_status().map(Report::Exited).or(killed);
         let observed = self.monitor.map(SignalSet::pending_for).unwrap_or_default();
         let received = (self.forwarded | observed).only_terminating();
         // A wrapper that alone received HUP, INT, QUIT or TERM reports it as 128 plus its number.
@@ -360,7 +369,7 @@ impl Supervisor {
             || self.signalled.load(Ordering::SeqCst)
         {
             self.drain = Some(Drain::new(self.group, received));
-            if let Some(group) = self.living_group() {
+            if let Some(group) = self.live_group() {
                 // A stopped process cannot handle the signal.
                 signal_group(group, Signal::CONT);
             }
@@ -368,7 +377,7 @@ impl Supervisor {
     }
 
     fn poll_drain(&mut self) {
-        let (Some(drain), None) = (&mut self.drain, &self.ending) else {
+        let (Some(drain), None) = (&mut self.drain, &self.termination) else {
             return;
         };
         drain.terminate_orphans();
@@ -380,41 +389,42 @@ impl Supervisor {
         }
     }
 
-    /// Background children of a command that ended by itself are left alone, as a shell does.
+    /// Returns `true` once the supervisor may exit. As in a shell, the background children of a
+    /// command that exited by itself keep running.
     fn is_done(&mut self) -> bool {
-        match &self.ending {
-            None if self.drain.is_none() => self.ended.is_some(),
-            Some(ending) if ending.gave_up => true,
-            _ => self.ended.is_some() && all_reaped(&mut self.monitor),
+        match &self.termination {
+            None if self.drain.is_none() => self.exit.is_some(),
+            Some(termination) if termination.gave_up => true,
+            _ => self.exit.is_some() && all_reaped(&mut self.monitor),
         }
     }
 
-    fn leave(mut self) {
+    fn finish(mut self) {
         if let Some(terminal) = &mut self.terminal {
-            terminal.take_back();
+            terminal.restore();
         }
         if let Some(monitor) = self.monitor {
             kill_and_reap(monitor);
         }
-        let left = descendants(None).len();
-        if self.ending.is_some() && left > 0 {
-            let left = i32::try_from(left).unwrap_or(i32::MAX);
-            self.reports.send(Report::Stuck(left));
+        let survivors = descendants(None).len();
+        if self.termination.is_some() && survivors > 0 {
+            let survivors = i32::try_from(survivors).unwrap_or(i32::MAX);
+            self.reports.send(Report::Survivors(survivors));
         }
-        if let Some(ended) = self.ended {
-            self.reports.send(ended);
+        if let Some(exit) = self.exit {
+            self.reports.send(exit);
         }
     }
 
-    fn nap(&self) -> Duration {
-        let due = match &self.ending {
+    fn sleep_duration(&self) -> Duration {
+        let millis = match &self.termination {
             Some(_) => 10,
             None => self
                 .deadline
                 .saturating_sub(self.grace)
                 .saturating_sub(clock::now())
-                .clamp(1, LOOK),
+                .clamp(1, CLOCK_POLL_INTERVAL_MS),
         };
-        Duration::from_millis(due)
+        Duration::from_millis(millis)
     }
 }

@@ -1,4 +1,4 @@
-//! Whose turn it is at the terminal.
+//! Job control: which process group has the terminal's foreground.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -8,32 +8,36 @@ use rustix::fs::{FileType, fstat};
 use rustix::process::{Pid, getpgrp};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
-/// Our own group, if there is a terminal to work at, and whether it has the foreground.
-pub(crate) fn standing() -> Option<(Pid, bool)> {
-    let front = tcgetpgrp(open().ok()?).ok()?;
-    Some((getpgrp(), front == getpgrp()))
+/// Returns this process's group and whether it is in the foreground, or `None` without a
+/// controlling terminal.
+pub(crate) fn foreground_state() -> Option<(Pid, bool)> {
+    let foreground = tcgetpgrp(open().ok()?).ok()?;
+    Some((getpgrp(), foreground == getpgrp()))
 }
 
-/// Whether the command gets the foreground at once. If not, it gets it when it asks.
+/// Returns `true` if the command should start in the foreground. Otherwise it moves there when it
+/// first stops on terminal I/O.
 ///
-/// A neighbour in a pipeline, such as a pager, needs the terminal as well, and is in our group.
-pub(crate) fn is_for_command() -> bool {
+/// Another process of a pipeline, such as a pager, is in this process's group and may need the
+/// terminal too.
+pub(crate) fn starts_in_foreground() -> bool {
     let piped = fstat(io::stdout())
         .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo);
     io::stdin().is_terminal() && !piped
 }
 
-/// The terminal that signals come from, whatever standard input is.
+/// Opens the controlling terminal, even if stdin is redirected.
 fn open() -> io::Result<File> {
     File::options().read(true).write(true).open("/dev/tty")
 }
 
-/// The terminal, as the supervisor has it: lent to the command, owned by the group of `run`.
+/// The controlling terminal. The supervisor moves its foreground between the group of `run`, which
+/// owns it, and the command.
 #[derive(Debug)]
 pub(super) struct Terminal {
     tty: File,
     owner: Pid,
-    lent: bool,
+    delegated: bool,
 }
 
 impl Terminal {
@@ -41,32 +45,32 @@ impl Terminal {
         Ok(Self {
             tty: open()?,
             owner,
-            lent: false,
+            delegated: false,
         })
     }
 
-    /// Gives the foreground to `group`.
-    pub(super) fn lend(&mut self, group: Pid) {
-        self.lent = true;
-        self.put_in_front(group);
+    /// Moves `group` to the foreground.
+    pub(super) fn delegate_to(&mut self, group: Pid) {
+        self.delegated = true;
+        self.set_foreground(group);
     }
 
-    /// Gives the foreground back, if it was lent.
-    pub(super) fn take_back(&mut self) {
-        if std::mem::take(&mut self.lent) {
-            self.put_in_front(self.owner);
+    /// Returns the foreground to the owner, if the command has it.
+    pub(super) fn restore(&mut self) {
+        if std::mem::take(&mut self.delegated) {
+            self.set_foreground(self.owner);
         }
     }
 
-    /// A background group that changes the foreground gets SIGTTOU, so it is blocked for the call.
-    fn put_in_front(&self, group: Pid) {
-        let mut quiet = SigSet::empty();
-        quiet.add(Signal::SIGTTOU);
-        let Ok(before) = quiet.thread_swap_mask(SigmaskHow::SIG_BLOCK) else {
+    /// Calls tcsetpgrp(3) with `SIGTTOU` blocked, which would otherwise stop a background caller.
+    fn set_foreground(&self, group: Pid) {
+        let mut blocked = SigSet::empty();
+        blocked.add(Signal::SIGTTOU);
+        let Ok(previous) = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK) else {
             return;
         };
-        // A terminal that hung up, or a group that just ended: nobody is left to serve.
+        // This fails only if the terminal has hung up or the group has exited.
         let _ = tcsetpgrp(&self.tty, group);
-        let _ = before.thread_set_mask();
+        let _ = previous.thread_set_mask();
     }
 }
