@@ -4,14 +4,14 @@ use leasehold::{LockKind, Severity, Topic};
 use leasehold_test::Port;
 use serde_json::{Value, json};
 
-use crate::support::{Done, Place, eventually};
+use crate::support::{Fixture, ProcessOutput, eventually};
 
-fn leasehold(place: &Place, line: &str) -> Done {
-    place.done(&line.split(' ').collect::<Vec<_>>())
+fn leasehold(fixture: &Fixture, line: &str) -> ProcessOutput {
+    fixture.exec(&line.split(' ').collect::<Vec<_>>())
 }
 
-/// Whether `actual` has everything that `released` has. Objects may gain fields, and arrays
-/// elements. The strings `<string>` and `<integer>` match any value of that type.
+/// Returns `true` if `actual` has everything that `released` has. Objects may gain fields, and
+/// arrays elements. The strings `<string>` and `<integer>` match any value of that type.
 fn contains(actual: &Value, released: &Value) -> bool {
     match (actual, released) {
         (Value::Object(actual), Value::Object(released)) => released
@@ -27,9 +27,10 @@ fn contains(actual: &Value, released: &Value) -> bool {
 }
 
 #[track_caller]
-fn assert_json(place: &Place, line: &str, released: &Value) {
-    let done = leasehold(place, &format!("{line} --json"));
-    let actual: Value = serde_json::from_str(&done.out).unwrap_or_else(|_| panic!("{done:?}"));
+fn assert_json(fixture: &Fixture, line: &str, released: &Value) {
+    let result = leasehold(fixture, &format!("{line} --json"));
+    let actual: Value =
+        serde_json::from_str(&result.stdout).unwrap_or_else(|_| panic!("{result:?}"));
     assert!(
         contains(&actual, released),
         "{line}\n  actual: {actual}\nreleased: {released}"
@@ -38,12 +39,12 @@ fn assert_json(place: &Place, line: &str, released: &Value) {
 
 #[test]
 fn exit_codes_are_unchanged() {
-    let place = Place::redis();
+    let fixture = Fixture::redis();
     let closed = Port::reserve();
     let unreachable = format!("status k --url redis://127.0.0.1:{}", closed.number());
     let denied = format!(
         "status k --url redis://no:user@127.0.0.1:{}",
-        place.server().port()
+        fixture.server().port()
     );
     for (code, line) in [
         (1, "status k"),
@@ -74,8 +75,8 @@ fn exit_codes_are_unchanged() {
         (77, &denied),
         (1, "doctor"),
     ] {
-        let done = leasehold(&place, line);
-        assert_eq!(done.code, code, "{line}: {done:?}");
+        let result = leasehold(&fixture, line);
+        assert_eq!(result.code, code, "{line}: {result:?}");
     }
     for (code, script) in [
         (42, "exit 42"),
@@ -83,8 +84,8 @@ fn exit_codes_are_unchanged() {
         (76, r#""$LEASEHOLD" unlock job --force"#),
         (70, r#""$LEASEHOLD" status job >/dev/full"#),
     ] {
-        let done = place.run(&[], script).done();
-        assert_eq!(done.code, code, "{script}: {done:?}");
+        let result = fixture.run(&[], script).wait();
+        assert_eq!(result.code, code, "{script}: {result:?}");
     }
     let no_scripts = [
         "--rename-command",
@@ -95,19 +96,23 @@ fn exit_codes_are_unchanged() {
         "",
     ];
     assert_eq!(
-        leasehold(&Place::redis_with(&no_scripts), "status k").code,
+        leasehold(&Fixture::redis_with(&no_scripts), "status k").code,
         78
     );
 }
 
 #[test]
 fn the_json_of_locks_is_unchanged() {
-    let place = Place::redis();
-    assert_json(&place, "status k", &json!({ "name": "k", "held": false }));
+    let fixture = Fixture::redis();
+    assert_json(&fixture, "status k", &json!({ "name": "k", "held": false }));
     let acquired = json!({
         "name": "k", "hold": "<string>", "remaining_ms": "<integer>", "token": "<string>",
     });
-    assert_json(&place, "acquire k --lease 1h --fenced --label l", &acquired);
+    assert_json(
+        &fixture,
+        "acquire k --lease 1h --fenced --label l",
+        &acquired,
+    );
     let status = json!({
         "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<integer>", "number": null,
         "holding": 1, "waiting": 0, "waiters": [],
@@ -117,25 +122,25 @@ fn the_json_of_locks_is_unchanged() {
             "since_ms": "<integer>",
         }],
     });
-    assert_json(&place, "status k", &status);
-    assert_json(&place, "ls", &json!([status]));
+    assert_json(&fixture, "status k", &status);
+    assert_json(&fixture, "ls", &json!([status]));
 
-    let _waiter = place.start(&["run", "--kind", "fair", "k", "--", "true"]);
-    eventually("the waiter is queued", || {
-        place.server().command("LLEN redisson_lock_queue:{k}") == ":1\r\n"
+    let _waiter = fixture.start(&["run", "--kind", "fair", "k", "--", "true"]);
+    eventually("the waiter to be queued", || {
+        fixture.server().command("LLEN redisson_lock_queue:{k}") == ":1\r\n"
     });
     let queued = json!({ "kind": "fair", "waiting": 1, "waiters": [{ "hold": "<string>" }] });
-    assert_json(&place, "status k", &queued);
+    assert_json(&fixture, "status k", &queued);
 }
 
 #[test]
 fn the_json_of_counts_is_unchanged() {
-    let place = Place::local();
+    let fixture = Fixture::local();
     for kind in ["semaphore", "latch", "counter"] {
-        assert_eq!(leasehold(&place, &format!("{kind} {kind} set 3")).code, 0);
+        assert_eq!(leasehold(&fixture, &format!("{kind} {kind} set 3")).code, 0);
         let count = json!({ "name": kind, "number": "3" });
-        assert_json(&place, &format!("{kind} {kind} get"), &count);
-        assert_json(&place, &format!("status {kind}"), &count);
+        assert_json(&fixture, &format!("{kind} {kind} get"), &count);
+        assert_json(&fixture, &format!("status {kind}"), &count);
     }
 }
 
@@ -148,7 +153,7 @@ fn the_json_of_doctor_is_unchanged() {
             "seen": "<string>", "why": "<string>", "cure": "<string>",
         }],
     }]);
-    assert_json(&Place::redis(), "doctor", &report);
+    assert_json(&Fixture::redis(), "doctor", &report);
 }
 
 #[test]
@@ -186,8 +191,8 @@ fn the_enumerated_json_values_are_unchanged() {
 
 #[test]
 fn the_environment_of_the_command_is_unchanged() {
-    let place = Place::local();
+    let fixture = Fixture::local();
     let script = "printenv LEASEHOLD_NAME LEASEHOLD_HOLD LEASEHOLD_TOKEN LEASEHOLD_PREFIX";
-    let done = place.run(&["--fenced", "--prefix", "p:"], script).done();
-    assert_eq!(done.code, 0, "{done:?}");
+    let result = fixture.run(&["--fenced", "--prefix", "p:"], script).wait();
+    assert_eq!(result.code, 0, "{result:?}");
 }

@@ -1,69 +1,69 @@
-//! Who holds, names with a prefix, TLS and sockets: what the command shows and how it ends.
+//! Holder metadata, prefixes, TLS, Unix sockets and connection errors.
 
 use std::time::Duration;
 
-use crate::support::{Place, Running, timed};
+use crate::support::{Fixture, Process, timed};
 use leasehold_test::Port;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::Value;
 
 #[test]
-fn a_holder_is_shown_by_label_program_process_and_host() {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("a name");
+fn status_shows_the_label_program_pid_and_host() {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("no hostname");
     let host = host.trim();
-    for place in [Place::local(), Place::redis()] {
-        let mut run = place.run(&["--label", "nightly report"], "echo up > up; sleep 60");
-        place.read("up");
+    for fixture in [Fixture::local(), Fixture::redis()] {
+        let mut run = fixture.run(&["--label", "nightly report"], "echo up > up; sleep 60");
+        fixture.wait_for_file("up");
         let pid = run.pid();
-        let shown = format!("(nightly report, leasehold, pid {pid}, on {host})");
-        for words in [&["status", "job"][..], &["ls"]] {
-            let done = place.done(words);
-            assert!(done.out.contains(&shown), "{done:?}");
-            assert_eq!(done.out.lines().count(), 1, "{done:?}");
+        let expected = format!("(nightly report, leasehold, pid {pid}, on {host})");
+        for args in [&["status", "job"][..], &["ls"]] {
+            let result = fixture.exec(args);
+            assert!(result.stdout.contains(&expected), "{result:?}");
+            assert_eq!(result.stdout.lines().count(), 1, "{result:?}");
         }
-        let done = place.done(&["status", "job", "--json"]);
-        let seen: Value = serde_json::from_str(&done.out).expect("JSON");
-        let seen = &seen["holders"][0];
-        assert_eq!(seen["label"], "nightly report");
-        assert_eq!(seen["program"], "leasehold");
-        assert_eq!(seen["pid"].to_string(), pid);
-        assert_eq!(seen["host"], host);
+        let result = fixture.exec(&["status", "job", "--json"]);
+        let json: Value = serde_json::from_str(&result.stdout).expect("invalid JSON");
+        let json = &json["holders"][0];
+        assert_eq!(json["label"], "nightly report");
+        assert_eq!(json["program"], "leasehold");
+        assert_eq!(json["pid"].to_string(), pid);
+        assert_eq!(json["host"], host);
         assert!(
-            seen["since_ms"].as_u64() > Some(1_700_000_000_000),
-            "{seen}"
+            json["since_ms"].as_u64() > Some(1_700_000_000_000),
+            "{json}"
         );
         run.signal("TERM");
-        run.done();
+        run.wait();
     }
 }
 
 #[test]
-fn without_a_label_a_run_is_called_as_its_command() {
-    let place = Place::local();
-    let long = place.file(&format!("{}-\u{e9}\n", "x".repeat(99)));
-    std::os::unix::fs::symlink("/bin/sh", &long).expect("a link");
-    let long = long.to_str().expect("text");
+fn the_default_label_is_the_file_name_of_the_command() {
+    let fixture = Fixture::local();
+    let long = fixture.file(&format!("{}-\u{e9}\n", "x".repeat(99)));
+    std::os::unix::fs::symlink("/bin/sh", &long).expect("cannot create a symlink");
+    let long = long.to_str().expect("not a UTF-8 string");
     let short = "x".repeat(99) + "-";
-    let said: [(&[&str], &str, Value); 3] = [
+    let cases: [(&[&str], &str, Value); 3] = [
         (&[], "/bin/sh", "sh".into()),
         (&[], long, short.into()),
         (&["--label", ""], "/bin/sh", Value::Null),
     ];
-    for (options, program, label) in said {
+    for (options, program, label) in cases {
         let command = ["job", "--", program, "-c", "$LEASEHOLD status job --json"];
-        let done = place.done(&[&["run"], options, &command].concat());
-        let seen: Value = serde_json::from_str(&done.out).expect("JSON");
-        assert_eq!(seen["holders"][0]["label"], label, "{done:?}");
+        let result = fixture.exec(&[&["run"], options, &command].concat());
+        let json: Value = serde_json::from_str(&result.stdout).expect("invalid JSON");
+        assert_eq!(json["holders"][0]["label"], label, "{result:?}");
     }
 }
 
 #[test]
-fn what_a_holder_does_not_say_is_null() {
-    let place = Place::redis();
+fn unknown_holder_metadata_is_null() {
+    let fixture = Fixture::redis();
     let hold = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:12";
-    place.server().command(&format!("HSET job {hold} 1"));
-    let done = place.done(&["ls", "--json"]);
-    let seen: Value = serde_json::from_str(&done.out).expect("JSON");
+    fixture.server().command(&format!("HSET job {hold} 1"));
+    let result = fixture.exec(&["ls", "--json"]);
+    let json: Value = serde_json::from_str(&result.stdout).expect("invalid JSON");
     for field in [
         "label",
         "program",
@@ -72,63 +72,74 @@ fn what_a_holder_does_not_say_is_null() {
         "since_ms",
         "remaining_ms",
     ] {
-        let holder = &seen[0]["holders"][0];
-        assert!(holder.get(field).is_some_and(Value::is_null), "{done:?}");
+        let holder = &json[0]["holders"][0];
+        assert!(holder.get(field).is_some_and(Value::is_null), "{result:?}");
     }
-    let done = place.done(&["status", "job"]);
+    let result = fixture.exec(&["status", "job"]);
     assert!(
-        done.out.contains(&format!("held by {hold}, no expiry")),
-        "{done:?}"
+        result
+            .stdout
+            .contains(&format!("held by {hold}, no expiry")),
+        "{result:?}"
     );
 }
 
 #[test]
-fn a_label_that_cannot_be_is_told_before_anything_is_sent() {
-    let place = Place::local();
+fn an_invalid_label_exits_with_64() {
+    let fixture = Fixture::local();
     for label in ["a\nb", &"x".repeat(101)] {
-        let done = place.run(&["--label", label], "true").done();
-        assert_eq!(done.code, 64, "{done:?}");
+        let result = fixture.run(&["--label", label], "true").wait();
+        assert_eq!(result.code, 64, "{result:?}");
     }
 }
 
 #[test]
-fn a_prefix_stands_in_front_of_every_name_and_is_not_shown() {
-    for place in [Place::local(), Place::redis()] {
-        let words = ["--prefix", "app:", "run", "job", "--", "sh", "-c"];
+fn the_prefix_is_prepended_to_names_and_hidden_in_output() {
+    for fixture in [Fixture::local(), Fixture::redis()] {
+        let args = ["--prefix", "app:", "run", "job", "--", "sh", "-c"];
         let script = "$LEASEHOLD ls --prefix ''; $LEASEHOLD ls; $LEASEHOLD status job --prefix ''";
-        let done = place.done(&[&words[..], &[script]].concat());
-        let lines: Vec<_> = done.out.lines().collect();
-        assert!(lines[0].starts_with("app:job: held by"), "{done:?}");
-        assert!(lines[1].starts_with("job: held by"), "{done:?}");
+        let result = fixture.exec(&[&args[..], &[script]].concat());
+        let lines: Vec<_> = result.stdout.lines().collect();
+        assert!(lines[0].starts_with("app:job: held by"), "{result:?}");
+        assert!(lines[1].starts_with("job: held by"), "{result:?}");
         assert_eq!(lines[2], "job: free");
-        let done = place.done(&["--prefix", "}{", "run", "job", "--", "true"]);
-        assert_eq!(done.code, 64, "{done:?}");
+        let result = fixture.exec(&["--prefix", "}{", "run", "job", "--", "true"]);
+        assert_eq!(result.code, 64, "{result:?}");
     }
 }
 
-/// An authority and a certificate of it: files `ca.pem`, `server.pem` and `server.key`.
-fn certificates(place: &Place, name: &str) {
-    let mut params = CertificateParams::new(vec![]).expect("no names");
+/// Writes a CA certificate to `ca.pem`, and a certificate for `name` to `server.pem` and
+/// `server.key`.
+fn write_certificates(fixture: &Fixture, name: &str) {
+    let mut params = CertificateParams::new(vec![]).expect("invalid parameters");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params
         .distinguished_name
         .push(DnType::CommonName, "authority");
-    let key = KeyPair::generate().expect("a key");
-    let ca = params.self_signed(&key).expect("a certificate");
+    let key = KeyPair::generate().expect("cannot generate a key");
+    let ca = params.self_signed(&key).expect("cannot sign");
     let issuer = Issuer::new(params, key);
-    let key = KeyPair::generate().expect("a key");
-    let mut params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
+    let key = KeyPair::generate().expect("cannot generate a key");
+    let mut params = CertificateParams::new(vec![name.to_owned()]).expect("invalid name");
     params.distinguished_name.push(DnType::CommonName, "server");
-    let server = params.signed_by(&key, &issuer).expect("a certificate");
-    let write = |file: &str, text: String| std::fs::write(place.file(file), text).expect("a file");
+    let server = params.signed_by(&key, &issuer).expect("cannot sign");
+    let write = |file: &str, text: String| {
+        std::fs::write(fixture.file(file), text).expect("file operation failed");
+    };
     write("ca.pem", ca.pem());
     write("server.pem", server.pem());
     write("server.key", key.serialize_pem());
 }
 
-/// A server with a certificate for `name`, and its URL. It may ask for that of a client.
-fn under_tls(files: &Place, port: &Port, name: &str, asks: &str) -> (Place, String) {
-    certificates(files, name);
+/// Starts a TLS server with a certificate for `name`, and returns it with its URL. `auth_clients`
+/// is the value of `tls-auth-clients`.
+fn start_tls_server(
+    files: &Fixture,
+    port: &Port,
+    name: &str,
+    auth_clients: &str,
+) -> (Fixture, String) {
+    write_certificates(files, name);
     let port = port.number();
     let mut options = vec!["--tls-port".to_owned(), port.to_string()];
     for (option, file) in [
@@ -136,106 +147,122 @@ fn under_tls(files: &Place, port: &Port, name: &str, asks: &str) -> (Place, Stri
         ("--tls-cert-file", "server.pem"),
         ("--tls-key-file", "server.key"),
     ] {
-        let file = files.file(file).to_str().expect("text").to_owned();
+        let file = files
+            .file(file)
+            .to_str()
+            .expect("not a UTF-8 string")
+            .to_owned();
         options.extend([option.to_owned(), file]);
     }
-    options.extend(["--tls-auth-clients".to_owned(), asks.to_owned()]);
+    options.extend(["--tls-auth-clients".to_owned(), auth_clients.to_owned()]);
     let options: Vec<_> = options.iter().map(String::as_str).collect();
-    let place = Place::redis_with(&options);
-    (place, format!("rediss://127.0.0.1:{port}/"))
+    let fixture = Fixture::redis_with(&options);
+    (fixture, format!("rediss://127.0.0.1:{port}/"))
 }
 
 #[test]
-fn a_server_under_tls_is_used_or_refused_with_78() {
-    let files = Place::local();
+fn tls_connects_or_exits_with_78() {
+    let files = Fixture::local();
     let tls_port = Port::reserve();
-    let (place, url) = under_tls(&files, &tls_port, "127.0.0.1", "yes");
-    let path = |file: &str| files.file(file).to_str().expect("text").to_owned();
+    let (fixture, url) = start_tls_server(&files, &tls_port, "127.0.0.1", "yes");
+    let path = |file: &str| {
+        files
+            .file(file)
+            .to_str()
+            .expect("not a UTF-8 string")
+            .to_owned()
+    };
     let (ca, certificate, key) = (path("ca.pem"), path("server.pem"), path("server.key"));
     let job = ["run", "job", "--", "true"];
-    let with = |more: &[&str]| place.done(&[&["--url", &url], more, &job[..]].concat());
+    let with = |options: &[&str]| fixture.exec(&[&["--url", &url], options, &job[..]].concat());
     let identity = ["--cert", &certificate, "--key", &key];
-    let done = with(&[&["--cacert", &ca][..], &identity].concat());
-    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
-    let done = with(&identity);
-    assert_eq!(done.code, 78, "{done:?}");
+    let result = with(&[&["--cacert", &ca][..], &identity].concat());
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
+    let result = with(&identity);
+    assert_eq!(result.code, 78, "{result:?}");
     assert!(
-        done.err.contains("not signed by a trusted CA") && done.err.contains("--cacert"),
-        "{done:?}"
+        result.stderr.contains("not signed by a trusted CA") && result.stderr.contains("--cacert"),
+        "{result:?}"
     );
-    let done = with(&["--cacert", &ca]);
-    assert_eq!(done.code, 78, "{done:?}");
+    let result = with(&["--cacert", &ca]);
+    assert_eq!(result.code, 78, "{result:?}");
     assert!(
-        done.err.contains("requires a client certificate (--cert"),
-        "{done:?}"
+        result
+            .stderr
+            .contains("requires a client certificate (--cert"),
+        "{result:?}"
     );
-    let done = with(&["--cacert", "/nowhere/ca.pem"]);
-    assert_eq!(done.code, 64, "{done:?}");
+    let result = with(&["--cacert", "/nowhere/ca.pem"]);
+    assert_eq!(result.code, 64, "{result:?}");
     assert_eq!(with(&["--cert", &certificate]).code, 64);
-    // What the system trusts is enough.
-    let words = [&["--url", &url], &identity[..], &job].concat();
-    let mut command = place.leasehold(&words);
-    let done = Running::spawn(command.env("SSL_CERT_FILE", &ca)).done();
-    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
+    // The system trust store works without `--cacert`.
+    let args = [&["--url", &url], &identity[..], &job].concat();
+    let mut command = fixture.leasehold(&args);
+    let result = Process::spawn(command.env("SSL_CERT_FILE", &ca)).wait();
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
 }
 
 #[test]
-fn a_socket_is_a_server_and_its_password_is_not_passed_on() {
-    let files = Place::local();
+fn a_unix_socket_counts_as_distributed_and_its_password_is_not_exported() {
+    let files = Fixture::local();
     let socket = files.file("socket");
-    let socket = socket.to_str().expect("text");
-    let place = Place::redis_with(&["--unixsocket", socket]);
-    place
+    let socket = socket.to_str().expect("not a UTF-8 string");
+    let fixture = Fixture::redis_with(&["--unixsocket", socket]);
+    fixture
         .server()
         .command("ACL SETUSER ann on >sesame ~* &* +@all");
     let url = format!("unix://{socket}?db=3&user=ann&pass=sesame");
-    let words = ["--require-distributed", "run", "job", "--", "sh", "-c"];
-    let mut command = place.leasehold(&[&words[..], &["env; exec $LEASEHOLD ls"]].concat());
-    let done = Running::spawn(command.env("LEASEHOLD_URL", url)).done();
+    let args = ["--require-distributed", "run", "job", "--", "sh", "-c"];
+    let mut command = fixture.leasehold(&[&args[..], &["env; exec $LEASEHOLD ls"]].concat());
+    let result = Process::spawn(command.env("LEASEHOLD_URL", url)).wait();
     assert!(
-        done.out
+        result
+            .stdout
             .contains(&format!("LEASEHOLD_URL=unix://{socket}?db=3&user=ann"))
     );
-    assert!(!done.out.contains("sesame"), "{done:?}");
-    assert_eq!(done.code, 77, "the inner one cannot log in: {done:?}");
+    assert!(!result.stdout.contains("sesame"), "{result:?}");
+    assert_eq!(
+        result.code, 77,
+        "the nested command must fail to authenticate: {result:?}"
+    );
 }
 
 #[test]
-fn a_url_in_a_file_is_passed_on_with_its_password() {
-    let place = Place::redis_with(&["--requirepass", "sesame"]);
-    let url = format!("redis://:sesame@127.0.0.1:{}\n", place.server().port());
-    std::fs::write(place.file("url"), url).expect("a file");
+fn a_nested_command_authenticates_through_the_url_file() {
+    let fixture = Fixture::redis_with(&["--requirepass", "sesame"]);
+    let url = format!("redis://:sesame@127.0.0.1:{}\n", fixture.server().port());
+    std::fs::write(fixture.file("url"), url).expect("file operation failed");
     let inner = "cd /; env; $LEASEHOLD status job";
     let run = ["run", "job", "--", "sh", "-c", inner];
-    let named = place.done(&[&["--url-file", "url"], &run[..]].concat());
-    // It comes before the variable with the URL, which is there, too.
-    let mut command = place.leasehold(&run);
-    let around = Running::spawn(command.env("LEASEHOLD_URL_FILE", "url")).done();
-    for done in [named, around] {
-        assert_eq!(done.code, 0, "{done:?}");
-        assert!(done.out.contains("job: held by"), "{done:?}");
-        assert!(!done.out.contains("sesame"), "{done:?}");
+    let from_flag = fixture.exec(&[&["--url-file", "url"], &run[..]].concat());
+    // `LEASEHOLD_URL_FILE` takes precedence over the `LEASEHOLD_URL` that the fixture sets.
+    let mut command = fixture.leasehold(&run);
+    let from_env = Process::spawn(command.env("LEASEHOLD_URL_FILE", "url")).wait();
+    for result in [from_flag, from_env] {
+        assert_eq!(result.code, 0, "{result:?}");
+        assert!(result.stdout.contains("job: held by"), "{result:?}");
+        assert!(!result.stdout.contains("sesame"), "{result:?}");
     }
-    // A URL on the line comes before both, in the command, too.
-    let other = Place::redis();
+    // `--url` takes precedence over both variables, in the nested command too.
+    let other = Fixture::redis();
     let url = other.server().url();
-    let mut command = place.leasehold(&[&["--url", &url], &run[..]].concat());
-    let done = Running::spawn(command.env("LEASEHOLD_URL_FILE", place.file("url"))).done();
-    assert!(done.out.contains("job: held by"), "{done:?}");
-    assert!(!done.out.contains("URL_FILE"), "{done:?}");
+    let mut command = fixture.leasehold(&[&["--url", &url], &run[..]].concat());
+    let result = Process::spawn(command.env("LEASEHOLD_URL_FILE", fixture.file("url"))).wait();
+    assert!(result.stdout.contains("job: held by"), "{result:?}");
+    assert!(!result.stdout.contains("URL_FILE"), "{result:?}");
 }
 
 #[test]
-fn a_wait_that_was_given_a_time_covers_a_server_that_starts_late() {
-    let files = Place::local();
+fn a_bounded_wait_retries_until_the_server_starts() {
+    let files = Fixture::local();
     let url = format!("unix://{}", files.file("socket").display());
-    let start = |name: &str, words: &[&str]| {
-        let log = std::fs::File::create(files.file(name)).expect("a file");
-        let words = [&["--url", &url], words].concat();
-        let running = Running::spawn(files.leasehold(&words).stderr(log));
-        let told = files.read(name);
-        assert!(told.contains("; retrying for"), "{told}");
-        running
+    let start = |name: &str, args: &[&str]| {
+        let log = std::fs::File::create(files.file(name)).expect("file operation failed");
+        let args = [&["--url", &url], args].concat();
+        let process = Process::spawn(files.leasehold(&args).stderr(log));
+        let message = files.wait_for_file(name);
+        assert!(message.contains("; retrying for"), "{message}");
+        process
     };
     let waiters = [
         start("1", &["run", "one", "-w", "600", "--", "true"]),
@@ -243,45 +270,46 @@ fn a_wait_that_was_given_a_time_covers_a_server_that_starts_late() {
         start("3", &["wait", "three", "-w", "600"]),
     ];
     let socket = files.file("socket");
-    let _server = Place::redis_with(&["--unixsocket", socket.to_str().expect("text")]);
+    let _server =
+        Fixture::redis_with(&["--unixsocket", socket.to_str().expect("not a UTF-8 string")]);
     for waiter in waiters {
-        assert_eq!(waiter.done().code, 0);
+        assert_eq!(waiter.wait().code, 0);
     }
-    let nowhere = ["--url", "unix:///nowhere", "wait", "job", "-w", "0.4"];
-    let (done, took) = timed(|| files.done(&nowhere));
-    assert_eq!(done.code, 69, "{done:?}");
-    assert!(took >= Duration::from_millis(400), "{took:?}");
+    let unreachable = ["--url", "unix:///nowhere", "wait", "job", "-w", "0.4"];
+    let (result, elapsed) = timed(|| files.exec(&unreachable));
+    assert_eq!(result.code, 69, "{result:?}");
+    assert!(elapsed >= Duration::from_millis(400), "{elapsed:?}");
 }
 
-/// What keeps a lock from being taken, other than a holder: nobody waits for it to pass.
+/// Unlike a busy lock, these errors are not waited out.
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
-    let place = Place::redis();
+fn setup_errors_fail_fast_with_their_cause_and_write_nothing() {
+    let fixture = Fixture::redis();
     for command in [
         "ACL SETUSER ann on >hunter2 ~* &* +@all",
         "ACL SETUSER few on >hunter2 ~* &* +@all -evalsha",
         "ACL SETUSER elsewhere on >hunter2 ~app:* ~leasehold:client:* &* +@all",
         "SET text precious",
     ] {
-        let reply = place.server().command(command);
+        let reply = fixture.server().command(command);
         assert_eq!(reply, "+OK\r\n", "{command}");
     }
-    let locked = Place::redis_with(&["--requirepass", "sesame"]);
-    let scriptless = Place::redis_with(&["--rename-command", "EVALSHA", ""]);
+    let protected = Fixture::redis_with(&["--requirepass", "sesame"]);
+    let no_scripts = Fixture::redis_with(&["--rename-command", "EVALSHA", ""]);
     let reservation = Port::reserve();
     let closed = reservation.number().to_string();
-    let replica = Place::redis_with(&["--replicaof", "127.0.0.1", &closed]);
-    let full = Place::redis_with(&["--maxmemory", "1", "--maxmemory-policy", "noeviction"]);
-    let files = Place::local();
+    let replica = Fixture::redis_with(&["--replicaof", "127.0.0.1", &closed]);
+    let full = Fixture::redis_with(&["--maxmemory", "1", "--maxmemory-policy", "noeviction"]);
+    let files = Fixture::local();
     let tls_port = Port::reserve();
-    let (secure, tls) = under_tls(&files, &tls_port, "elsewhere.example", "no");
+    let (secure, tls) = start_tls_server(&files, &tls_port, "elsewhere.example", "no");
     let tls = tls.replace("//", "//:hunter2@");
     let ca = files.file("ca.pem");
-    let ca = ["--cacert", ca.to_str().expect("text")];
-    let port = place.server().port();
+    let ca = ["--cacert", ca.to_str().expect("not a UTF-8 string")];
+    let port = fixture.server().port();
     let at = |user: &str| format!("redis://{user}@127.0.0.1:{port}/");
-    let on = |place: &Place| format!("redis://127.0.0.1:{}/", place.server().port());
+    let on = |fixture: &Fixture| format!("redis://127.0.0.1:{}/", fixture.server().port());
 
     let table: [(&str, &[&str], &str, i32, &str); 16] = [
         (
@@ -291,7 +319,7 @@ fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
             77,
             "authentication failed: WRONGPASS",
         ),
-        (&on(&locked), &[], "job", 77, "requires a password"),
+        (&on(&protected), &[], "job", 77, "requires a password"),
         (
             &at("few:hunter2"),
             &[],
@@ -306,7 +334,7 @@ fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
             77,
             "permission denied: NOPERM",
         ),
-        (&on(&scriptless), &[], "job", 78, "disabled command"),
+        (&on(&no_scripts), &[], "job", 78, "disabled command"),
         (
             &at("ann:hunter2"),
             &[],
@@ -349,28 +377,28 @@ fn bad_input_ends_at_once_with_its_cause_and_leaves_nothing() {
             &format!("cannot connect to 127.0.0.1:{closed}"),
         ),
     ];
-    for (url, more, name, code, cause) in table {
+    for (url, options, name, code, cause) in table {
         let run = ["run", name, "--", "sh", "-c", "echo > ran; echo ran"];
         let acquire = ["acquire", name, "--lease", "60s"];
-        for words in [&run[..], &acquire] {
-            let words = [&["--url", url], more, words].concat();
+        for args in [&run[..], &acquire] {
+            let args = [&["--url", url], options, args].concat();
             // Retrying for the outage timeout of 30 s would exceed the hang guard.
-            let done = place.done(&words);
+            let result = fixture.exec(&args);
             assert_eq!(
-                (done.code, done.out.as_str()),
+                (result.code, result.stdout.as_str()),
                 (code, ""),
-                "{url}: {done:?}"
+                "{url}: {result:?}"
             );
-            assert!(done.err.contains(cause), "{url}: {done:?}");
-            assert_eq!(done.err.lines().count(), 1, "{url}: {done:?}");
+            assert!(result.stderr.contains(cause), "{url}: {result:?}");
+            assert_eq!(result.stderr.lines().count(), 1, "{url}: {result:?}");
             for secret in ["hunter2", "hun/ter2"] {
-                assert!(!done.err.contains(secret), "{url}: {done:?}");
+                assert!(!result.stderr.contains(secret), "{url}: {result:?}");
             }
         }
     }
-    assert!(!place.file("ran").exists());
-    assert_eq!(place.server().command("KEYS *"), "*1\r\n$4\r\ntext\r\n");
-    for other in [scriptless, replica, full, secure] {
+    assert!(!fixture.file("ran").exists());
+    assert_eq!(fixture.server().command("KEYS *"), "*1\r\n$4\r\ntext\r\n");
+    for other in [no_scripts, replica, full, secure] {
         assert_eq!(other.server().command("DBSIZE"), ":0\r\n");
     }
 }

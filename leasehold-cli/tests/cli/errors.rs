@@ -2,7 +2,7 @@
 
 use leasehold_test::Authority;
 
-use crate::support::{Done, Place, Running};
+use crate::support::{Fixture, Process, ProcessOutput};
 
 /// Invalid invocations, and what their error messages must contain.
 const INVALID: &[(&str, &[&str])] = &[
@@ -119,38 +119,38 @@ const INVALID: &[(&str, &[&str])] = &[
 ];
 
 /// Runs a command line that may start with an environment variable.
-fn run(place: &Place, line: &str) -> Done {
-    let url = place.server().url();
+fn run(fixture: &Fixture, line: &str) -> ProcessOutput {
+    let url = fixture.server().url();
     let line = line
         .replace("$HOLD", "00000000-0000-4000-8000-000000000000:1")
         .replace("$HOST", url.trim_start_matches("redis://"))
         .replace("$TLS", &url.replace("redis:", "--url=rediss:"))
         .replace("$REDLOCK", &format!("--url {url}/0 --url {url}/1"));
-    let words: Vec<_> = line.split(' ').collect();
-    let variable = words[0].split_once('=');
-    let args = &words[usize::from(variable.is_some())..];
-    Running::spawn(place.leasehold(args).envs(variable)).done()
+    let args: Vec<_> = line.split(' ').collect();
+    let variable = args[0].split_once('=');
+    let args = &args[usize::from(variable.is_some())..];
+    Process::spawn(fixture.leasehold(args).envs(variable)).wait()
 }
 
 #[test]
 fn an_invalid_setting_is_reported_with_its_source() {
-    let place = Place::redis_with(&["--rename-command", "WAIT", ""]);
+    let fixture = Fixture::redis_with(&["--rename-command", "WAIT", ""]);
     let ca = Authority::new();
     let client = ca.sign(&["client"]);
-    std::fs::write(place.file("ca"), &ca.pem).unwrap();
-    std::fs::write(place.file("cert"), client.certificate).unwrap();
-    std::fs::write(place.file("key"), client.key).unwrap();
-    std::fs::write(place.file("junk"), "text").unwrap();
+    std::fs::write(fixture.file("ca"), &ca.pem).unwrap();
+    std::fs::write(fixture.file("cert"), client.certificate).unwrap();
+    std::fs::write(fixture.file("key"), client.key).unwrap();
+    std::fs::write(fixture.file("junk"), "text").unwrap();
     let mut failures = vec![];
     for (line, expected) in INVALID {
-        let Done { code, err, .. } = run(&place, line);
-        let mut in_backticks = err.split('`').skip(1).step_by(2);
+        let ProcessOutput { code, stderr, .. } = run(&fixture, line);
+        let mut in_backticks = stderr.split('`').skip(1).step_by(2);
         let is_subcommand = |code| ["run", "doctor", "leasehold acquire"].contains(&code);
         if code != 64
-            || !expected.iter().all(|part| err.contains(part))
+            || !expected.iter().all(|part| stderr.contains(part))
             || !in_backticks.all(is_subcommand)
         {
-            failures.push((line, code, err));
+            failures.push((line, code, stderr));
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
@@ -158,46 +158,46 @@ fn an_invalid_setting_is_reported_with_its_source() {
 
 #[test]
 fn a_sentinel_url_for_an_ordinary_server_keeps_its_released_exit_code() {
-    let done = run(&Place::redis(), "ls --url redis-sentinel://$HOST/m");
-    assert_eq!(done.code, 78, "{done:?}");
-    assert!(done.err.contains("not a sentinel"), "{done:?}");
+    let result = run(&Fixture::redis(), "ls --url redis-sentinel://$HOST/m");
+    assert_eq!(result.code, 78, "{result:?}");
+    assert!(result.stderr.contains("not a sentinel"), "{result:?}");
 }
 
 #[test]
 fn a_lock_name_is_never_mistaken_for_a_setting() {
-    let place = Place::redis();
+    let fixture = Fixture::redis();
     for name in ["the URL{}", "`ttl`{}", "é\"`ttl`{}", "\\\"the URL{}\\"] {
-        let done = Running::spawn(&mut place.leasehold(&["status", name])).done();
-        assert!(done.err.contains(&format!("{name:?}")), "{done:?}");
-        assert!(!done.err.contains("LEASEHOLD_URL"), "{done:?}");
+        let result = Process::spawn(&mut fixture.leasehold(&["status", name])).wait();
+        assert!(result.stderr.contains(&format!("{name:?}")), "{result:?}");
+        assert!(!result.stderr.contains("LEASEHOLD_URL"), "{result:?}");
     }
 }
 
 #[test]
 fn doctor_suggests_flags_instead_of_library_settings() {
-    let place = Place::redis();
-    place
+    let fixture = Fixture::redis();
+    fixture
         .server()
         .command("ACL SETUSER app on nopass +@all ~app:* &*");
-    let done = run(&place, "doctor --url redis://app@$HOST");
-    assert!(done.out.contains("set --prefix to"), "{done:?}");
+    let result = run(&fixture, "doctor --url redis://app@$HOST");
+    assert!(result.stdout.contains("set --prefix to"), "{result:?}");
 }
 
 #[test]
 fn missing_replicas_do_not_suggest_a_library_setting() {
-    let done = run(&Place::redis(), "run -n k --replicas 1 --ttl 3s -- true");
-    assert_eq!(done.code, 69, "{done:?}");
+    let result = run(&Fixture::redis(), "run -n k --replicas 1 --ttl 3s -- true");
+    assert_eq!(result.code, 69, "{result:?}");
     assert!(
-        done.err.contains("replica") && !done.err.contains('`'),
-        "{done:?}"
+        result.stderr.contains("replica") && !result.stderr.contains('`'),
+        "{result:?}"
     );
 }
 
 #[test]
 fn plain_is_suggested_only_where_it_would_work() {
-    let place = Place::redis();
-    place.server().command("SET string token");
-    place.server().command("RPUSH list item");
+    let fixture = Fixture::redis();
+    fixture.server().command("SET string token");
+    fixture.server().command("RPUSH list item");
     for (line, suggested) in [
         ("status string", true),
         ("wait string", true),
@@ -210,9 +210,13 @@ fn plain_is_suggested_only_where_it_would_work() {
         ("status list", false),
         ("run list -- true", false),
     ] {
-        let done = run(&place, line);
-        assert_eq!(done.code, 65, "{line}: {done:?}");
-        assert_eq!(done.err.contains("--plain"), suggested, "{line}: {done:?}");
-        assert!(!done.err.contains("Wire"), "{line}: {done:?}");
+        let result = run(&fixture, line);
+        assert_eq!(result.code, 65, "{line}: {result:?}");
+        assert_eq!(
+            result.stderr.contains("--plain"),
+            suggested,
+            "{line}: {result:?}"
+        );
+        assert!(!result.stderr.contains("Wire"), "{line}: {result:?}");
     }
 }

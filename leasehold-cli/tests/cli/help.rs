@@ -1,15 +1,15 @@
 //! The help text, and its agreement with the man pages and the manual.
 
-use crate::support::{Place, Running};
+use crate::support::{Fixture, Process};
 
 const MANUAL: &str = include_str!("../../../leasehold/src/manual/the_command.md");
 
 /// Returns the output for a terminal of 80 columns.
 fn output(args: &[&str]) -> String {
-    let place = Place::local();
-    let done = Running::spawn(place.leasehold(args).env("COLUMNS", "80")).done();
-    assert_eq!(done.code, 0, "{args:?}: {done:?}");
-    done.out
+    let fixture = Fixture::local();
+    let result = Process::spawn(fixture.leasehold(args).env("COLUMNS", "80")).wait();
+    assert_eq!(result.code, 0, "{args:?}: {result:?}");
+    result.stdout
 }
 
 /// Returns the non-empty lines between `heading` and the next heading.

@@ -1,54 +1,57 @@
-//! Locks of every kind, as the command shows and breaks them.
+//! Acquiring, inspecting and force-unlocking each kind of lock.
 
-use crate::support::{Place, Running, SHORT_TTL};
+use crate::support::{Fixture, Process, SHORT_TTL};
 use serde_json::Value;
 
-/// Two holds of a Java client, and one of another.
+/// Redisson hold IDs: `A` and `B` belong to one client, and `C` to another.
 const A: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
 const B: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2";
 const C: &str = "0a0f2f5c-93c1-4c53-8a5e-5a4b7a1f6c02:7";
 
 #[test]
-fn status_shows_each_kind_that_redisson_leaves() {
-    let place = Place::redis();
-    let server = place.server();
-    let never = "922337203685477";
+fn status_shows_each_kind_of_redisson_lock() {
+    let fixture = Fixture::redis();
+    let server = fixture.server();
+    let no_expiry = "922337203685477";
     for command in [
         format!("HSET fair {A} 1"),
         format!("RPUSH redisson_lock_queue:{{fair}} {C} {B}"),
         format!("HSET read mode read {A} 2 {C} 1"),
         format!("HSET write mode write {A}:write 1"),
         "SET permits 3".to_owned(),
-        format!("ZADD {{permits}}:timeout {never} sixteen-bytes-17"),
+        format!("ZADD {{permits}}:timeout {no_expiry} sixteen-bytes-17"),
         "SET count 7".to_owned(),
     ] {
         server.command(&command);
     }
-    let shown = |name: &str| {
-        let done = place.done(&["status", name]);
-        assert_eq!(done.code, 0, "{done:?}");
-        done.out
+    let status_of = |name: &str| {
+        let result = fixture.exec(&["status", name]);
+        assert_eq!(result.code, 0, "{result:?}");
+        result.stdout
     };
     let fair = format!("fair: held by {A}, no expiry; 2 waiting\n  waiter {C}\n  waiter {B}\n");
-    assert_eq!(shown("fair"), fair);
-    let read = shown("read");
+    assert_eq!(status_of("fair"), fair);
+    let read = status_of("read");
     assert!(read.starts_with("read: 2 holders, no expiry\n"), "{read}");
     assert!(
         read.contains(&format!("\n  read-locked by {C}\n")),
         "{read}"
     );
     let write = format!("write: write-locked by {A}, no expiry\n");
-    assert_eq!(shown("write"), write);
+    assert_eq!(status_of("write"), write);
     assert_eq!(
-        shown("permits"),
+        status_of("permits"),
         "permits: 3 available, 1 leased\n  held by 7369787465656e2d62797465732d3137\n"
     );
-    assert_eq!(shown("count"), "count: 7 (semaphore, latch or counter)\n");
-    let listed = place.done(&["ls", "--json"]);
-    let listed: Value = serde_json::from_str(&listed.out).expect("JSON");
-    let kinds = listed.as_array().expect("a list").iter();
+    assert_eq!(
+        status_of("count"),
+        "count: 7 (semaphore, latch or counter)\n"
+    );
+    let listed = fixture.exec(&["ls", "--json"]);
+    let listed: Value = serde_json::from_str(&listed.stdout).expect("invalid JSON");
+    let kinds = listed.as_array().expect("not an array").iter();
     let kinds: Vec<_> = kinds
-        .map(|lock| lock["kind"].as_str().expect("text"))
+        .map(|lock| lock["kind"].as_str().expect("not a UTF-8 string"))
         .collect();
     assert_eq!(kinds, ["fair", "permits", "read-write", "read-write"]);
     assert_eq!(listed[0]["waiters"][1]["hold"], B);
@@ -56,228 +59,241 @@ fn status_shows_each_kind_that_redisson_leaves() {
 }
 
 #[test]
-fn unlock_breaks_each_kind_and_no_number() {
-    let place = Place::redis();
+fn unlock_removes_each_kind_of_lock_but_not_a_number() {
+    let fixture = Fixture::redis();
     for state in [
         format!("HSET job {A} 1"),
         format!("HSET job mode read {A} 2 {C} 1"),
         format!("HSET job mode write {A}:write 1"),
         format!("SET job {A}"),
     ] {
-        place.server().command(&state);
-        let broken = place.done(&["unlock", "job", "--force"]);
-        assert_eq!(broken.out, "job: was held; it is free now\n", "{broken:?}");
-        assert!(place.is_free("job"));
+        fixture.server().command(&state);
+        let unlocked = fixture.exec(&["unlock", "job", "--force"]);
+        assert_eq!(
+            unlocked.stdout, "job: was held; it is free now\n",
+            "{unlocked:?}"
+        );
+        assert!(fixture.is_free("job"));
     }
-    place.server().command("SET job 7");
-    let refused = place.done(&["unlock", "job", "--force"]);
-    assert_eq!(refused.code, 65, "{refused:?}");
-    assert!(refused.err.contains("a number"), "{refused:?}");
-    assert!(place.server().command("GET job").contains('7'));
+    fixture.server().command("SET job 7");
+    let rejected = fixture.exec(&["unlock", "job", "--force"]);
+    assert_eq!(rejected.code, 65, "{rejected:?}");
+    assert!(rejected.stderr.contains("a number"), "{rejected:?}");
+    assert!(fixture.server().command("GET job").contains('7'));
 }
 
 on_each_store![
-    who_writes_is_alone_and_who_reads_is_not,
-    a_fair_lock_goes_in_the_order_of_arrival,
-    two_locks_in_opposite_orders_never_wait_for_each_other,
-    who_reads_several_locks_is_beside_all_who_read,
-    several_locks_are_told_to_the_command_line_by_line,
-    a_descendant_keeps_every_lock_on_this_machine,
-    no_more_run_at_once_than_there_are_permits,
-    another_number_of_permits_is_refused,
-    a_killed_run_gives_its_permit_back_by_its_ttl,
-    another_kind_is_refused_with_what_there_is,
-    who_waits_for_any_kind_gets_it_when_it_is_broken,
-    what_acquire_took_of_each_kind_is_renewed_and_released,
-    a_wait_for_a_permit_ends_with_the_first_that_is_free,
+    readers_share_the_lock_and_a_writer_is_exclusive,
+    a_fair_lock_serves_waiters_in_fifo_order,
+    locks_named_in_opposite_orders_do_not_deadlock,
+    readers_share_several_locks,
+    several_locks_are_exported_one_per_line,
+    a_descendant_keeps_every_local_lock,
+    permits_limit_concurrent_runs,
+    a_different_permit_count_is_rejected,
+    the_permit_of_a_killed_run_expires,
+    a_kind_mismatch_names_the_existing_kind,
+    a_force_unlock_wakes_a_waiter_of_each_kind,
+    each_kind_can_be_acquired_renewed_and_released,
+    semaphore_wait_returns_when_a_leased_permit_is_released,
 ];
 
-/// Starts a holder that tells when it has the lock, and lasts until the file `go` is there.
-fn holder(place: &Place, name: &str, options: &[&str]) -> Running {
+/// Starts a `run` and waits until it holds the lock. It exits after [`finish_holders`].
+fn start_holder(fixture: &Fixture, name: &str, options: &[&str]) -> Process {
     let script = format!("echo up > {name}.up; until [ -e go ]; do sleep 0.02; done; date +%s%N");
-    let run = place.run(options, &script);
-    place.read(&format!("{name}.up"));
+    let run = fixture.run(options, &script);
+    fixture.wait_for_file(&format!("{name}.up"));
     run
 }
 
-fn go(place: &Place) {
-    std::fs::write(place.file("go"), "").expect("a file");
+fn finish_holders(fixture: &Fixture) {
+    std::fs::write(fixture.file("go"), "").expect("file operation failed");
 }
 
-fn who_writes_is_alone_and_who_reads_is_not(place: &Place) {
+fn readers_share_the_lock_and_a_writer_is_exclusive(fixture: &Fixture) {
     let readers = [("a", "read"), ("b", "read")];
-    let readers = readers.map(|(name, kind)| holder(place, name, &["--kind", kind]));
+    let readers = readers.map(|(name, kind)| start_holder(fixture, name, &["--kind", kind]));
     assert_eq!(
-        place.run(&["--kind", "write", "-n"], "true").done().code,
+        fixture.run(&["--kind", "write", "-n"], "true").wait().code,
         75
     );
-    let status = place.done(&["status", "job"]);
-    assert!(status.out.starts_with("job: 2 holders, "), "{status:?}");
-    go(place);
+    let status = fixture.exec(&["status", "job"]);
+    assert!(status.stdout.starts_with("job: 2 holders, "), "{status:?}");
+    finish_holders(fixture);
     for reader in readers {
-        assert_eq!(reader.done().code, 0);
+        assert_eq!(reader.wait().code, 0);
     }
-    std::fs::remove_file(place.file("go")).expect("a file");
-    let writer = holder(place, "c", &["--kind", "write"]);
+    std::fs::remove_file(fixture.file("go")).expect("file operation failed");
+    let writer = start_holder(fixture, "c", &["--kind", "write"]);
     for kind in ["read", "write"] {
         assert_eq!(
-            place.run(&["--kind", kind, "-n"], "true").done().code,
+            fixture.run(&["--kind", kind, "-n"], "true").wait().code,
             75,
             "{kind}"
         );
     }
-    let status = place.done(&["status", "job"]);
+    let status = fixture.exec(&["status", "job"]);
     assert!(
-        status.out.starts_with("job: write-locked by "),
+        status.stdout.starts_with("job: write-locked by "),
         "{status:?}"
     );
-    go(place);
-    assert_eq!(writer.done().code, 0);
-    assert_eq!(place.run(&["--kind", "read", "-n"], "true").done().code, 0);
+    finish_holders(fixture);
+    assert_eq!(writer.wait().code, 0);
+    assert_eq!(
+        fixture.run(&["--kind", "read", "-n"], "true").wait().code,
+        0
+    );
 }
 
-fn a_fair_lock_goes_in_the_order_of_arrival(place: &Place) {
-    let first = holder(place, "first", &["--kind", "fair"]);
+fn a_fair_lock_serves_waiters_in_fifo_order(fixture: &Fixture) {
+    let first = start_holder(fixture, "first", &["--kind", "fair"]);
     let mut waiters = vec![];
     for number in 1..=4 {
         let script = format!("echo {number} >> order");
-        waiters.push(place.run(&["--kind", "fair"], &script));
-        crate::support::eventually("it stands in line", || {
-            let status = place.done(&["status", "job", "--json"]);
-            let status: Value = serde_json::from_str(&status.out).expect("JSON");
+        waiters.push(fixture.run(&["--kind", "fair"], &script));
+        crate::support::eventually("the waiter to be queued", || {
+            let status = fixture.exec(&["status", "job", "--json"]);
+            let status: Value = serde_json::from_str(&status.stdout).expect("invalid JSON");
             status["waiting"] == number
         });
     }
-    let status = place.done(&["status", "job"]);
-    assert!(status.out.contains("; 4 waiting\n  waiter "), "{status:?}");
-    assert!(status.out.contains("(sh, leasehold, pid "), "{status:?}");
-    go(place);
-    assert_eq!(first.done().code, 0);
+    let status = fixture.exec(&["status", "job"]);
+    assert!(
+        status.stdout.contains("; 4 waiting\n  waiter "),
+        "{status:?}"
+    );
+    assert!(status.stdout.contains("(sh, leasehold, pid "), "{status:?}");
+    finish_holders(fixture);
+    assert_eq!(first.wait().code, 0);
     for waiter in waiters {
-        assert_eq!(waiter.done().code, 0);
+        assert_eq!(waiter.wait().code, 0);
     }
-    let order = std::fs::read_to_string(place.file("order")).expect("a file");
+    let order = std::fs::read_to_string(fixture.file("order")).expect("file operation failed");
     assert_eq!(order, "1\n2\n3\n4\n");
 }
 
-fn two_locks_in_opposite_orders_never_wait_for_each_other(place: &Place) {
-    // Each time, who has both finds nobody else at work.
+fn locks_named_in_opposite_orders_do_not_deadlock(fixture: &Fixture) {
+    // `mkdir` fails if two commands overlap.
     let script = "mkdir work && rmdir work";
     for kind in ["mutex", "fair", "write"] {
         std::thread::scope(|scope| {
             for [one, two] in [["a", "b"], ["b", "a"]] {
-                let words = ["run", "--kind", kind, one, two, "--", "sh", "-c", script];
+                let args = ["run", "--kind", kind, one, two, "--", "sh", "-c", script];
                 scope.spawn(move || {
                     for _ in 0..6 {
-                        let done = place.done(&words);
-                        assert_eq!(done.code, 0, "{kind}: {done:?}");
+                        let result = fixture.exec(&args);
+                        assert_eq!(result.code, 0, "{kind}: {result:?}");
                     }
                 });
             }
         });
-        assert!(place.is_free("a") && place.is_free("b"));
+        assert!(fixture.is_free("a") && fixture.is_free("b"));
     }
 }
 
-fn who_reads_several_locks_is_beside_all_who_read(place: &Place) {
-    let readers = ["a", "b"].map(|name| holder(place, name, &["--kind", "read", "other"]));
+fn readers_share_several_locks(fixture: &Fixture) {
+    let readers = ["a", "b"].map(|name| start_holder(fixture, name, &["--kind", "read", "other"]));
     for names in [&["job"][..], &["other"], &["other", "job"]] {
-        let words = [&["run", "--kind", "write", "-n"], names, &["--", "true"]].concat();
-        assert_eq!(place.done(&words).code, 75, "{names:?}");
+        let args = [&["run", "--kind", "write", "-n"], names, &["--", "true"]].concat();
+        assert_eq!(fixture.exec(&args).code, 75, "{names:?}");
     }
-    go(place);
+    finish_holders(fixture);
     for reader in readers {
-        assert_eq!(reader.done().code, 0);
+        assert_eq!(reader.wait().code, 0);
     }
-    let words = ["run", "--kind", "write", "-n", "job", "other", "--", "true"];
-    assert_eq!(place.done(&words).code, 0);
+    let args = ["run", "--kind", "write", "-n", "job", "other", "--", "true"];
+    assert_eq!(fixture.exec(&args).code, 0);
 }
 
-fn several_locks_are_told_to_the_command_line_by_line(place: &Place) {
+fn several_locks_are_exported_one_per_line(fixture: &Fixture) {
     let script = "printf '%s\\n' \"$LEASEHOLD_NAME\" \"$LEASEHOLD_HOLD\" \"$LEASEHOLD_TOKEN\"; \
                   $LEASEHOLD ls; $LEASEHOLD run --kind $0 b -n -- true";
     for kind in ["mutex", "fair", "write"] {
-        let words = ["run", "--fenced", "--kind", kind, "b", "a", "--"];
-        let done = place.done(&[&words[..], &["sh", "-c", script, kind]].concat());
-        assert_eq!(done.code, 75, "{done:?}");
-        let lines: Vec<_> = done.out.lines().collect();
-        assert_eq!((lines.len(), &lines[..2]), (8, &["a", "b"][..]), "{done:?}");
+        let args = ["run", "--fenced", "--kind", kind, "b", "a", "--"];
+        let result = fixture.exec(&[&args[..], &["sh", "-c", script, kind]].concat());
+        assert_eq!(result.code, 75, "{result:?}");
+        let lines: Vec<_> = result.stdout.lines().collect();
+        assert_eq!(
+            (lines.len(), &lines[..2]),
+            (8, &["a", "b"][..]),
+            "{result:?}"
+        );
         let (holds, tokens, listed) = (&lines[2..4], &lines[4..6], &lines[6..]);
         for ((name, hold), listed) in ["a", "b"].iter().zip(holds).zip(listed) {
-            assert!(listed.starts_with(&format!("{name}: ")), "{done:?}");
-            assert!(listed.contains(&format!(" by {hold}")), "{done:?}");
+            assert!(listed.starts_with(&format!("{name}: ")), "{result:?}");
+            assert!(listed.contains(&format!(" by {hold}")), "{result:?}");
         }
         assert!(tokens.iter().all(|token| token.parse::<u64>().is_ok()));
-        assert!(place.is_free("a") && place.is_free("b"));
+        assert!(fixture.is_free("a") && fixture.is_free("b"));
     }
-    // Who shares a lock has no token.
+    // Read locks have no fencing token.
     let script = "echo $LEASEHOLD_HOLD; echo ${LEASEHOLD_TOKEN-none}";
-    let done = place.done(&["run", "--kind", "read", "b", "a", "--", "sh", "-c", script]);
-    let lines: Vec<_> = done.out.lines().collect();
+    let result = fixture.exec(&["run", "--kind", "read", "b", "a", "--", "sh", "-c", script]);
+    let lines: Vec<_> = result.stdout.lines().collect();
     assert_eq!(
         (lines[0].split(' ').count(), lines[1]),
         (2, "none"),
-        "{done:?}"
+        "{result:?}"
     );
 }
 
-fn a_descendant_keeps_every_lock_on_this_machine(place: &Place) {
+fn a_descendant_keeps_every_local_lock(fixture: &Fixture) {
     let script = "(until [ -e go ]; do sleep 0.02; done) > /dev/null 2>&1 &";
-    let done = place.done(&["run", "a", "b", "--", "sh", "-c", script]);
-    assert_eq!(done.code, 0, "{done:?}");
-    let on_server = done.err.is_empty();
+    let result = fixture.exec(&["run", "a", "b", "--", "sh", "-c", script]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let on_server = result.stderr.is_empty();
     for name in ["a", "b"] {
-        assert_eq!(place.is_free(name), on_server, "{name}");
+        assert_eq!(fixture.is_free(name), on_server, "{name}");
     }
-    go(place);
+    finish_holders(fixture);
     for name in ["a", "b"] {
-        crate::support::eventually("it is free", || place.is_free(name));
+        crate::support::eventually("the release", || fixture.is_free(name));
     }
 }
 
-fn no_more_run_at_once_than_there_are_permits(place: &Place) {
+fn permits_limit_concurrent_runs(fixture: &Fixture) {
     let options = ["--permits", "2"];
-    let holders = ["a", "b"].map(|name| holder(place, name, &options));
-    let refused = place.run(&["--permits", "2", "-n"], "true").done();
-    assert_eq!(refused.code, 75, "{refused:?}");
+    let holders = ["a", "b"].map(|name| start_holder(fixture, name, &options));
+    let rejected = fixture.run(&["--permits", "2", "-n"], "true").wait();
+    assert_eq!(rejected.code, 75, "{rejected:?}");
     assert!(
-        refused.err.contains("\"job\" has no available permits"),
-        "{refused:?}"
+        rejected.stderr.contains("\"job\" has no available permits"),
+        "{rejected:?}"
     );
-    let status = place.done(&["status", "job"]);
+    let status = fixture.exec(&["status", "job"]);
     assert!(
         status
-            .out
+            .stdout
             .starts_with("job: 0 available, 2 leased\n  held "),
         "{status:?}"
     );
     assert_eq!(
-        status.out.matches("(sh, leasehold, pid ").count(),
+        status.stdout.matches("(sh, leasehold, pid ").count(),
         2,
         "{status:?}"
     );
-    go(place);
+    finish_holders(fixture);
     for holder in holders {
-        assert_eq!(holder.done().code, 0);
+        assert_eq!(holder.wait().code, 0);
     }
-    assert_eq!(place.done(&["semaphore", "job"]).out, "2\n");
+    assert_eq!(fixture.exec(&["semaphore", "job"]).stdout, "2\n");
 }
 
-fn another_number_of_permits_is_refused(place: &Place) {
-    assert_eq!(place.run(&["--permits", "2"], "true").done().code, 0);
-    let refused = place.run(&["--permits", "3"], "true").done();
-    assert_eq!(refused.code, 65, "{refused:?}");
+fn a_different_permit_count_is_rejected(fixture: &Fixture) {
+    assert_eq!(fixture.run(&["--permits", "2"], "true").wait().code, 0);
+    let rejected = fixture.run(&["--permits", "3"], "true").wait();
+    assert_eq!(rejected.code, 65, "{rejected:?}");
     assert!(
-        refused
-            .err
+        rejected
+            .stderr
             .contains("\"job\" has 2 permits, but --permits is 3"),
-        "{refused:?}"
+        "{rejected:?}"
     );
-    assert_eq!(place.done(&["semaphore", "job", "set", "3"]).code, 0);
-    assert_eq!(place.run(&["--permits", "3"], "true").done().code, 0);
+    assert_eq!(fixture.exec(&["semaphore", "job", "set", "3"]).code, 0);
+    assert_eq!(fixture.run(&["--permits", "3"], "true").wait().code, 0);
 }
 
-fn what_acquire_took_of_each_kind_is_renewed_and_released(place: &Place) {
+fn each_kind_can_be_acquired_renewed_and_released(fixture: &Fixture) {
     for options in [
         &["--kind", "mutex"][..],
         &["--kind", "fair", "--fenced"],
@@ -286,56 +302,59 @@ fn what_acquire_took_of_each_kind_is_renewed_and_released(place: &Place) {
         &["--permits", "1"],
         &["--plain"],
     ] {
-        let words = [&["acquire", "job", "--lease", "10m"], options].concat();
-        let taken = place.done(&words);
-        assert_eq!(taken.code, 0, "{taken:?}");
-        let hold = taken.out.lines().next().expect("a hold");
+        let args = [&["acquire", "job", "--lease", "10m"], options].concat();
+        let acquired = fixture.exec(&args);
+        assert_eq!(acquired.code, 0, "{acquired:?}");
+        let hold = acquired.stdout.lines().next().expect("no hold ID");
         assert_eq!(
-            taken.out.lines().count() == 2,
+            acquired.stdout.lines().count() == 2,
             options.contains(&"--fenced")
         );
-        let renewed = place.done(&["renew", "job", "--hold", hold, "--lease", "1h"]);
+        let renewed = fixture.exec(&["renew", "job", "--hold", hold, "--lease", "1h"]);
         assert_eq!(renewed.code, 0, "{options:?}: {renewed:?}");
-        let status = place.done(&["status", "job"]);
-        assert!(status.out.contains("59m"), "{options:?}: {status:?}");
+        let status = fixture.exec(&["status", "job"]);
+        assert!(status.stdout.contains("59m"), "{options:?}: {status:?}");
         let release = ["release", "job", "--hold", hold];
-        let released = place.done(&release);
+        let released = fixture.exec(&release);
         assert_eq!(released.code, 0, "{options:?}: {released:?}");
-        assert_eq!(place.done(&release).code, 76, "{options:?}");
-        place.done(&["semaphore", "job", "delete"]);
-        assert!(place.is_free("job"), "{options:?}");
+        assert_eq!(fixture.exec(&release).code, 76, "{options:?}");
+        fixture.exec(&["semaphore", "job", "delete"]);
+        assert!(fixture.is_free("job"), "{options:?}");
     }
 }
 
-fn a_wait_for_a_permit_ends_with_the_first_that_is_free(place: &Place) {
-    let holder = holder(place, "a", &["--permits", "1"]);
-    assert_eq!(place.done(&["wait", "job", "--wait", "0s"]).code, 75);
-    let waiter = place.start(&["semaphore", "job", "wait"]);
-    go(place);
-    assert_eq!(holder.done().code, 0);
-    let done = waiter.done();
-    assert_eq!(done.code, 0, "{done:?}");
+fn semaphore_wait_returns_when_a_leased_permit_is_released(fixture: &Fixture) {
+    let holder = start_holder(fixture, "a", &["--permits", "1"]);
+    assert_eq!(fixture.exec(&["wait", "job", "--wait", "0s"]).code, 75);
+    let waiter = fixture.start(&["semaphore", "job", "wait"]);
+    finish_holders(fixture);
+    assert_eq!(holder.wait().code, 0);
+    let result = waiter.wait();
+    assert_eq!(result.code, 0, "{result:?}");
 }
 
-fn a_killed_run_gives_its_permit_back_by_its_ttl(place: &Place) {
+fn the_permit_of_a_killed_run_expires(fixture: &Fixture) {
     let options = ["--permits", "2"];
-    let mut killed = holder(place, "a", &[&options, SHORT_TTL].concat());
+    let mut killed = start_holder(fixture, "a", &[&options, SHORT_TTL].concat());
     // Only the killed holder's permit can expire within the hang guard.
     let options = ["--permits", "2", "--ttl", "1h"];
-    let holder = holder(place, "b", &options);
-    let next = place.run(&options, "true");
-    assert_eq!(place.run(&["--permits", "2", "-n"], "true").done().code, 75);
+    let holder = start_holder(fixture, "b", &options);
+    let next = fixture.run(&options, "true");
+    assert_eq!(
+        fixture.run(&["--permits", "2", "-n"], "true").wait().code,
+        75
+    );
     killed.signal("KILL");
-    let done = next.done();
-    assert_eq!(done.code, 0, "{done:?}");
-    go(place);
-    assert_eq!(holder.done().code, 0);
+    let result = next.wait();
+    assert_eq!(result.code, 0, "{result:?}");
+    finish_holders(fixture);
+    assert_eq!(holder.wait().code, 0);
 }
 
-fn another_kind_is_refused_with_what_there_is(place: &Place) {
-    place.done(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
-    let there = "; \"job\" is a read-write lock";
-    for (options, told) in [
+fn a_kind_mismatch_names_the_existing_kind(fixture: &Fixture) {
+    fixture.exec(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
+    let found = "; \"job\" is a read-write lock";
+    for (options, hint) in [
         (
             &["run", "job", "-n", "--", "true"][..],
             "; use --kind read or --kind write\n",
@@ -347,17 +366,17 @@ fn another_kind_is_refused_with_what_there_is(place: &Place) {
         (&["status", "job", "--plain"], "; omit --plain\n"),
         (&["latch", "job", "count-down"], "\n"),
     ] {
-        let refused = place.done(options);
-        assert_eq!(refused.code, 65, "{refused:?}");
+        let rejected = fixture.exec(options);
+        assert_eq!(rejected.code, 65, "{rejected:?}");
         assert!(
-            refused.err.ends_with(&[there, told].concat()),
-            "{refused:?}"
+            rejected.stderr.ends_with(&[found, hint].concat()),
+            "{rejected:?}"
         );
     }
 }
 
-fn who_waits_for_any_kind_gets_it_when_it_is_broken(place: &Place) {
-    for (holds, waits) in [
+fn a_force_unlock_wakes_a_waiter_of_each_kind(fixture: &Fixture) {
+    for (holder_options, waiter_options) in [
         (&["--kind", "mutex"][..], &["--kind", "mutex"][..]),
         (&["--kind", "read"], &["--kind", "write"]),
         (&["--kind", "write"], &["--kind", "read"]),
@@ -365,13 +384,14 @@ fn who_waits_for_any_kind_gets_it_when_it_is_broken(place: &Place) {
         (&["--plain"], &["--plain"]),
         (&["--kind", "fair"], &["--kind", "fair"]),
     ] {
-        let taken = place.done(&[&["acquire", "job", "--lease", "1h"], holds].concat());
-        assert_eq!(taken.code, 0, "{taken:?}");
-        let mut waiter = place.run(waits, "true");
+        let acquired =
+            fixture.exec(&[&["acquire", "job", "--lease", "1h"], holder_options].concat());
+        assert_eq!(acquired.code, 0, "{acquired:?}");
+        let mut waiter = fixture.run(waiter_options, "true");
         waiter.wait_for_signal_handlers();
-        let broken = place.done(&["unlock", "job", "--force"]);
-        assert_eq!(broken.code, 0, "{waits:?}: {broken:?}");
-        assert_eq!(waiter.done().code, 0, "{waits:?}");
-        place.done(&["semaphore", "job", "delete"]);
+        let unlocked = fixture.exec(&["unlock", "job", "--force"]);
+        assert_eq!(unlocked.code, 0, "{waiter_options:?}: {unlocked:?}");
+        assert_eq!(waiter.wait().code, 0, "{waiter_options:?}");
+        fixture.exec(&["semaphore", "job", "delete"]);
     }
 }

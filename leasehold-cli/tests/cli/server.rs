@@ -1,8 +1,8 @@
-//! What only a server can do to `leasehold run`.
+//! Behavior that needs a Redis server: outages, authentication and changed keys.
 
 use std::time::Duration;
 
-use crate::support::{Place, alive, eventually, reaped, timed};
+use crate::support::{Fixture, alive, eventually, reaped, timed};
 
 /// The default call timeout: how long a release, or closing the client, waits for a stopped server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -10,183 +10,194 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const RELEASE_ABANDONED: &str = "not confirmed, so the lock may remain until its TTL expires\n";
 
 #[test]
-fn a_silent_server_ends_the_command_before_the_lease_is_over() {
-    let place = Place::redis();
-    let run = place.run(&["--ttl", "5s"], "echo $$ > pid; exec sleep 60");
-    let command = place.read("pid");
-    place.server().signal("STOP");
-    eventually("the end of the command", || !alive(&command));
-    let done = run.done();
-    place.server().signal("CONT");
-    assert_eq!(done.code, 76, "{done:?}");
+fn an_unresponsive_server_terminates_the_command_before_the_lease_expires() {
+    let fixture = Fixture::redis();
+    let run = fixture.run(&["--ttl", "5s"], "echo $$ > pid; exec sleep 60");
+    let command = fixture.wait_for_file("pid");
+    fixture.server().signal("STOP");
+    eventually("the command to exit", || !alive(&command));
+    let result = run.wait();
+    fixture.server().signal("CONT");
+    assert_eq!(result.code, 76, "{result:?}");
     // Had the lease expired before the SIGTERM, the message would be "lost".
-    assert!(done.err.contains("about to expire"), "{done:?}");
+    assert!(result.stderr.contains("about to expire"), "{result:?}");
 }
 
 #[test]
-fn a_deleted_key_ends_the_command_within_a_third_of_the_ttl() {
-    let place = Place::redis();
+fn a_deleted_key_terminates_the_command_within_a_third_of_the_ttl() {
+    let fixture = Fixture::redis();
     // The grace period starts before the second renewal is due. So `run` reports "lost" only
     // if the first renewal detects the deletion, and "about to expire" otherwise.
     let options = ["--ttl", "6s", "--grace", "2200ms"];
-    let run = place.run(&options, "echo $$ > pid; exec sleep 60");
-    let command = place.read("pid");
-    assert_eq!(place.server().command("DEL job"), ":1\r\n");
-    eventually("the end of the command", || !alive(&command));
-    let done = run.done();
-    assert_eq!(done.code, 76, "{done:?}");
-    assert!(done.err.contains("lost the lock on \"job\""), "{done:?}");
+    let run = fixture.run(&options, "echo $$ > pid; exec sleep 60");
+    let command = fixture.wait_for_file("pid");
+    assert_eq!(fixture.server().command("DEL job"), ":1\r\n");
+    eventually("the command to exit", || !alive(&command));
+    let result = run.wait();
+    assert_eq!(result.code, 76, "{result:?}");
+    assert!(
+        result.stderr.contains("lost the lock on \"job\""),
+        "{result:?}"
+    );
 }
 
 #[test]
-fn a_standard_error_that_nobody_reads_does_not_delay_the_end() {
+fn a_full_stderr_pipe_does_not_delay_termination() {
     use std::io::Write;
-    let place = Place::redis();
+    let fixture = Fixture::redis();
     let (reader, mut writer) = std::io::pipe().unwrap();
     let script = "exec 2> log; echo $$ > pid; exec sleep 60";
     let options = ["run", "--ttl", "1h", "--grace", "100ms"];
-    let words = [&options[..], &["job", "--", "sh", "-c", script]].concat();
-    let mut command = place.leasehold(&words);
-    let run = crate::support::Running::spawn(command.stderr(writer.try_clone().unwrap()));
-    let command = place.read("pid");
-    // As much as a pipe takes.
+    let args = [&options[..], &["job", "--", "sh", "-c", script]].concat();
+    let mut command = fixture.leasehold(&args);
+    let run = crate::support::Process::spawn(command.stderr(writer.try_clone().unwrap()));
+    let command = fixture.wait_for_file("pid");
+    // Fill the pipe's buffer.
     writer.write_all(&[0; 65_536]).unwrap();
-    place.done(&["unlock", "job", "--force"]);
+    fixture.exec(&["unlock", "job", "--force"]);
     // The client revalidates its hold when it reconnects. The lease outlasts the hang guard, so the
     // command ends only if `run` notifies the supervisor before it blocks on standard error.
-    place.server().command("CLIENT KILL TYPE normal");
-    eventually("the end of the command", || !alive(&command));
+    fixture.server().command("CLIENT KILL TYPE normal");
+    eventually("the command to exit", || !alive(&command));
     drop(reader);
-    assert_eq!(run.done().code, 76);
+    assert_eq!(run.wait().code, 76);
 }
 
 #[test]
-fn a_refused_login_gives_77() {
-    let place = Place::redis_with(&["--requirepass", "open sesame"]);
-    let done = place.run(&[], "echo no").done();
-    assert_eq!((done.code, done.out.as_str()), (77, ""), "{done:?}");
-    let url = format!("redis://:wrong-one@127.0.0.1:{}", place.server().port());
-    let done = place.done(&["--url", &url, "run", "job", "--", "true"]);
-    assert_eq!(done.code, 77, "{done:?}");
-    assert!(!done.err.contains("wrong-one"), "{done:?}");
+fn failed_authentication_exits_with_77() {
+    let fixture = Fixture::redis_with(&["--requirepass", "open sesame"]);
+    let result = fixture.run(&[], "echo no").wait();
+    assert_eq!(
+        (result.code, result.stdout.as_str()),
+        (77, ""),
+        "{result:?}"
+    );
+    let url = format!("redis://:wrong-one@127.0.0.1:{}", fixture.server().port());
+    let result = fixture.exec(&["--url", &url, "run", "job", "--", "true"]);
+    assert_eq!(result.code, 77, "{result:?}");
+    assert!(!result.stderr.contains("wrong-one"), "{result:?}");
 }
 
 #[test]
 fn the_command_does_not_see_the_password() {
-    let place = Place::redis_with(&["--requirepass", "sesame"]);
-    let url = format!("redis://:sesame@127.0.0.1:{}", place.server().port());
-    let mut command = place.leasehold(&["run", "job", "--", "sh", "-c", "env; $LEASEHOLD ls"]);
-    let done = crate::support::Running::spawn(command.env("LEASEHOLD_URL", url)).done();
-    assert!(!done.out.contains("sesame"), "{done:?}");
-    // The inner one is refused; it does not fall back to this machine.
-    assert_eq!(done.code, 77, "{done:?}");
+    let fixture = Fixture::redis_with(&["--requirepass", "sesame"]);
+    let url = format!("redis://:sesame@127.0.0.1:{}", fixture.server().port());
+    let mut command = fixture.leasehold(&["run", "job", "--", "sh", "-c", "env; $LEASEHOLD ls"]);
+    let result = crate::support::Process::spawn(command.env("LEASEHOLD_URL", url)).wait();
+    assert!(!result.stdout.contains("sesame"), "{result:?}");
+    // The nested command fails to authenticate instead of falling back to the local store.
+    assert_eq!(result.code, 77, "{result:?}");
 }
 
 #[test]
-fn a_silent_server_ends_a_bounded_wait_with_69() {
-    let place = Place::redis();
-    let server = place.server();
-    assert_eq!(place.done(&["acquire", "job", "--lease", "1h"]).code, 0);
+fn a_bounded_wait_on_an_unresponsive_server_exits_with_69() {
+    let fixture = Fixture::redis();
+    let server = fixture.server();
+    assert_eq!(fixture.exec(&["acquire", "job", "--lease", "1h"]).code, 0);
     server.command("CONFIG RESETSTAT");
-    let waiter = place.start(&["wait", "job", "--wait", "3s"]);
+    let waiter = fixture.start(&["wait", "job", "--wait", "3s"]);
     eventually("the waiter's first poll", || {
         server.command("INFO commandstats").contains("cmdstat_pttl")
     });
     server.signal("STOP");
-    assert_eq!(waiter.done().code, 69);
+    assert_eq!(waiter.wait().code, 69);
 }
 
 #[test]
-fn a_dead_server_holds_the_end_up_no_longer_than_the_lease() {
-    let place = Place::redis();
+fn an_unresponsive_server_delays_the_exit_only_until_the_lease_expires() {
+    let fixture = Fixture::redis();
     let script = "echo > held; until [ -e go ]; do sleep 0.02; done; exit 5";
-    let run = place.run(&["--lease", "2500ms", "--grace", "10ms"], script);
-    place.read("held");
-    place.server().signal("STOP");
-    std::fs::write(place.file("go"), "").unwrap();
-    let (done, took) = timed(|| run.done());
-    place.server().signal("CONT");
-    assert_eq!(done.code, 5, "{done:?}");
-    assert!(done.err.ends_with(RELEASE_ABANDONED), "{done:?}");
-    assert!(took < CALL_TIMEOUT, "{took:?}");
+    let run = fixture.run(&["--lease", "2500ms", "--grace", "10ms"], script);
+    fixture.wait_for_file("held");
+    fixture.server().signal("STOP");
+    std::fs::write(fixture.file("go"), "").unwrap();
+    let (result, elapsed) = timed(|| run.wait());
+    fixture.server().signal("CONT");
+    assert_eq!(result.code, 5, "{result:?}");
+    assert!(result.stderr.ends_with(RELEASE_ABANDONED), "{result:?}");
+    assert!(elapsed < CALL_TIMEOUT, "{elapsed:?}");
 }
 
 #[test]
-fn the_second_signal_ends_what_a_dead_server_holds_up() {
-    let place = Place::redis();
-    let mut run = place.run(&["--ttl", "1h"], "echo $PPID > supervisor; exec sleep 60");
-    let supervisor = place.read("supervisor");
-    place.server().signal("STOP");
+fn a_second_signal_abandons_a_stalled_release() {
+    let fixture = Fixture::redis();
+    let mut run = fixture.run(&["--ttl", "1h"], "echo $PPID > supervisor; exec sleep 60");
+    let supervisor = fixture.wait_for_file("supervisor");
+    fixture.server().signal("STOP");
     run.signal("TERM");
     // Until `run` has reaped the supervisor, it may still forward the second signal to it.
-    eventually("the end of the supervisor", || reaped(&supervisor));
+    eventually("the supervisor to exit", || reaped(&supervisor));
     run.signal("TERM");
-    let (done, took) = timed(|| run.done());
-    place.server().signal("CONT");
-    assert_eq!(done.code, 143, "{done:?}");
-    assert!(done.err.ends_with(RELEASE_ABANDONED), "{done:?}");
-    assert!(took < CALL_TIMEOUT, "{took:?}");
+    let (result, elapsed) = timed(|| run.wait());
+    fixture.server().signal("CONT");
+    assert_eq!(result.code, 143, "{result:?}");
+    assert!(result.stderr.ends_with(RELEASE_ABANDONED), "{result:?}");
+    assert!(elapsed < CALL_TIMEOUT, "{elapsed:?}");
 }
 
 #[test]
-fn a_nested_leasehold_works_at_the_same_server() {
-    let place = Place::redis();
-    let url = place.server().url();
+fn a_nested_leasehold_uses_the_same_server() {
+    let fixture = Fixture::redis();
+    let url = fixture.server().url();
     let script = "$LEASEHOLD status job --json";
-    let words = ["--url", &url, "run", "job", "--", "sh", "-c", script];
-    let mut command = place.leasehold(&words);
-    let done = crate::support::Running::spawn(command.env_remove("LEASEHOLD_URL")).done();
-    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
-    assert!(done.out.contains("\"held\":true"), "{done:?}");
+    let args = ["--url", &url, "run", "job", "--", "sh", "-c", script];
+    let mut command = fixture.leasehold(&args);
+    let result = crate::support::Process::spawn(command.env_remove("LEASEHOLD_URL")).wait();
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
+    assert!(result.stdout.contains("\"held\":true"), "{result:?}");
 }
 
 #[test]
-fn a_key_of_another_type_gives_65_and_is_left_alone() {
-    let place = Place::redis();
-    place.server().command("SET job precious");
-    assert_eq!(place.run(&["-n"], "true").done().code, 65);
-    assert_eq!(place.done(&["unlock", "job", "--force"]).code, 65);
-    assert!(place.server().command("GET job").contains("precious"));
+fn a_key_of_the_wrong_type_exits_with_65_and_is_not_modified() {
+    let fixture = Fixture::redis();
+    fixture.server().command("SET job precious");
+    assert_eq!(fixture.run(&["-n"], "true").wait().code, 65);
+    assert_eq!(fixture.exec(&["unlock", "job", "--force"]).code, 65);
+    assert!(fixture.server().command("GET job").contains("precious"));
 }
 
 #[test]
-fn a_server_url_needs_no_remark() {
-    let place = Place::redis();
-    let done = place.done(&["--require-distributed", "run", "job", "--", "true"]);
-    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
+fn a_server_url_prints_no_notice() {
+    let fixture = Fixture::redis();
+    let result = fixture.exec(&["--require-distributed", "run", "job", "--", "true"]);
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
 }
 
 #[test]
-fn a_grandchild_does_not_keep_the_lock_of_a_server() {
-    let place = Place::redis();
-    let done = place
+fn a_grandchild_does_not_keep_a_redis_lock() {
+    let fixture = Fixture::redis();
+    let result = fixture
         .run(&[], "sleep 60 >/dev/null 2>&1 & echo $! > child")
-        .done();
-    assert_eq!(done.code, 0, "{done:?}");
-    assert!(alive(&place.read("child")));
-    assert!(place.is_free("job"));
-    crate::support::kill("TERM", &place.read("child"));
+        .wait();
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(alive(&fixture.wait_for_file("child")));
+    assert!(fixture.is_free("job"));
+    crate::support::kill("TERM", &fixture.wait_for_file("child"));
 }
 
 #[test]
 fn a_failed_renewal_is_reported_with_the_servers_reason() {
-    let place = Place::redis();
-    let run = place.run(
+    let fixture = Fixture::redis();
+    let run = fixture.run(
         &["--ttl", "6s", "--grace", "500ms"],
         "echo $$ > pid; exec sleep 60",
     );
-    let command = place.read("pid");
-    place.server().command("CONFIG SET min-replicas-to-write 1");
-    eventually("the end of the command", || !alive(&command));
-    place.server().command("CONFIG SET min-replicas-to-write 0");
-    let done = run.done();
-    assert_eq!(done.code, 76, "{done:?}");
-    let reason = done
-        .err
+    let command = fixture.wait_for_file("pid");
+    fixture
+        .server()
+        .command("CONFIG SET min-replicas-to-write 1");
+    eventually("the command to exit", || !alive(&command));
+    fixture
+        .server()
+        .command("CONFIG SET min-replicas-to-write 0");
+    let result = run.wait();
+    assert_eq!(result.code, 76, "{result:?}");
+    let reason = result
+        .stderr
         .lines()
         .find(|line| line.contains("cannot renew \"job\""));
     assert!(
         reason.is_some_and(|line| line.contains("NOREPLICAS")),
-        "{done:?}"
+        "{result:?}"
     );
 }

@@ -6,179 +6,184 @@ use std::sync::{Arc, Mutex};
 
 use crate::run::shutdown::{Job, PLAIN, TRAPPING};
 use crate::support::{
-    Done, Place, Running, SHORT_TTL, eventually, in_foreground, in_time, stopped,
+    Fixture, Process, ProcessOutput, SHORT_TTL, eventually, in_foreground, poll_until, stopped,
 };
 
 const INTERRUPT: &str = "\x03";
 const QUIT: &str = "\x1c";
 const SUSPEND: &str = "\x1a";
-const END: &str = "\x04";
+const EOF: &str = "\x04";
 
-/// A terminal with something running in it.
+/// A pseudo-terminal, and the output that it has received.
 struct Terminal {
-    running: Running,
+    process: Process,
     screen: Arc<Mutex<String>>,
 }
 
 impl Terminal {
-    fn open(place: &Place, command: &str) -> Self {
+    fn open(fixture: &Fixture, command: &str) -> Self {
         let mut script = Command::new("script");
-        place.settle(&mut script);
+        fixture.configure(&mut script);
         script
             .args(["-qefc", command, "/dev/null"])
             .env("SHELL", "/bin/sh")
             .stdin(Stdio::piped());
-        let mut running = Running::spawn(&mut script);
-        let mut output = running.output();
+        let mut process = Process::spawn(&mut script);
+        let mut output = process.take_stdout();
         let screen = Arc::new(Mutex::new(String::new()));
         let written = Arc::clone(&screen);
         std::thread::spawn(move || {
-            let mut some = [0; 4096];
-            while let Ok(length @ 1..) = output.read(&mut some) {
-                let text = String::from_utf8_lossy(&some[..length]);
-                written.lock().expect("no panic").push_str(&text);
+            let mut buffer = [0; 4096];
+            while let Ok(length @ 1..) = output.read(&mut buffer) {
+                let text = String::from_utf8_lossy(&buffer[..length]);
+                written.lock().expect("poisoned mutex").push_str(&text);
             }
         });
-        Self { running, screen }
+        Self { process, screen }
     }
 
-    /// A shell with job control, whose prompt is told from what is echoed.
-    fn shell(place: &Place) -> Self {
-        let mut terminal = Self::open(place, "exec sh -i");
-        terminal.type_in("PS1=; set -m\n");
-        terminal.type_in("echo sh''ell\n");
-        terminal.shows("shell\r\n");
+    /// Starts an interactive shell with job control. Markers such as `sh''ell` distinguish a
+    /// command's output from the echo of its input.
+    fn shell(fixture: &Fixture) -> Self {
+        let mut terminal = Self::open(fixture, "exec sh -i");
+        terminal.send_keys("PS1=; set -m\n");
+        terminal.send_keys("echo sh''ell\n");
+        terminal.wait_for_text("shell\r\n");
         terminal
     }
 
-    fn type_in(&mut self, keys: &str) {
-        self.running.say(keys);
+    fn send_keys(&mut self, keys: &str) {
+        self.process.write_stdin(keys);
     }
 
-    /// Waits for `text`, and forgets what came up to it.
-    fn shows(&self, text: &str) -> String {
-        let mut seen = String::new();
-        let shown = in_time(|| {
-            let mut screen = self.screen.lock().expect("no panic");
+    /// Waits until `text` appears, then consumes and returns the output up to its end.
+    fn wait_for_text(&self, text: &str) -> String {
+        let mut consumed = String::new();
+        let found = poll_until(|| {
+            let mut screen = self.screen.lock().expect("poisoned mutex");
             let Some(at) = screen.find(text) else {
                 return false;
             };
-            seen = screen.drain(..at + text.len()).collect();
+            consumed = screen.drain(..at + text.len()).collect();
             true
         });
         assert!(
-            shown,
+            found,
             "no {text:?} on {:?}",
-            self.screen.lock().expect("no panic")
+            self.screen.lock().expect("poisoned mutex")
         );
-        seen
+        consumed
     }
 
-    fn done(self) -> Done {
-        self.running.done()
+    fn wait(self) -> ProcessOutput {
+        self.process.wait()
     }
 }
 
 #[test]
-fn a_command_reads_the_terminal_and_ctrl_c_ends_it() {
-    let place = Place::local();
-    let mut terminal = Terminal::open(&place, "$LEASEHOLD run job -- cat");
-    terminal.type_in("hello\n");
-    // Once echoed, once by cat.
-    terminal.shows("hello\r\n");
-    terminal.shows("hello\r\n");
-    assert!(!place.is_free("job"));
-    terminal.type_in(INTERRUPT);
-    assert_eq!(terminal.done().code, 130);
-    assert!(place.is_free("job"));
+fn a_command_reads_the_terminal_and_ctrl_c_kills_it() {
+    let fixture = Fixture::local();
+    let mut terminal = Terminal::open(&fixture, "$LEASEHOLD run job -- cat");
+    terminal.send_keys("hello\n");
+    // The terminal echoes the line, then cat prints it.
+    terminal.wait_for_text("hello\r\n");
+    terminal.wait_for_text("hello\r\n");
+    assert!(!fixture.is_free("job"));
+    terminal.send_keys(INTERRUPT);
+    assert_eq!(terminal.wait().code, 130);
+    assert!(fixture.is_free("job"));
 }
 
-/// A script of two rounds in a terminal; Ctrl-C comes in the first.
-/// `ready` receives the command's process ID, and returns whether to press the key yet.
-fn interrupted_in_the_first_round(shell: &str, command: &str, ready: fn(&str) -> bool) {
-    let place = Place::local();
+/// Runs `command` in a loop of two iterations, and checks that Ctrl-C in the first aborts the
+/// script.
+///
+/// `ready` receives the command's pid, and returns whether to press Ctrl-C yet.
+fn assert_ctrl_c_aborts_the_loop(shell: &str, command: &str, ready: fn(&str) -> bool) {
+    let fixture = Fixture::local();
     let script = format!("for i in 1 2; do {command}; done; touch survived");
-    std::fs::write(place.file("script"), script).expect("a file");
-    let mut terminal = Terminal::open(&place, &format!("exec {shell} script"));
-    let pid = place.read("round");
+    std::fs::write(fixture.file("script"), script).expect("file operation failed");
+    let mut terminal = Terminal::open(&fixture, &format!("exec {shell} script"));
+    let pid = fixture.wait_for_file("round");
     // A shell can lose a SIGINT that it catches just before exec.
     eventually("a command that is ready for Ctrl-C", || {
         let program = std::fs::read_to_string(format!("/proc/{pid}/comm"));
         program.is_ok_and(|program| program == "sleep\n") && ready(&pid)
     });
-    std::fs::remove_file(place.file("round")).expect("a file");
-    terminal.type_in(INTERRUPT);
-    assert_eq!(terminal.done().code, 130, "{shell}: {command}");
-    assert!(!place.file("round").exists() && !place.file("survived").exists());
-    assert!(place.is_free("job"));
+    std::fs::remove_file(fixture.file("round")).expect("file operation failed");
+    terminal.send_keys(INTERRUPT);
+    assert_eq!(terminal.wait().code, 130, "{shell}: {command}");
+    assert!(!fixture.file("round").exists() && !fixture.file("survived").exists());
+    assert!(fixture.is_free("job"));
 }
 
 #[test]
-fn ctrl_c_ends_the_script_around_the_command() {
+fn ctrl_c_aborts_the_enclosing_script() {
     let command = "$LEASEHOLD run job -- sh -c 'echo $$ > round; exec sleep 60'";
-    interrupted_in_the_first_round("bash", command, in_foreground);
-    interrupted_in_the_first_round("dash", command, in_foreground);
-    // Behind a pipe the command is not in front: then the key reaches everybody.
-    interrupted_in_the_first_round("bash", &format!("{command} | cat"), |_| true);
+    assert_ctrl_c_aborts_the_loop("bash", command, in_foreground);
+    assert_ctrl_c_aborts_the_loop("dash", command, in_foreground);
+    // With stdout piped, the command is not in the foreground, so the terminal signals the script
+    // too.
+    assert_ctrl_c_aborts_the_loop("bash", &format!("{command} | cat"), |_| true);
     let nested = format!("$LEASEHOLD run outer -- {command}");
-    interrupted_in_the_first_round("bash", &nested, |_| true);
+    assert_ctrl_c_aborts_the_loop("bash", &nested, |_| true);
 }
 
 #[test]
-fn ctrl_c_in_a_wait_ends_the_script_around_it() {
-    let place = Place::local();
-    let mut holder = place.run(&[], "echo > held; exec sleep 60");
-    place.read("held");
+fn ctrl_c_during_a_wait_aborts_the_enclosing_script() {
+    let fixture = Fixture::local();
+    let mut holder = fixture.run(&[], "echo > held; exec sleep 60");
+    fixture.wait_for_file("held");
     let script = "for i in 1 2; do $LEASEHOLD run job -- true; done; touch survived";
-    std::fs::write(place.file("script"), script).unwrap();
-    let mut terminal = Terminal::open(&place, "exec bash script");
-    terminal.shows("waiting for job");
-    terminal.type_in(INTERRUPT);
-    assert_eq!(terminal.done().code, 130);
-    assert!(!place.file("survived").exists());
+    std::fs::write(fixture.file("script"), script).unwrap();
+    let mut terminal = Terminal::open(&fixture, "exec bash script");
+    terminal.wait_for_text("waiting for job");
+    terminal.send_keys(INTERRUPT);
+    assert_eq!(terminal.wait().code, 130);
+    assert!(!fixture.file("survived").exists());
     holder.signal("TERM");
-    assert_eq!(holder.done().code, 143);
+    assert_eq!(holder.wait().code, 143);
 }
 
 #[test]
-fn a_command_that_uses_ctrl_c_for_itself_does_not_end_the_script() {
-    let place = Place::local();
-    // Its own group is the one in front: from then on the key is its alone.
+fn a_trapped_ctrl_c_does_not_abort_the_enclosing_script() {
+    let fixture = Fixture::local();
+    // Wait until the command is in the foreground, where it alone receives Ctrl-C.
     let script = "trap 'exit 130' INT
         until [ $(cut -d' ' -f8 /proc/$$/stat) = $$ ]; do sleep 0.02; done
         echo > ready; while :; do sleep 0.02; done";
-    std::fs::write(place.file("script"), script).unwrap();
+    std::fs::write(fixture.file("script"), script).unwrap();
     let command = "$LEASEHOLD run job -- sh script; echo 'co'de $?";
-    let mut terminal = Terminal::open(&place, command);
-    place.read("ready");
-    terminal.type_in(INTERRUPT);
-    terminal.shows("code 130\r\n");
-    terminal.done();
+    let mut terminal = Terminal::open(&fixture, command);
+    fixture.wait_for_file("ready");
+    terminal.send_keys(INTERRUPT);
+    terminal.wait_for_text("code 130\r\n");
+    terminal.wait();
 }
 
 /// Waits until the job's worker is running and its wrapper has the terminal.
 fn wait_for_foreground(job: &Job) {
-    job.place.read("worker");
-    let wrapper = job.place.read("wrapper");
+    job.fixture.wait_for_file("worker");
+    let wrapper = job.fixture.wait_for_file("wrapper");
     eventually("a job in the foreground", || in_foreground(&wrapper));
 }
 
 #[test]
-fn the_lock_is_held_while_a_worker_handles_a_key() {
+fn the_lock_is_held_while_a_worker_handles_a_keyboard_signal() {
     for (wrapper, key, code) in [(PLAIN, QUIT, 131), (TRAPPING, INTERRUPT, 9)] {
         let job = Job::new(wrapper);
-        let mut terminal = Terminal::open(&job.place, "exec $LEASEHOLD run job -- dash wrapper.sh");
+        let mut terminal =
+            Terminal::open(&job.fixture, "exec $LEASEHOLD run job -- dash wrapper.sh");
         wait_for_foreground(&job);
-        terminal.type_in(key);
+        terminal.send_keys(key);
         job.finish_under_lock();
-        assert_eq!(terminal.done().code, code);
+        assert_eq!(terminal.wait().code, code);
     }
 }
 
 #[test]
 fn the_lock_is_held_while_a_worker_handles_a_hangup() {
     let job = Job::new(TRAPPING);
-    let terminal = Terminal::open(&job.place, "$LEASEHOLD run job -- dash wrapper.sh; true");
+    let terminal = Terminal::open(&job.fixture, "$LEASEHOLD run job -- dash wrapper.sh; true");
     wait_for_foreground(&job);
     drop(terminal);
     job.finish_under_lock();
@@ -187,122 +192,120 @@ fn the_lock_is_held_while_a_worker_handles_a_hangup() {
 #[test]
 fn ctrl_z_suspends_a_job_whose_command_has_exited() {
     let job = Job::new(TRAPPING);
-    let mut terminal = Terminal::shell(&job.place);
-    terminal.type_in("$LEASEHOLD run job -- dash wrapper.sh\n");
+    let mut terminal = Terminal::shell(&job.fixture);
+    terminal.send_keys("$LEASEHOLD run job -- dash wrapper.sh\n");
     wait_for_foreground(&job);
-    terminal.type_in(INTERRUPT);
+    terminal.send_keys(INTERRUPT);
     job.wait_for_cleanup();
-    terminal.type_in(SUSPEND);
-    terminal.shows("unless the job is resumed");
-    terminal.type_in("fg; exit $?\n");
+    terminal.send_keys(SUSPEND);
+    terminal.wait_for_text("unless the job is resumed");
+    terminal.send_keys("fg; exit $?\n");
     job.finish_under_lock();
-    assert_eq!(terminal.done().code, 9);
+    assert_eq!(terminal.wait().code, 9);
 }
 
 #[test]
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
-    let place = Place::local();
-    let mut terminal = Terminal::shell(&place);
-    terminal.type_in("$LEASEHOLD run job -- cat; echo 'co'de $?\n");
-    terminal.type_in("one\n");
-    terminal.shows("one\r\n");
-    terminal.shows("one\r\n");
-    terminal.type_in(SUSPEND);
-    terminal.shows("unless the job is resumed");
-    terminal.type_in("echo ag''ain\n");
-    terminal.shows("again\r\n");
-    assert!(!place.is_free("job"));
-    terminal.type_in("fg; echo 'fi'nal $?\n");
-    terminal.type_in("two\n");
-    terminal.shows("two\r\n");
-    terminal.shows("two\r\n");
-    terminal.type_in(END);
-    terminal.shows("final 0\r\n");
-    assert!(place.is_free("job"));
-    terminal.type_in("exit 0\n");
-    terminal.done();
+    let fixture = Fixture::local();
+    let mut terminal = Terminal::shell(&fixture);
+    terminal.send_keys("$LEASEHOLD run job -- cat; echo 'co'de $?\n");
+    terminal.send_keys("one\n");
+    terminal.wait_for_text("one\r\n");
+    terminal.wait_for_text("one\r\n");
+    terminal.send_keys(SUSPEND);
+    terminal.wait_for_text("unless the job is resumed");
+    terminal.send_keys("echo ag''ain\n");
+    terminal.wait_for_text("again\r\n");
+    assert!(!fixture.is_free("job"));
+    terminal.send_keys("fg; echo 'fi'nal $?\n");
+    terminal.send_keys("two\n");
+    terminal.wait_for_text("two\r\n");
+    terminal.wait_for_text("two\r\n");
+    terminal.send_keys(EOF);
+    terminal.wait_for_text("final 0\r\n");
+    assert!(fixture.is_free("job"));
+    terminal.send_keys("exit 0\n");
+    terminal.wait();
 }
 
 #[test]
-fn a_suspended_command_ends_with_its_lease() {
-    let place = Place::local();
-    let mut terminal = Terminal::shell(&place);
+fn a_suspended_command_is_terminated_when_its_lease_expires() {
+    let fixture = Fixture::local();
+    let mut terminal = Terminal::shell(&fixture);
     let options = SHORT_TTL.join(" ");
-    terminal.type_in(&format!(
+    terminal.send_keys(&format!(
         "$LEASEHOLD run {options} job -- sh -c 'echo $$ > pid; cat'\n"
     ));
-    let command = place.read("pid");
-    terminal.type_in("one\n");
-    terminal.shows("one\r\n");
-    terminal.shows("one\r\n");
-    terminal.type_in(SUSPEND);
-    terminal.shows("unless the job is resumed");
-    eventually("the end of the command", || {
-        !crate::support::alive(&command)
-    });
-    terminal.type_in("fg; echo 'fi'nal $?\n");
-    terminal.shows("final 76\r\n");
-    assert!(place.is_free("job"));
-    terminal.type_in("exit 0\n");
-    terminal.done();
+    let command = fixture.wait_for_file("pid");
+    terminal.send_keys("one\n");
+    terminal.wait_for_text("one\r\n");
+    terminal.wait_for_text("one\r\n");
+    terminal.send_keys(SUSPEND);
+    terminal.wait_for_text("unless the job is resumed");
+    eventually("the command to exit", || !crate::support::alive(&command));
+    terminal.send_keys("fg; echo 'fi'nal $?\n");
+    terminal.wait_for_text("final 76\r\n");
+    assert!(fixture.is_free("job"));
+    terminal.send_keys("exit 0\n");
+    terminal.wait();
 }
 
 #[test]
 fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
-    let place = Place::local();
-    let mut terminal = Terminal::shell(&place);
-    terminal.type_in("$LEASEHOLD run job -- cat & echo $! > pid\n");
-    eventually("the hold", || !place.is_free("job"));
-    // cat wants to read, so the job stops; brought to the front, it reads.
-    terminal.shows("unless the job is resumed");
+    let fixture = Fixture::local();
+    let mut terminal = Terminal::shell(&fixture);
+    terminal.send_keys("$LEASEHOLD run job -- cat & echo $! > pid\n");
+    eventually("the acquisition", || !fixture.is_free("job"));
+    // cat reads from the terminal in the background, which stops the job.
+    terminal.wait_for_text("unless the job is resumed");
     // `run` prints that message before it stops, and `fg` must come after the stop.
-    let run = place.read("pid");
+    let run = fixture.wait_for_file("pid");
     eventually("a stopped job", || stopped(&run));
-    terminal.type_in("echo st''ill\n");
-    terminal.shows("still\r\n");
-    terminal.type_in("fg\n");
-    terminal.type_in("hello\n");
-    terminal.shows("hello\r\n");
-    terminal.shows("hello\r\n");
-    terminal.type_in(INTERRUPT);
-    eventually("the end of the hold", || place.is_free("job"));
-    terminal.type_in("echo 'ne'xt\n");
-    terminal.shows("next\r\n");
-    terminal.type_in("exit 0\n");
-    terminal.done();
+    terminal.send_keys("echo st''ill\n");
+    terminal.wait_for_text("still\r\n");
+    terminal.send_keys("fg\n");
+    terminal.send_keys("hello\n");
+    terminal.wait_for_text("hello\r\n");
+    terminal.wait_for_text("hello\r\n");
+    terminal.send_keys(INTERRUPT);
+    eventually("the release", || fixture.is_free("job"));
+    terminal.send_keys("echo 'ne'xt\n");
+    terminal.wait_for_text("next\r\n");
+    terminal.send_keys("exit 0\n");
+    terminal.wait();
 }
 
 #[test]
-fn a_command_behind_a_pipe_gets_the_terminal_when_it_asks() {
-    let place = Place::local();
+fn a_command_in_a_pipeline_gets_the_terminal_when_it_reads() {
+    let fixture = Fixture::local();
     let run = "true | $LEASEHOLD run job -- sh -c 'read line < /dev/tty; echo got $line'";
-    let mut terminal = Terminal::open(&place, run);
-    terminal.type_in("hello\n");
-    terminal.shows("got hello\r\n");
-    assert_eq!(terminal.done().code, 0);
+    let mut terminal = Terminal::open(&fixture, run);
+    terminal.send_keys("hello\n");
+    terminal.wait_for_text("got hello\r\n");
+    assert_eq!(terminal.wait().code, 0);
 }
 
 #[test]
-fn a_pager_behind_the_command_keeps_the_terminal() {
-    let place = Place::local();
+fn a_pager_in_the_pipeline_keeps_the_terminal() {
+    let fixture = Fixture::local();
     let run =
         "$LEASEHOLD run job -- sh -c 'echo text' | sh -c 'cat; read key < /dev/tty; echo key $key'";
-    let mut terminal = Terminal::open(&place, run);
-    terminal.shows("text\r\n");
-    terminal.type_in("q\n");
-    terminal.shows("key q\r\n");
-    assert_eq!(terminal.done().code, 0);
+    let mut terminal = Terminal::open(&fixture, run);
+    terminal.wait_for_text("text\r\n");
+    terminal.send_keys("q\n");
+    terminal.wait_for_text("key q\r\n");
+    assert_eq!(terminal.wait().code, 0);
 }
 
 #[test]
-fn a_waiter_shows_who_holds_and_clears_the_line() {
-    let place = Place::local();
-    let mut holder = place.run(&[], "echo up > up; exec sleep 60");
-    place.read("up");
+fn a_waiter_shows_the_holder_and_clears_the_line() {
+    let fixture = Fixture::local();
+    let mut holder = fixture.run(&[], "echo up > up; exec sleep 60");
+    fixture.wait_for_file("up");
     let pid = holder.pid();
     // The line is truncated to the terminal's width, and the host name may be long.
-    let terminal = Terminal::open(&place, "stty cols 200; $LEASEHOLD run job -- echo got it");
-    let line = terminal.shows(" left");
+    let terminal = Terminal::open(&fixture, "stty cols 200; $LEASEHOLD run job -- echo got it");
+    let line = terminal.wait_for_text(" left");
     assert!(
         line.contains(&format!(
             "waiting for job: held by sh, leasehold, pid {pid}, on "
@@ -310,29 +313,29 @@ fn a_waiter_shows_who_holds_and_clears_the_line() {
         "{line:?}"
     );
     holder.signal("TERM");
-    let rest = terminal.shows("got it");
+    let rest = terminal.wait_for_text("got it");
     assert!(rest.contains("\r\x1b[K"), "{rest:?}");
-    assert_eq!(terminal.done().code, 0);
+    assert_eq!(terminal.wait().code, 0);
 }
 
 #[test]
-fn a_wait_that_saw_permits_ends_with_the_first_that_is_free() {
-    let place = Place::local();
-    let mut holder = place.run(&["--permits", "1"], "echo up > up; exec sleep 60");
-    place.read("up");
-    let terminal = Terminal::open(&place, "$LEASEHOLD wait job");
-    terminal.shows("waiting for job: 0 available, 1 leased");
-    // The store then has a number, which could be anything.
+fn wait_on_a_semaphore_returns_when_a_permit_is_released() {
+    let fixture = Fixture::local();
+    let mut holder = fixture.run(&["--permits", "1"], "echo up > up; exec sleep 60");
+    fixture.wait_for_file("up");
+    let terminal = Terminal::open(&fixture, "$LEASEHOLD wait job");
+    terminal.wait_for_text("waiting for job: 0 available, 1 leased");
+    // After the release the key is a bare number, so `wait` must remember that it is a semaphore.
     holder.signal("TERM");
-    assert_eq!(terminal.done().code, 0);
+    assert_eq!(terminal.wait().code, 0);
 }
 
 #[test]
-fn who_waits_for_permits_that_nobody_set_is_told_how() {
-    let place = Place::local();
-    let terminal = Terminal::open(&place, "$LEASEHOLD semaphore s acquire");
-    terminal.shows("`leasehold semaphore NAME set N`");
-    terminal.shows("waiting for s: free");
-    assert_eq!(place.done(&["semaphore", "s", "set", "1"]).code, 0);
-    assert_eq!(terminal.done().code, 0);
+fn waiting_for_a_missing_semaphore_prints_a_hint() {
+    let fixture = Fixture::local();
+    let terminal = Terminal::open(&fixture, "$LEASEHOLD semaphore s acquire");
+    terminal.wait_for_text("`leasehold semaphore NAME set N`");
+    terminal.wait_for_text("waiting for s: free");
+    assert_eq!(fixture.exec(&["semaphore", "s", "set", "1"]).code, 0);
+    assert_eq!(terminal.wait().code, 0);
 }

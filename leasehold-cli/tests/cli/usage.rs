@@ -1,30 +1,34 @@
-//! What is typed and what is told: usage, places, formats.
+//! Usage errors, store selection and output formats.
 
-use crate::support::{Place, broken_pipe};
+use crate::support::{Fixture, broken_pipe};
 use leasehold_test::Port;
 
 #[test]
-fn this_machine_only_is_said_once_with_the_directory() {
-    let place = Place::local();
-    let done = place.run(&[], "true").done();
-    assert_eq!(done.err.lines().count(), 1, "{done:?}");
+fn the_default_local_store_prints_one_notice_with_its_directory() {
+    let fixture = Fixture::local();
+    let result = fixture.run(&[], "true").wait();
+    assert_eq!(result.stderr.lines().count(), 1, "{result:?}");
     assert!(
-        done.err.contains("not shared with other hosts or users"),
-        "{done:?}"
+        result
+            .stderr
+            .contains("not shared with other hosts or users"),
+        "{result:?}"
     );
     assert!(
-        done.err.contains(place.file("locks").to_str().unwrap()),
-        "{done:?}"
+        result
+            .stderr
+            .contains(fixture.file("locks").to_str().unwrap()),
+        "{result:?}"
     );
 }
 
 #[test]
-fn a_local_url_is_silent() {
-    let place = Place::local();
-    let url = format!("local:{}", place.file("others").display());
-    let done = place.done(&["--url", &url, "run", "job", "--", "true"]);
-    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
-    assert!(place.file("others").exists());
+fn an_explicit_local_url_prints_no_notice() {
+    let fixture = Fixture::local();
+    let url = format!("local:{}", fixture.file("others").display());
+    let result = fixture.exec(&["--url", &url, "run", "job", "--", "true"]);
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
+    assert!(fixture.file("others").exists());
     let nested = [
         "--url",
         &url,
@@ -35,19 +39,21 @@ fn a_local_url_is_silent() {
         "-c",
         "$LEASEHOLD ls",
     ];
-    let done = place.done(&nested);
-    assert!(done.out.starts_with("job: held"), "{done:?}");
+    let result = fixture.exec(&nested);
+    assert!(result.stdout.starts_with("job: held"), "{result:?}");
 }
 
 #[test]
-fn without_a_url_the_command_gets_none() {
-    let done = Place::local().run(&[], "echo ${LEASEHOLD_URL-none}").done();
-    assert_eq!(done.out, "none\n");
+fn no_url_is_exported_for_the_default_store() {
+    let result = Fixture::local()
+        .run(&[], "echo ${LEASEHOLD_URL-none}")
+        .wait();
+    assert_eq!(result.stdout, "none\n");
 }
 
 #[test]
-fn what_cannot_work_gives_64() {
-    let place = Place::local();
+fn invalid_usage_exits_with_64() {
+    let fixture = Fixture::local();
     for line in [
         "",
         "frobnicate",
@@ -74,17 +80,20 @@ fn what_cannot_work_gives_64() {
         "--url http://127.0.0.1 ls",
         "--url= ls",
     ] {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let done = place.done(&words);
-        assert_eq!(done.code, 64, "{line}: {done:?}");
-        assert!(!done.err.is_empty(), "{line}: {done:?}");
+        let args: Vec<&str> = line.split_whitespace().collect();
+        let result = fixture.exec(&args);
+        assert_eq!(result.code, 64, "{line}: {result:?}");
+        assert!(!result.stderr.is_empty(), "{line}: {result:?}");
     }
-    assert!(!place.file("locks").exists(), "something was touched");
+    assert!(
+        !fixture.file("locks").exists(),
+        "the lock directory was created"
+    );
 }
 
 #[test]
-fn help_and_version_give_0() {
-    let place = Place::local();
+fn help_and_version_exit_with_0() {
+    let fixture = Fixture::local();
     for line in [
         "--help",
         "--version",
@@ -93,36 +102,40 @@ fn help_and_version_give_0() {
         "man",
         "completions zsh",
     ] {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let done = place.done(&words);
-        assert_eq!((done.code, done.err.as_str()), (0, ""), "{line}");
-        assert!(!done.out.contains("supervise"), "{line}: {}", done.out);
+        let args: Vec<&str> = line.split_whitespace().collect();
+        let result = fixture.exec(&args);
+        assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{line}");
+        assert!(
+            !result.stdout.contains("supervise"),
+            "{line}: {}",
+            result.stdout
+        );
     }
-    assert!(!place.file("locks").exists());
+    assert!(!fixture.file("locks").exists());
 }
 
 #[test]
-fn completions_are_for_each_shell_and_sound() {
-    let place = Place::local();
+fn completions_exist_for_each_shell_and_work_in_bash() {
+    let fixture = Fixture::local();
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
-        let done = place.done(&["completions", shell]);
-        assert_eq!((done.code, done.err.as_str()), (0, ""), "{shell}");
-        assert!(done.out.contains("conflict-exit-code"), "{shell}");
+        let result = fixture.exec(&["completions", shell]);
+        assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{shell}");
+        assert!(result.stdout.contains("conflict-exit-code"), "{shell}");
     }
     let script = "eval \"$($LEASEHOLD completions bash)\"; COMP_WORDS=(leasehold st); \
                   COMP_CWORD=1; _leasehold leasehold st leasehold; echo ${COMPREPLY[@]}";
     let mut bash = std::process::Command::new("bash");
-    place.settle(&mut bash);
-    let done = crate::support::Running::spawn(bash.args(["-c", script])).done();
-    assert_eq!(done.out, "status\n", "{done:?}");
+    fixture.configure(&mut bash);
+    let result = crate::support::Process::spawn(bash.args(["-c", script])).wait();
+    assert_eq!(result.stdout, "status\n", "{result:?}");
 }
 
 #[test]
-fn the_manual_has_a_page_for_each_subcommand() {
-    let place = Place::local();
-    let main = place.done(&["man"]);
+fn each_subcommand_has_a_man_page() {
+    let fixture = Fixture::local();
+    let main = fixture.exec(&["man"]);
     assert!(
-        main.out.contains(".SH \"EXIT STATUS\"") && main.out.contains("\n\\fB76\\fR\n"),
+        main.stdout.contains(".SH \"EXIT STATUS\"") && main.stdout.contains("\n\\fB76\\fR\n"),
         "{main:?}"
     );
     for subcommand in [
@@ -134,182 +147,189 @@ fn the_manual_has_a_page_for_each_subcommand() {
         "completions",
         "man",
     ] {
-        let page = place.done(&["man", subcommand]);
+        let page = fixture.exec(&["man", subcommand]);
         let title = format!(".TH leasehold-{subcommand} 1");
-        assert!(page.out.contains(&title), "{page:?}");
+        assert!(page.stdout.contains(&title), "{page:?}");
         assert!(
-            main.out.contains(&format!("leasehold\\-{subcommand}(1)")),
+            main.stdout
+                .contains(&format!("leasehold\\-{subcommand}(1)")),
             "{main:?}"
         );
     }
-    assert_eq!(place.done(&["man", "supervise"]).code, 64);
+    assert_eq!(fixture.exec(&["man", "supervise"]).code, 64);
 }
 
 #[test]
-fn a_url_may_stand_in_a_file() {
+fn the_url_can_be_read_from_a_file() {
     use std::os::unix::fs::PermissionsExt;
-    let place = Place::local();
+    let fixture = Fixture::local();
     let closed = Port::reserve();
     let address = format!("127.0.0.1:{}", closed.number());
-    let file = place.file("url");
+    let file = fixture.file("url");
     let path = file.to_str().unwrap();
-    let elsewhere = format!("local:{}\n", place.file("others").display());
-    std::fs::write(&file, elsewhere).unwrap();
-    let mut command = place.leasehold(&["--url-file", path, "ls"]);
-    // It comes before the environment.
+    let other_store = format!("local:{}\n", fixture.file("others").display());
+    std::fs::write(&file, other_store).unwrap();
+    let mut command = fixture.leasehold(&["--url-file", path, "ls"]);
+    // The file takes precedence over `LEASEHOLD_URL`.
     let command = command.env("LEASEHOLD_URL", format!("redis://{address}"));
-    let done = crate::support::Running::spawn(command).done();
-    assert_eq!((done.code, done.err.as_str()), (0, ""), "{done:?}");
-    assert!(place.file("others").exists() && !place.file("locks").exists());
+    let result = crate::support::Process::spawn(command).wait();
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
+    assert!(fixture.file("others").exists() && !fixture.file("locks").exists());
 
     std::fs::write(&file, format!("redis://:sesame@{address}\n")).unwrap();
-    for (mode, told) in [(0o600, false), (0o640, false), (0o644, true)] {
+    for (mode, warns) in [(0o600, false), (0o640, false), (0o644, true)] {
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
-        let done = place.done(&["ls", "--url-file", path]);
-        assert_eq!(done.code, 69, "{done:?}");
+        let result = fixture.exec(&["ls", "--url-file", path]);
+        assert_eq!(result.code, 69, "{result:?}");
         assert_eq!(
-            done.err.contains("world-readable"),
-            told,
-            "{mode:o}: {done:?}"
+            result.stderr.contains("world-readable"),
+            warns,
+            "{mode:o}: {result:?}"
         );
-        assert!(!done.err.contains("sesame"), "{done:?}");
+        assert!(!result.stderr.contains("sesame"), "{result:?}");
     }
     let two_lines = format!("redis://:sesame@{address}\nmore\n");
     for content in ["", "\n", &two_lines, "sesame@h"] {
         std::fs::write(&file, content).unwrap();
-        let done = place.done(&["ls", "--url-file", path]);
-        assert_eq!(done.code, 64, "{content:?}: {done:?}");
-        assert!(!done.err.contains("sesame"), "{content:?}: {done:?}");
+        let result = fixture.exec(&["ls", "--url-file", path]);
+        assert_eq!(result.code, 64, "{content:?}: {result:?}");
+        assert!(!result.stderr.contains("sesame"), "{content:?}: {result:?}");
     }
-    assert_eq!(place.done(&["ls", "--url-file", "/no/such/file"]).code, 64);
-    let mut unnamed = place.leasehold(&["ls"]);
-    let unnamed = crate::support::Running::spawn(unnamed.env("LEASEHOLD_URL_FILE", "")).done();
+    assert_eq!(
+        fixture.exec(&["ls", "--url-file", "/no/such/file"]).code,
+        64
+    );
+    let mut unnamed = fixture.leasehold(&["ls"]);
+    let unnamed = crate::support::Process::spawn(unnamed.env("LEASEHOLD_URL_FILE", "")).wait();
     assert_eq!(unnamed.code, 64, "{unnamed:?}");
     assert_eq!(
-        place
-            .done(&["ls", "--url-file", path, "--url", "local:"])
+        fixture
+            .exec(&["ls", "--url-file", path, "--url", "local:"])
             .code,
         64
     );
 }
 
 #[test]
-fn a_command_without_its_hyphens_is_told_where_they_stand() {
-    let place = Place::local();
+fn a_missing_double_hyphen_prints_a_hint() {
+    let fixture = Fixture::local();
     for line in ["run job true", "run job sh -c true", "run job"] {
-        let words: Vec<&str> = line.split(' ').collect();
-        let done = place.done(&words);
-        assert_eq!(done.code, 64, "{line}: {done:?}");
-        assert!(done.err.contains("run NAME -- CMD"), "{line}: {done:?}");
+        let args: Vec<&str> = line.split(' ').collect();
+        let result = fixture.exec(&args);
+        assert_eq!(result.code, 64, "{line}: {result:?}");
+        assert!(
+            result.stderr.contains("run NAME -- CMD"),
+            "{line}: {result:?}"
+        );
     }
-    let other = place.done(&["status", "a", "b"]);
-    assert!(!other.err.contains("-- CMD"), "{other:?}");
+    let other = fixture.exec(&["status", "a", "b"]);
+    assert!(!other.stderr.contains("-- CMD"), "{other:?}");
     assert!(
-        place
-            .done(&["man", "run"])
-            .out
+        fixture
+            .exec(&["man", "run"])
+            .stdout
             .contains("<NAME>... \\-\\- <CMD>")
     );
 }
 
 #[test]
-fn a_lease_of_zero_is_what_is_wrong_with_it() {
-    let words = ["run", "--lease", "0s", "job", "--", "true"];
-    let done = Place::local().done(&words);
-    assert_eq!(done.code, 64, "{done:?}");
-    assert!(!done.err.contains("--min-hold"), "{done:?}");
+fn a_zero_lease_is_not_blamed_on_min_hold() {
+    let args = ["run", "--lease", "0s", "job", "--", "true"];
+    let result = Fixture::local().exec(&args);
+    assert_eq!(result.code, 64, "{result:?}");
+    assert!(!result.stderr.contains("--min-hold"), "{result:?}");
 }
 
 #[test]
-fn unlock_without_force_says_what_it_does() {
-    let done = Place::local().done(&["unlock", "job"]);
-    assert!(done.err.contains("--force"), "{done:?}");
+fn unlock_without_force_suggests_the_flag() {
+    let result = Fixture::local().exec(&["unlock", "job"]);
+    assert!(result.stderr.contains("--force"), "{result:?}");
 }
 
 #[test]
-fn a_server_that_cannot_be_reached_gives_69_and_runs_nothing() {
-    let place = Place::local();
+fn an_unreachable_server_exits_with_69_and_runs_nothing() {
+    let fixture = Fixture::local();
     let closed = Port::reserve();
     let url = &format!("redis://127.0.0.1:{}", closed.number());
-    let done = place.done(&["--url", url, "run", "job", "--", "touch", "ran"]);
-    assert_eq!(done.code, 69, "{done:?}");
-    assert!(!place.file("ran").exists() && !place.file("locks").exists());
-    assert_eq!(place.done(&["--url", url, "status", "job"]).code, 69);
+    let result = fixture.exec(&["--url", url, "run", "job", "--", "touch", "ran"]);
+    assert_eq!(result.code, 69, "{result:?}");
+    assert!(!fixture.file("ran").exists() && !fixture.file("locks").exists());
+    assert_eq!(fixture.exec(&["--url", url, "status", "job"]).code, 69);
 }
 
 #[test]
 fn free_and_held_differ_in_code_and_json() {
-    let place = Place::local();
-    let free = place.done(&["status", "job", "--json"]);
+    let fixture = Fixture::local();
+    let free = fixture.exec(&["status", "job", "--json"]);
     assert_eq!(free.code, 1);
-    assert_eq!(free.out, "{\"held\":false,\"name\":\"job\"}\n");
-    let held = place
+    assert_eq!(free.stdout, "{\"held\":false,\"name\":\"job\"}\n");
+    let held = fixture
         .run(&[], "$LEASEHOLD status job --json; $LEASEHOLD ls --json")
-        .done();
+        .wait();
     let lines: Vec<serde_json::Value> = held
-        .out
+        .stdout
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     assert_eq!(lines[0]["held"], true, "{held:?}");
     assert_eq!(lines[0]["holders"][0]["count"], 1);
-    let left = lines[0]["remaining_ms"].as_u64().unwrap();
-    assert!((20_000..=30_000).contains(&left), "{left}");
+    let remaining = lines[0]["remaining_ms"].as_u64().unwrap();
+    assert!((20_000..=30_000).contains(&remaining), "{remaining}");
     assert_eq!(lines[1].as_array().unwrap().len(), 1);
     assert_eq!(lines[1][0]["name"], "job");
 }
 
 #[test]
 fn ls_is_sorted_and_takes_a_pattern() {
-    let place = Place::local();
+    let fixture = Fixture::local();
     let script = "$LEASEHOLD run b:2 -- $LEASEHOLD run a:1 -- sh -c \
                   '$LEASEHOLD ls; echo; $LEASEHOLD ls \"a*\"; echo; $LEASEHOLD ls c'";
-    let done = place.run(&[], script).done();
-    let names: Vec<&str> = done
-        .out
+    let result = fixture.run(&[], script).wait();
+    let names: Vec<&str> = result
+        .stdout
         .lines()
         .map(|line| line.split(": held").next().unwrap())
         .collect();
-    assert_eq!(names, ["a:1", "b:2", "job", "", "a:1", ""], "{done:?}");
+    assert_eq!(names, ["a:1", "b:2", "job", "", "a:1", ""], "{result:?}");
 }
 
 #[test]
-fn a_name_cannot_steer_the_terminal() {
-    let done = Place::local().done(&["status", "a\x1b[2Jb"]);
-    assert_eq!(done.out, "a\\u{1b}[2Jb: free\n");
+fn control_characters_in_a_name_are_escaped() {
+    let result = Fixture::local().exec(&["status", "a\x1b[2Jb"]);
+    assert_eq!(result.stdout, "a\\u{1b}[2Jb: free\n");
 }
 
 #[test]
-fn output_that_nobody_reads_ends_a_command_quietly() {
-    let place = Place::local();
-    let url = format!("local:{}", place.file("locks").display());
+fn a_broken_stdout_pipe_exits_silently_with_141() {
+    let fixture = Fixture::local();
+    let url = format!("local:{}", fixture.file("locks").display());
     for line in ["status job", "ls --json", "unlock job --force"] {
         let writer = broken_pipe();
-        let words: Vec<&str> = line.split(' ').collect();
-        let mut command = place.leasehold(&words);
+        let args: Vec<&str> = line.split(' ').collect();
+        let mut command = fixture.leasehold(&args);
         command.env("LEASEHOLD_URL", &url).stdout(writer);
-        let done = crate::support::Running::spawn(&mut command).done();
-        assert_eq!((done.code, done.err.as_str()), (141, ""), "{line}");
+        let result = crate::support::Process::spawn(&mut command).wait();
+        assert_eq!((result.code, result.stderr.as_str()), (141, ""), "{line}");
     }
 }
 
 #[test]
-fn who_kills_all_leaseholds_by_name_spares_the_supervisor() {
-    let done = Place::local().run(&[], "cat /proc/$PPID/comm").done();
-    assert_eq!(done.out, "hold-supervisor\n");
+fn the_supervisor_has_a_distinct_process_name() {
+    let result = Fixture::local().run(&[], "cat /proc/$PPID/comm").wait();
+    assert_eq!(result.stdout, "hold-supervisor\n");
 }
 
 #[test]
-fn a_surviving_grandchild_keeps_the_lock_of_this_machine() {
-    let place = Place::local();
-    let done = place
+fn a_surviving_grandchild_keeps_a_local_lock() {
+    let fixture = Fixture::local();
+    let result = fixture
         .run(&[], "sleep 60 >/dev/null 2>&1 & echo $! > child")
-        .done();
-    assert_eq!(done.code, 0, "{done:?}");
-    let child = place.read("child");
+        .wait();
+    assert_eq!(result.code, 0, "{result:?}");
+    let child = fixture.wait_for_file("child");
     assert!(crate::support::alive(&child));
-    assert!(!place.is_free("job"));
-    assert_eq!(place.run(&["-n"], "true").done().code, 75);
+    assert!(!fixture.is_free("job"));
+    assert_eq!(fixture.run(&["-n"], "true").wait().code, 75);
     crate::support::kill("TERM", &child);
-    crate::support::eventually("a free lock", || place.is_free("job"));
+    crate::support::eventually("the release", || fixture.is_free("job"));
 }

@@ -1,6 +1,6 @@
-//! The real binary, on a store of the test's own.
+//! Helpers that run the `leasehold` binary against a private store.
 
-#![allow(dead_code, reason = "each test file uses its part")]
+#![allow(dead_code, reason = "each test binary uses only some helpers")]
 
 use std::fs;
 use std::io::{PipeWriter, Read, Write};
@@ -18,15 +18,15 @@ use signal_hook::consts::{
 };
 use tempfile::TempDir;
 
-/// Makes each fact a test on this machine's locks and on those of a server.
-#[allow(unused_macros, reason = "each test file uses its part")]
+/// Runs each function as two tests: on the local store and on Redis.
+#[allow(unused_macros, reason = "each test binary uses only some helpers")]
 macro_rules! on_each_store {
-    ($($fact:ident),* $(,)?) => {
+    ($($test:ident),* $(,)?) => {
         mod local {
-            $(#[test] fn $fact() { super::$fact(&crate::support::Place::local()); })*
+            $(#[test] fn $test() { super::$test(&crate::support::Fixture::local()); })*
         }
         mod redis {
-            $(#[test] fn $fact() { super::$fact(&crate::support::Place::redis()); })*
+            $(#[test] fn $test() { super::$test(&crate::support::Fixture::redis()); })*
         }
     };
 }
@@ -41,15 +41,15 @@ pub(crate) const SHORT_WAIT: &str = "1500ms";
 
 /// Waits until `condition` holds.
 pub(crate) fn eventually(what: &str, condition: impl FnMut() -> bool) {
-    assert!(in_time(condition), "in vain: {what}");
+    assert!(poll_until(condition), "timed out waiting for {what}");
 }
 
-/// Whether `condition` holds in time.
+/// Polls `condition` until it holds. Returns `false` if the hang guard expires first.
 #[expect(
     clippy::disallowed_methods,
     reason = "a test waits for other processes"
 )]
-pub(crate) fn in_time(mut condition: impl FnMut() -> bool) -> bool {
+pub(crate) fn poll_until(mut condition: impl FnMut() -> bool) -> bool {
     let start = Instant::now();
     while !condition() {
         if start.elapsed() > HANG {
@@ -60,28 +60,28 @@ pub(crate) fn in_time(mut condition: impl FnMut() -> bool) -> bool {
     true
 }
 
-/// How long `work` takes.
+/// Runs `work`, and returns its result and the elapsed time.
 #[expect(clippy::disallowed_methods, reason = "a test measures other processes")]
 pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     let start = Instant::now();
-    let done = work();
-    (done, start.elapsed())
+    let result = work();
+    (result, start.elapsed())
 }
 
-/// A store, and a directory for the files of the test.
-pub(crate) struct Place {
+/// A private store, and a temporary working directory.
+pub(crate) struct Fixture {
     dir: TempDir,
     server: Option<Server>,
 }
 
-impl Place {
-    /// The locks of this machine, in a directory of the test's own.
+impl Fixture {
+    /// Creates a fixture that uses the local store.
     pub(crate) fn local() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("cannot create a directory");
         Self { dir, server: None }
     }
 
-    /// The locks of a server of the test's own.
+    /// Creates a fixture with its own Redis server.
     pub(crate) fn redis() -> Self {
         Self {
             server: Some(Server::start(&[])),
@@ -97,15 +97,15 @@ impl Place {
     }
 
     pub(crate) fn server(&self) -> &Server {
-        self.server.as_ref().expect("a server")
+        self.server.as_ref().expect("the fixture has no server")
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// The content of a file, once the last line is whole.
-    pub(crate) fn read(&self, name: &str) -> String {
+    /// Waits until a file ends with a newline, and returns its trimmed contents.
+    pub(crate) fn wait_for_file(&self, name: &str) -> String {
         let path = self.file(name);
         let mut content = String::new();
         eventually(&format!("a line in {name}"), || {
@@ -115,30 +115,28 @@ impl Place {
         content.trim().to_owned()
     }
 
-    /// Waits until a file has these words.
-    pub(crate) fn find(&self, name: &str, words: &str) {
+    /// Waits until a file contains `text`.
+    pub(crate) fn wait_for_text(&self, name: &str, text: &str) {
         let mut content = Ok(String::new());
-        let found = in_time(|| {
+        let found = poll_until(|| {
             content = fs::read_to_string(self.file(name));
-            content
-                .as_ref()
-                .is_ok_and(|content| content.contains(words))
+            content.as_ref().is_ok_and(|content| content.contains(text))
         });
-        assert!(found, "no {words:?} in {name}: {content:?}");
+        assert!(found, "no {text:?} in {name}: {content:?}");
     }
 
-    /// `leasehold` with these arguments. Commands that it runs stand in the test's directory.
-    pub(crate) fn leasehold(&self, words: &[&str]) -> Command {
+    /// Returns a `leasehold` command that runs in the fixture's directory.
+    pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
-        self.settle(&mut command);
-        command.args(words);
+        self.configure(&mut command);
+        command.args(args);
         command
     }
 
-    /// Lets `command` find the store, and the binary under test as `$LEASEHOLD`.
+    /// Points `command` at the store, and sets `$LEASEHOLD` to the binary under test.
     ///
     /// The command inherits neither ignored signals nor `LEASEHOLD_*` settings from the runner.
-    pub(crate) fn settle(&self, command: &mut Command) {
+    pub(crate) fn configure(&self, command: &mut Command) {
         catch_ignored_signals();
         for (name, _) in std::env::vars_os() {
             if name.as_encoded_bytes().starts_with(b"LEASEHOLD_") && name != "LEASEHOLD_FAULT" {
@@ -157,36 +155,36 @@ impl Place {
         }
     }
 
-    /// Runs `leasehold` to its end.
-    pub(crate) fn done(&self, words: &[&str]) -> Done {
-        self.start(words).done()
+    /// Runs `leasehold` to completion.
+    pub(crate) fn exec(&self, args: &[&str]) -> ProcessOutput {
+        self.start(args).wait()
     }
 
-    pub(crate) fn start(&self, words: &[&str]) -> Running {
-        Running::spawn(&mut self.leasehold(words))
+    pub(crate) fn start(&self, args: &[&str]) -> Process {
+        Process::spawn(&mut self.leasehold(args))
     }
 
-    /// `leasehold run OPTIONS job -- sh -c SCRIPT`.
-    pub(crate) fn run(&self, options: &[&str], script: &str) -> Running {
-        let words = [&["run"], options, &["job", "--", "sh", "-c", script]].concat();
-        self.start(&words)
+    /// Starts `leasehold run OPTIONS job -- sh -c SCRIPT`.
+    pub(crate) fn run(&self, options: &[&str], script: &str) -> Process {
+        let args = [&["run"], options, &["job", "--", "sh", "-c", script]].concat();
+        self.start(&args)
     }
 
     pub(crate) fn is_free(&self, name: &str) -> bool {
-        self.done(&["status", name]).code == 1
+        self.exec(&["status", name]).code == 1
     }
 }
 
-/// A process that does not outlive the test.
-pub(crate) struct Running(Option<Child>);
+/// A child process that is killed on drop.
+pub(crate) struct Process(Option<Child>);
 
-impl Running {
+impl Process {
     pub(crate) fn spawn(command: &mut Command) -> Self {
-        Self(Some(command.spawn().expect("it starts")))
+        Self(Some(command.spawn().expect("cannot spawn")))
     }
 
     fn child(&mut self) -> &mut Child {
-        self.0.as_mut().expect("it runs")
+        self.0.as_mut().expect("no child process")
     }
 
     pub(crate) fn pid(&mut self) -> String {
@@ -198,15 +196,14 @@ impl Running {
         kill(signal, &pid);
     }
 
-    /// Standard output, for a reader of its own.
-    pub(crate) fn output(&mut self) -> std::process::ChildStdout {
-        self.child().stdout.take().expect("a standard output")
+    pub(crate) fn take_stdout(&mut self) -> std::process::ChildStdout {
+        self.child().stdout.take().expect("stdout is not piped")
     }
 
-    pub(crate) fn say(&mut self, text: &str) {
-        let stdin = self.child().stdin.as_mut().expect("a standard input");
-        stdin.write_all(text.as_bytes()).expect("it listens");
-        stdin.flush().expect("it listens");
+    pub(crate) fn write_stdin(&mut self, text: &str) {
+        let stdin = self.child().stdin.as_mut().expect("stdin is not piped");
+        stdin.write_all(text.as_bytes()).expect("cannot write");
+        stdin.flush().expect("cannot write");
     }
 
     /// Waits until `leasehold` has installed its signal handlers. It installs `SIGCONT`'s last.
@@ -218,19 +215,19 @@ impl Running {
     }
 
     /// Waits until the process has exited, and its descendants have closed its output.
-    pub(crate) fn done(mut self) -> Done {
+    pub(crate) fn wait(mut self) -> ProcessOutput {
         let child = self.child();
         let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
-        eventually("the end of a process", || {
-            child.try_wait().expect("a child").is_some()
+        eventually("the process to exit", || {
+            child.try_wait().expect("cannot wait").is_some()
         });
-        eventually("the end of its output", || {
+        eventually("EOF on its output", || {
             stdout.is_finished() && stderr.is_finished()
         });
-        Done::from(Output {
-            status: child.wait().expect("a child"),
-            stdout: stdout.join().expect("its output"),
-            stderr: stderr.join().expect("its output"),
+        ProcessOutput::from(Output {
+            status: child.wait().expect("cannot wait"),
+            stdout: stdout.join().expect("the reader panicked"),
+            stderr: stderr.join().expect("the reader panicked"),
         })
     }
 }
@@ -255,7 +252,7 @@ pub(crate) fn broken_pipe() -> PipeWriter {
     writer
 }
 
-impl Drop for Running {
+impl Drop for Process {
     fn drop(&mut self) {
         if let Some(mut child) = self.0.take() {
             let _ = child.kill();
@@ -264,18 +261,18 @@ impl Drop for Running {
     }
 }
 
-/// How a process ended.
+/// The exit status and output of a process.
 #[derive(Debug)]
-pub(crate) struct Done {
-    /// As a shell's `$?`.
+pub(crate) struct ProcessOutput {
+    /// The exit status as a shell reports it in `$?`.
     pub(crate) code: i32,
-    /// The signal that it died of.
+    /// The signal that killed the process, if any.
     pub(crate) signal: Option<i32>,
-    pub(crate) out: String,
-    pub(crate) err: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
-impl From<Output> for Done {
+impl From<Output> for ProcessOutput {
     fn from(output: Output) -> Self {
         let signal = output.status.signal();
         Self {
@@ -284,17 +281,20 @@ impl From<Output> for Done {
                 .code()
                 .unwrap_or_else(|| 128 + signal.unwrap_or(0)),
             signal,
-            out: String::from_utf8_lossy(&output.stdout).into_owned(),
-            err: String::from_utf8_lossy(&output.stderr).into_owned(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         }
     }
 }
 
-/// Sends a signal. By the shell's own `kill`: a small system has no program of that name.
+/// Sends a signal with the shell's builtin, because minimal systems have no kill(1).
 pub(crate) fn kill(signal: &str, pid: &str) {
     let kill = ["-c", "kill -s \"$0\" \"$1\"", signal, pid];
     let status = Command::new("sh").args(kill).status();
-    assert!(status.expect("sh runs").success(), "kill {signal} {pid}");
+    assert!(
+        status.expect("cannot run sh").success(),
+        "kill {signal} {pid}"
+    );
 }
 
 /// Returns a field of `/proc/PID/stat`, counted from the one after the program name.
@@ -304,22 +304,22 @@ fn stat_field(pid: &str, index: usize) -> Option<String> {
     fields.split_whitespace().nth(index).map(str::to_owned)
 }
 
-/// Whether a process lives; a zombie does not.
+/// Returns `true` if the process exists and is not a zombie.
 pub(crate) fn alive(pid: &str) -> bool {
     stat_field(pid, 0).is_some_and(|state| state != "Z" && state != "X")
 }
 
-/// Whether a process has exited and its parent has waited for it.
+/// Returns `true` if the process has exited and its parent has waited for it.
 pub(crate) fn reaped(pid: &str) -> bool {
     stat_field(pid, 0).is_none()
 }
 
-/// Whether a signal has stopped the process.
+/// Returns `true` if a signal has stopped the process.
 pub(crate) fn stopped(pid: &str) -> bool {
     stat_field(pid, 0).is_some_and(|state| state == "T")
 }
 
-/// Whether a process leads the foreground process group of its terminal.
+/// Returns `true` if the process leads the foreground process group of its terminal.
 pub(crate) fn in_foreground(pid: &str) -> bool {
     stat_field(pid, 5).is_some_and(|group| group == pid)
 }
@@ -342,7 +342,7 @@ fn catch_ignored_signals() {
     });
 }
 
-/// Whether signal `number` is in the set that `/proc/PID/status` lists after `label`.
+/// Returns `true` if signal `number` is in the set that `/proc/PID/status` lists after `label`.
 fn in_signal_set(pid: &str, label: &str, number: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status
@@ -360,11 +360,11 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn start(options: &[&str]) -> Self {
-        let memory = ["--save", "", "--appendonly", "no"];
-        Self::launch(&|server| server.args(memory).args(options))
+        let no_persistence = ["--save", "", "--appendonly", "no"];
+        Self::launch(&|server| server.args(no_persistence).args(options))
     }
 
-    /// Starts one that `prepare` has given its further arguments.
+    /// Starts a server whose arguments and environment `prepare` sets.
     pub(crate) fn launch(prepare: &dyn Fn(&mut Command) -> &mut Command) -> Self {
         let port = Port::reserve();
         let binary = std::env::var("LEASEHOLD_REDIS_SERVER");
@@ -373,10 +373,10 @@ impl Server {
             .args(["--port", &port.number().to_string(), "--bind", "127.0.0.1"])
             .stdout(Stdio::null())
             .spawn()
-            .expect("redis-server is installed");
+            .expect("cannot start redis-server");
         let mut server = Self { child, port };
-        eventually("a server that listens", || {
-            let exit = server.child.try_wait().expect("a child");
+        eventually("the server to listen", || {
+            let exit = server.child.try_wait().expect("cannot wait");
             assert_eq!(exit, None, "the server exited at startup");
             TcpStream::connect(("127.0.0.1", server.port.number())).is_ok()
         });
@@ -397,15 +397,18 @@ impl Server {
         kill(signal, &self.child.id().to_string());
     }
 
-    /// Sends one command, and gives the first bytes of the reply.
+    /// Sends an inline command, and returns up to 8 KiB of the raw reply.
     pub(crate) fn command(&self, line: &str) -> String {
-        let mut socket = TcpStream::connect(("127.0.0.1", self.port.number())).expect("a server");
+        let mut socket =
+            TcpStream::connect(("127.0.0.1", self.port.number())).expect("cannot connect");
         socket
             .write_all(format!("{line}\r\n").as_bytes())
-            .expect("it listens");
-        socket.set_read_timeout(Some(HANG)).expect("a timeout");
+            .expect("cannot write");
+        socket
+            .set_read_timeout(Some(HANG))
+            .expect("cannot set a timeout");
         let mut reply = [0; 8192];
-        let length = socket.read(&mut reply).expect("a reply");
+        let length = socket.read(&mut reply).expect("no reply");
         String::from_utf8_lossy(&reply[..length]).into_owned()
     }
 }

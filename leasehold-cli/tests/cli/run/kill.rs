@@ -5,9 +5,10 @@ use std::fs;
 use super::shutdown::{Job, PLAIN};
 use crate::support::{alive, eventually, kill, stopped};
 
-/// The supervisor and its children, except the command.
+/// Returns the pids of the supervisor and its children, except the command.
 fn internal_processes(job: &Job) -> Vec<String> {
-    let [supervisor, wrapper] = ["supervisor", "wrapper"].map(|file| job.place.read(file));
+    let [supervisor, wrapper] =
+        ["supervisor", "wrapper"].map(|file| job.fixture.wait_for_file(file));
     let parent = format!("PPid:\t{supervisor}\n");
     let mut found: Vec<_> = fs::read_dir("/proc")
         .unwrap()
@@ -25,7 +26,7 @@ fn proc_file(pid: &str, file: &str) -> String {
 /// Stops `run` first and kills it last, so that it cannot react to the death of the `others`.
 fn kill_together(run: &str, others: &[String]) {
     kill("STOP", run);
-    eventually("a stopped run", || stopped(run));
+    eventually("`run` to stop", || stopped(run));
     for pid in others {
         kill("KILL", pid);
     }
@@ -45,11 +46,11 @@ fn killing_run_and_the_supervisor_kills_the_descendants_but_no_other_job() {
         let job = Job::new(wrapper);
         let mut run = job.start(&[]);
         let mut processes = internal_processes(&job);
-        processes.extend(["wrapper", "worker"].map(|file| job.place.read(file)));
-        kill_together(&run.pid(), &[job.place.read("supervisor")]);
+        processes.extend(["wrapper", "worker"].map(|file| job.fixture.wait_for_file(file)));
+        kill_together(&run.pid(), &[job.fixture.wait_for_file("supervisor")]);
         eventually(wrapper, || !processes.iter().any(|pid| alive(pid)));
     }
-    assert!(alive(&bystander.place.read("worker")));
+    assert!(alive(&bystander.fixture.wait_for_file("worker")));
 }
 
 #[test]
@@ -57,7 +58,7 @@ fn killing_every_internal_process_kills_the_command() {
     let job = Job::new("exec dash worker.sh");
     let mut run = job.start(&[]);
     kill_together(&run.pid(), &internal_processes(&job));
-    let command = job.place.read("worker");
+    let command = job.fixture.wait_for_file("worker");
     eventually("the command's exit", || !alive(&command));
 }
 
@@ -65,9 +66,9 @@ fn killing_every_internal_process_kills_the_command() {
 fn killing_only_the_supervisor_leaves_workers_their_grace_period() {
     let job = Job::new(PLAIN);
     let run = job.start(&["--ttl", "1h", "--grace", "10m"]);
-    kill("KILL", &job.place.read("supervisor"));
+    kill("KILL", &job.fixture.wait_for_file("supervisor"));
     job.finish_under_lock();
-    assert_eq!(run.done().code, 70);
+    assert_eq!(run.wait().code, 70);
 }
 
 #[test]

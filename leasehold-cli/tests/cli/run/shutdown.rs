@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::support::{Place, Running, SHORT_TTL, alive, eventually, kill, reaped};
+use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill, reaped};
 
 /// Logs each signal, and runs until `worker.sh` is deleted. Its last act is to check the lock.
 /// The subshell avoids vfork, during which Ctrl-Z would stop the child but not the worker.
@@ -25,40 +25,44 @@ pub(crate) const TRAPPING: &str = "trap 'exit 9' TERM INT HUP QUIT; dash worker.
 
 /// The scripts of a wrapper and of a worker whose cleanup lasts until the test ends it.
 pub(crate) struct Job {
-    pub(crate) place: Place,
+    pub(crate) fixture: Fixture,
 }
 
 impl Job {
     pub(crate) fn new(wrapper: &str) -> Self {
-        let place = Place::redis();
+        let fixture = Fixture::redis();
         let wrapper = format!("ulimit -c 0; echo $PPID > supervisor; echo $$ > wrapper; {wrapper}");
-        fs::write(place.file("wrapper.sh"), wrapper).unwrap();
-        fs::write(place.file("worker.sh"), WORKER).unwrap();
-        Self { place }
+        fs::write(fixture.file("wrapper.sh"), wrapper).unwrap();
+        fs::write(fixture.file("worker.sh"), WORKER).unwrap();
+        Self { fixture }
     }
 
     /// Starts `run` in its own process group, and waits for the worker.
-    pub(super) fn start(&self, options: &[&str]) -> Running {
+    pub(super) fn start(&self, options: &[&str]) -> Process {
         let arguments = [&["run"], options, &["job", "--", "dash", "wrapper.sh"]].concat();
-        let run = Running::spawn(self.place.leasehold(&arguments).process_group(0));
-        self.place.read("worker");
+        let run = Process::spawn(self.fixture.leasehold(&arguments).process_group(0));
+        self.fixture.wait_for_file("worker");
         run
     }
 
     /// Waits until the wrapper is gone and the worker has received a signal.
     pub(crate) fn wait_for_cleanup(&self) {
-        let wrapper = self.place.read("wrapper");
+        let wrapper = self.fixture.wait_for_file("wrapper");
         eventually("the wrapper's exit", || reaped(&wrapper));
-        self.place.read("signals");
-        assert!(!self.place.is_free("job"), "released during cleanup");
+        self.fixture.wait_for_file("signals");
+        assert!(!self.fixture.is_free("job"), "released during cleanup");
     }
 
-    /// Lets the worker finish, and checks that the lock is released only after that.
+    /// Lets the worker exit, and checks that the lock is released only after that.
     pub(crate) fn finish_under_lock(&self) {
         self.wait_for_cleanup();
-        fs::remove_file(self.place.file("worker.sh")).unwrap();
-        assert_eq!(self.place.read("status"), "0", "released during cleanup");
-        eventually("the release", || self.place.is_free("job"));
+        fs::remove_file(self.fixture.file("worker.sh")).unwrap();
+        assert_eq!(
+            self.fixture.wait_for_file("status"),
+            "0",
+            "released during cleanup"
+        );
+        eventually("the release", || self.fixture.is_free("job"));
     }
 }
 
@@ -68,8 +72,12 @@ fn assert_shutdown(wrapper: &str, signal: &str, received: &str, code: i32) {
     let mut run = job.start(&[]);
     run.signal(signal);
     job.finish_under_lock();
-    assert_eq!(run.done().code, code, "{signal} to {wrapper}");
-    assert_eq!(job.place.read("signals"), received, "{signal} to {wrapper}");
+    assert_eq!(run.wait().code, code, "{signal} to {wrapper}");
+    assert_eq!(
+        job.fixture.wait_for_file("signals"),
+        received,
+        "{signal} to {wrapper}"
+    );
 }
 
 #[test]
@@ -123,7 +131,7 @@ fn the_lock_is_held_after_a_signal_to_either_process_group() {
         let leader = if to_run {
             run.pid()
         } else {
-            job.place.read("wrapper")
+            job.fixture.wait_for_file("wrapper")
         };
         kill_process_group(
             Pid::from_raw(leader.parse().unwrap()).unwrap(),
@@ -131,7 +139,7 @@ fn the_lock_is_held_after_a_signal_to_either_process_group() {
         )
         .unwrap();
         job.finish_under_lock();
-        assert_eq!(run.done().code, 9);
+        assert_eq!(run.wait().code, 9);
     }
 }
 
@@ -140,28 +148,28 @@ fn the_lock_is_held_after_a_signal_to_each_process() {
     let job = Job::new(TRAPPING);
     let run = job.start(&[]);
     for process in ["supervisor", "worker", "wrapper"] {
-        kill("TERM", &job.place.read(process));
+        kill("TERM", &job.fixture.wait_for_file(process));
     }
     job.finish_under_lock();
-    assert_eq!(run.done().code, 9);
+    assert_eq!(run.wait().code, 9);
 }
 
 #[test]
 fn the_lock_outlasts_a_wrapper_that_is_killed_directly() {
     let job = Job::new(PLAIN);
     let run = job.start(&[]);
-    kill("KILL", &job.place.read("wrapper"));
+    kill("KILL", &job.fixture.wait_for_file("wrapper"));
     job.finish_under_lock();
-    assert_eq!(run.done().code, 137);
+    assert_eq!(run.wait().code, 137);
 }
 
 #[test]
 fn the_lock_outlasts_a_wrapper_that_reports_a_signal_by_its_exit_code() {
     let job = Job::new("trap 'exit 143' TERM; dash worker.sh & wait");
     let run = job.start(&[]);
-    kill("TERM", &job.place.read("wrapper"));
+    kill("TERM", &job.fixture.wait_for_file("wrapper"));
     job.finish_under_lock();
-    assert_eq!(run.done().code, 143);
+    assert_eq!(run.wait().code, 143);
 }
 
 #[test]
@@ -170,14 +178,17 @@ fn a_long_shutdown_is_renewed_reported_and_receives_further_signals() {
     let mut run = job.start(SHORT_TTL);
     run.signal("TERM");
     job.wait_for_cleanup();
-    let waiter = job.place.run(&["--wait", "3500ms"], "true").done();
+    let waiter = job.fixture.run(&["--wait", "3500ms"], "true").wait();
     assert_eq!(waiter.code, 75, "{waiter:?}");
     run.signal("HUP");
-    job.place.find("signals", "HUP");
+    job.fixture.wait_for_text("signals", "HUP");
     job.finish_under_lock();
-    let done = run.done();
-    assert_eq!(done.code, 143, "{done:?}");
-    assert!(done.err.contains("until its descendants exit"), "{done:?}");
+    let result = run.wait();
+    assert_eq!(result.code, 143, "{result:?}");
+    assert!(
+        result.stderr.contains("until its descendants exit"),
+        "{result:?}"
+    );
 }
 
 #[test]
@@ -186,9 +197,9 @@ fn losing_the_lock_during_shutdown_kills_the_worker() {
     let mut run = job.start(SHORT_TTL);
     run.signal("TERM");
     job.wait_for_cleanup();
-    job.place.server().command("DEL job");
-    assert_eq!(run.done().code, 76);
-    assert!(!alive(&job.place.read("worker")));
+    job.fixture.server().command("DEL job");
+    assert_eq!(run.wait().code, 76);
+    assert!(!alive(&job.fixture.wait_for_file("worker")));
 }
 
 #[test]
@@ -198,10 +209,10 @@ fn the_supervisor_enforces_the_lease_during_shutdown() {
     run.signal("TERM");
     job.wait_for_cleanup();
     run.signal("STOP");
-    let worker = job.place.read("worker");
+    let worker = job.fixture.wait_for_file("worker");
     eventually("the worker's exit", || !alive(&worker));
     run.signal("CONT");
-    assert_eq!(run.done().code, 76);
+    assert_eq!(run.wait().code, 76);
 }
 
 #[test]
@@ -209,7 +220,7 @@ fn a_normal_exit_after_a_non_terminating_signal_leaves_the_worker_alone() {
     let job = Job::new("trap 'exit 0' USR1; dash worker.sh & wait");
     let mut run = job.start(&[]);
     run.signal("USR1");
-    assert_eq!(run.done().code, 0);
-    assert!(job.place.is_free("job"));
-    assert!(alive(&job.place.read("worker")) && !job.place.file("signals").exists());
+    assert_eq!(run.wait().code, 0);
+    assert!(job.fixture.is_free("job"));
+    assert!(alive(&job.fixture.wait_for_file("worker")) && !job.fixture.file("signals").exists());
 }
