@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, RedLock, Wire};
-use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{Proxy, Server};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     for _ in 0..SERVERS {
         let server = Server::start_with(&DURABLE).await;
         let proxy = Proxy::start(server.port()).await;
-        proxy.pace(Lane::Replies, Pace::Delayed(REPLY_DELAY));
+        proxy.set_flow(Direction::Replies, Flow::Delayed(REPLY_DELAY));
         proxies.push(proxy);
         servers.push(server);
     }

@@ -15,7 +15,7 @@ const TASKS: usize = 256;
 
 /// A variant of the scenario.
 enum Load {
-    Crowd(Vec<Contender>),
+    Workload(Vec<Contender>),
     /// `redis-benchmark`.
     Ceiling,
 }
@@ -25,10 +25,10 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     let clients = run.clients().await?;
     let raw = Raw::new(&run.server).await?;
     let mut names = vec!["Raw `EVALSHA`".to_owned()];
-    let mut loads = vec![crowd(|name| Contender::Raw(raw.of(name)))];
+    let mut loads = vec![workload(|name| Contender::Raw(raw.of(name)))];
     for (store, client) in &clients {
         names.push(format!("`Mutex`, {store}"));
-        loads.push(crowd(|name| Contender::mutex(client, name)));
+        loads.push(workload(|name| Contender::mutex(client, name)));
     }
     names.push("`redis-benchmark` (server limit)".to_owned());
     loads.push(Load::Ceiling);
@@ -36,13 +36,13 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     {
         let manager = rslock::LockManager::new(vec![run.server.url()]);
         names.push("rslock".to_owned());
-        loads.push(crowd(|name| {
+        loads.push(workload(|name| {
             Contender::Rslock(manager.clone(), format!("{name}:rslock"))
         }));
     }
     let figures = run
         .in_turns(&mut loads, async |load| match load {
-            Load::Crowd(crowd) => timing(crowd, run.turn).await,
+            Load::Workload(workload) => timing(workload, run.turn).await,
             Load::Ceiling => Ok(Timing {
                 ops_per_second: ceiling::throughput(run, &raw, TASKS).await?,
                 latency: Latency::default(),
@@ -65,9 +65,9 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
 }
 
 /// Creates one contender per task, each with its own lock name.
-fn crowd(contender: impl Fn(&str) -> Contender) -> Load {
+fn workload(contender: impl Fn(&str) -> Contender) -> Load {
     let one = |task| contender(&format!("leasehold-bench:many:{task}"));
-    Load::Crowd((0..TASKS).map(one).collect())
+    Load::Workload((0..TASKS).map(one).collect())
 }
 
 /// Runs all contenders concurrently and returns their combined throughput and latency.

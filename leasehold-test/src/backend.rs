@@ -3,7 +3,7 @@
 use leasehold::{Client, ClientBuilder, Memory, Wire, testing};
 use tempfile::TempDir;
 
-use crate::topology::Site;
+use crate::topology::TestServer;
 
 tokio::task_local! {
     /// The default key format and fencing for the mutexes of clients created in this task.
@@ -13,7 +13,7 @@ tokio::task_local! {
 }
 
 /// Runs a test whose mutexes default to the given key format and fencing.
-pub async fn flavoured<T>(wire: Wire, fenced: bool, test: impl Future<Output = T>) -> T {
+pub async fn with_mutex_defaults<T>(wire: Wire, fenced: bool, test: impl Future<Output = T>) -> T {
     MUTEX_DEFAULTS.scope((wire, fenced), test).await
 }
 
@@ -41,7 +41,7 @@ pub enum Backend {
     /// The local store, in a temporary directory.
     Local(TempDir),
     /// A dedicated Redis server.
-    Redis(Site),
+    Redis(TestServer),
 }
 
 impl Backend {
@@ -54,7 +54,7 @@ impl Backend {
         match kind {
             Kind::Memory => Self::Memory(Memory::new()),
             Kind::Local => Self::Local(TempDir::new().expect("failed to create a temp directory")),
-            Kind::Redis => Self::Redis(Site::start().await),
+            Kind::Redis => Self::Redis(TestServer::start().await),
         }
     }
 
@@ -141,7 +141,7 @@ impl Backend {
     /// # Panics
     ///
     /// On the local store, which has no external writers.
-    pub async fn plant(&self, name: &str, text: &str) {
+    pub async fn set_string(&self, name: &str, text: &str) {
         match self {
             Self::Memory(memory) => {
                 let other = Client::builder().memory(memory);
@@ -196,7 +196,7 @@ impl Backend {
     }
 
     /// Returns the number of script calls that the server has run, or `None` without a server.
-    pub async fn scripts_run(&self) -> Option<u64> {
+    pub async fn script_calls(&self) -> Option<u64> {
         match self {
             Self::Redis(server) => Some(server.calls("evalsha").await + server.calls("eval").await),
             Self::Memory(_) | Self::Local(_) => None,

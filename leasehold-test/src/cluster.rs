@@ -144,7 +144,7 @@ impl Cluster {
     }
 
     /// Starts a single-node cluster that owns all slots.
-    pub async fn of_one(args: &[&str]) -> Server {
+    pub async fn single_node(args: &[&str]) -> Server {
         let server = Server::start_with(&[&["--cluster-enabled", "yes"], args].concat()).await;
         let slots: Vec<_> = (0..SLOTS).map(|slot| slot.to_string()).collect();
         let add = ["CLUSTER", "ADDSLOTS"].into_iter();
@@ -229,7 +229,7 @@ impl Cluster {
     /// # Panics
     ///
     /// If the failover times out.
-    pub async fn has_another_master_than(&self, old: usize, key: &str) {
+    pub async fn wait_for_failover(&self, old: usize, key: &str) {
         self.set_node_timeout(SHORT_DOWN_AFTER, Some(old)).await;
         self.wait_for_master_change(old, key).await;
     }
@@ -245,7 +245,7 @@ impl Cluster {
     }
 
     /// Promotes a replica of `master` with `CLUSTER FAILOVER`, which loses no writes.
-    pub async fn hand_over(&self, master: usize, key: &str) {
+    pub async fn fail_over(&self, master: usize, key: &str) {
         let replicas = self.replicas_of(master).await;
         let replica = replicas.first().expect("the master has no replica");
         self.servers[*replica]
@@ -291,8 +291,8 @@ impl Cluster {
     pub async fn move_slot(&self, key: &str, to: usize) {
         let from = self.master_of(key, None).await;
         if from != to {
-            self.begin_move(key, from, to).await;
-            self.end_move(key, from, to).await;
+            self.begin_migration(key, from, to).await;
+            self.finish_migration(key, from, to).await;
         }
     }
 
@@ -304,13 +304,13 @@ impl Cluster {
     }
 
     /// Makes `master` redirect the slot of `key` to `other`, which does not own it.
-    pub async fn disown(&self, key: &str, master: usize, other: usize) {
+    pub async fn misassign_slot(&self, key: &str, master: usize, other: usize) {
         self.set_slot(key, master, "NODE", other).await;
     }
 
     /// Marks the slot of `key` as migrating and moves all its keys. New keys go to the target.
-    pub async fn begin_move(&self, key: &str, from: usize, to: usize) {
-        self.open_slot(key, from, to).await;
+    pub async fn begin_migration(&self, key: &str, from: usize, to: usize) {
+        self.mark_migrating(key, from, to).await;
         let source = &self.servers[from];
         let slot: u64 = source.query(&["CLUSTER", "KEYSLOT", key]).await;
         let slot = slot.to_string();
@@ -325,7 +325,7 @@ impl Cluster {
     }
 
     /// Marks the slot of `key` as migrating, without moving any key.
-    pub async fn open_slot(&self, key: &str, from: usize, to: usize) {
+    pub async fn mark_migrating(&self, key: &str, from: usize, to: usize) {
         self.set_slot(key, to, "IMPORTING", from).await;
         self.set_slot(key, from, "MIGRATING", to).await;
     }
@@ -339,7 +339,7 @@ impl Cluster {
     }
 
     /// Completes the migration, and waits until every node knows the new owner.
-    pub async fn end_move(&self, key: &str, from: usize, to: usize) {
+    pub async fn finish_migration(&self, key: &str, from: usize, to: usize) {
         self.set_slot(key, to, "NODE", to).await;
         self.set_slot(key, from, "NODE", to).await;
         eventually("all nodes know the slot's new owner", async || {

@@ -12,7 +12,7 @@ const PAUSE_AFTER_FAILOVER: Duration = Duration::from_secs(1);
 
 /// A replicated deployment of any topology.
 #[derive(Debug)]
-pub enum Fleet {
+pub enum Deployment {
     /// One master with replicas, and optionally sentinels.
     Group(Group),
     /// A Redis Cluster.
@@ -21,19 +21,19 @@ pub enum Fleet {
 
 /// A master whose replicas are paused and disconnected.
 #[derive(Debug)]
-pub struct Deaf {
+pub struct StaleReplicas {
     master: usize,
     replicas: Vec<usize>,
 }
 
-impl Fleet {
+impl Deployment {
     /// Starts a master and a replica, without sentinels.
     pub async fn pair() -> Self {
         Self::Group(Group::pair().await)
     }
 
     /// Starts a master with two replicas and three sentinels.
-    pub async fn watched() -> Self {
+    pub async fn sentinel() -> Self {
         Self::Group(Group::start().await)
     }
 
@@ -89,16 +89,16 @@ impl Fleet {
     /// # Panics
     ///
     /// If the fault does not apply to this deployment.
-    pub async fn strike(&mut self, nemesis: Nemesis, key: &str, random: &mut Random) {
+    pub async fn inject(&mut self, nemesis: Nemesis, key: &str, random: &mut Random) {
         match nemesis {
-            Nemesis::CutClients(kind) => self.kill_clients(kind).await,
+            Nemesis::KillClients(kind) => self.kill_clients(kind).await,
             Nemesis::KillMaster => {
                 let old = self.synced_master(key).await;
                 self.server(old).kill();
                 self.replace_master(old, key).await;
                 self.rejoin(old, key).await;
             }
-            Nemesis::StopMaster => {
+            Nemesis::PauseMaster => {
                 let old = self.synced_master(key).await;
                 self.server(old).pause();
                 self.replace_master(old, key).await;
@@ -116,20 +116,20 @@ impl Fleet {
                     group.servers[old].query::<()>(&replica_of).await;
                 }
             }
-            Nemesis::HandOver => {
+            Nemesis::ManualFailover => {
                 let old = self.synced_master(key).await;
                 match self {
                     Self::Group(group) => group.fail_over().await,
                     Self::Cluster(cluster) => {
-                        cluster.hand_over(old, key).await;
+                        cluster.fail_over(old, key).await;
                         cluster.wait_for_new_master(old, key).await;
                     }
                 }
             }
-            Nemesis::Forget(time) => {
-                let stale = self.deafen(key).await;
+            Nemesis::LossyFailover(time) => {
+                let stale = self.stop_replication(key).await;
                 sleep(time).await;
-                self.forget(key, stale).await;
+                self.fail_over_to_stale(key, stale).await;
             }
             Nemesis::MoveSlot => match self {
                 Self::Group(_) => panic!("only a cluster has slots"),
@@ -151,7 +151,7 @@ impl Fleet {
             Self::Group(group) => group.servers.len() - 1,
             Self::Cluster(_) => 1,
         };
-        self.servers()[master].is_replicated_to(replicas).await;
+        self.servers()[master].wait_for_replicas(replicas).await;
         if let Self::Cluster(cluster) = self {
             cluster.wait_for_replica_of(master).await;
         }
@@ -171,7 +171,7 @@ impl Fleet {
     }
 
     /// Stops replication from the master for `key` by pausing and disconnecting its replicas.
-    pub async fn deafen(&self, key: &str) -> Deaf {
+    pub async fn stop_replication(&self, key: &str) -> StaleReplicas {
         let master = self.synced_master(key).await;
         let replicas = match self {
             Self::Group(group) => {
@@ -185,12 +185,12 @@ impl Fleet {
         }
         let kill = ["CLIENT", "KILL", "TYPE", "replica"];
         self.servers()[master].query::<u64>(&kill).await;
-        Deaf { master, replicas }
+        StaleReplicas { master, replicas }
     }
 
     /// Kills the master and fails over to one of its stale replicas, which loses the writes since
     /// replication stopped.
-    pub async fn forget(&mut self, key: &str, stale: Deaf) {
+    pub async fn fail_over_to_stale(&mut self, key: &str, stale: StaleReplicas) {
         self.server(stale.master).kill();
         for replica in stale.replicas {
             self.servers()[replica].resume();
@@ -209,8 +209,8 @@ impl Fleet {
 
     async fn replace_master(&self, old: usize, key: &str) {
         match self {
-            Self::Group(group) => group.takes_over_from(old).await,
-            Self::Cluster(cluster) => cluster.has_another_master_than(old, key).await,
+            Self::Group(group) => group.replace_master(old).await,
+            Self::Cluster(cluster) => cluster.wait_for_failover(old, key).await,
         }
     }
 

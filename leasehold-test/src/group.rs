@@ -87,14 +87,14 @@ impl Group {
     #[must_use]
     pub fn url(&self) -> String {
         match self.sentinels.as_slice() {
-            [] => self.url_of_servers(),
+            [] => self.direct_url(),
             sentinels => format!("{}/{SERVICE}", multi_host_url("-sentinel", sentinels)),
         }
     }
 
     /// Returns a URL that lists the servers directly, bypassing the sentinels.
     #[must_use]
-    pub fn url_of_servers(&self) -> String {
+    pub fn direct_url(&self) -> String {
         multi_host_url("", &self.servers)
     }
 
@@ -160,13 +160,13 @@ impl Group {
     /// Replaces a failed master: promotes the replica, or waits for the sentinels to do so.
     ///
     /// Returns once there is a new master.
-    pub async fn takes_over_from(&self, old: usize) {
+    pub async fn replace_master(&self, old: usize) {
         if self.sentinels.is_empty() {
             let other = &self.servers[1 - old];
             other.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
             return;
         }
-        self.has_another_master_than(old).await;
+        self.wait_for_failover(old).await;
     }
 
     /// Waits until the sentinels have replaced an unresponsive master. Lowers
@@ -175,7 +175,7 @@ impl Group {
     /// # Panics
     ///
     /// If the failover times out.
-    pub async fn has_another_master_than(&self, old: usize) {
+    pub async fn wait_for_failover(&self, old: usize) {
         self.set_down_after(SHORT_DOWN_AFTER).await;
         self.wait_for_master_change(old).await;
     }

@@ -27,16 +27,16 @@ pub fn mixed(client: &Client, names: [&str; 3], ttl: Duration) -> MultiLock {
     MultiLock::of(members).ttl(ttl)
 }
 
-/// A running `src/bin/taker.rs`. Dropping it kills the process.
+/// A running `src/bin/holder.rs`. Dropping it kills the process.
 #[derive(Debug)]
-pub struct Taker {
+pub struct HolderProcess {
     child: Child,
     stdin: ChildStdin,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Taker {
-    /// Starts the process. `binary` is `env!("CARGO_BIN_EXE_taker")`, and `options` follow the URL
+impl HolderProcess {
+    /// Starts the process. `binary` is `env!("CARGO_BIN_EXE_holder")`, and `options` follow the URL
     /// and the lock name.
     ///
     /// # Panics
@@ -44,7 +44,7 @@ impl Taker {
     /// If the process cannot be started.
     #[must_use]
     pub fn spawn(binary: &str, url: &str, name: &str, options: &[&str]) -> Self {
-        Self::spawn_by(&[], binary, url, name, options)
+        Self::spawn_with_wrapper(&[], binary, url, name, options)
     }
 
     /// Starts the process through a wrapper command that execs it, such as `setpriv` or `unshare`.
@@ -53,7 +53,7 @@ impl Taker {
     ///
     /// If the process cannot be started.
     #[must_use]
-    pub fn spawn_by(
+    pub fn spawn_with_wrapper(
         wrapper: &[&str],
         binary: &str,
         url: &str,
@@ -106,7 +106,7 @@ impl Taker {
     /// # Panics
     ///
     /// If the process has exited.
-    pub async fn tell_release(&mut self) {
+    pub async fn request_release(&mut self) {
         let written = self.stdin.write_all(b"release\n").await;
         written.expect("failed to write to the holder");
     }
@@ -117,7 +117,7 @@ impl Taker {
     ///
     /// If the process reports anything else.
     pub async fn release(&mut self) {
-        self.tell_release().await;
+        self.request_release().await;
         assert_eq!(self.line().await, "released");
     }
 

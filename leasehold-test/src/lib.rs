@@ -10,17 +10,16 @@
     reason = "an unpublished test kit that fails by panicking"
 )]
 
-pub mod authority;
 pub mod backend;
 mod client;
 mod clock;
 pub mod cluster;
-pub mod crowd;
-pub mod fleet;
+pub mod deployment;
 pub mod group;
 pub mod history;
+pub mod holder;
 mod isolation;
-pub mod lasting;
+pub mod long_holds;
 pub mod nemesis;
 mod observer;
 pub mod peer;
@@ -31,32 +30,33 @@ pub mod random;
 pub mod run;
 pub mod server;
 mod server_args;
-pub mod taker;
+pub mod test_ca;
 pub mod time;
 pub mod topology;
 pub mod worker;
+pub mod workload;
 
-pub use authority::Authority;
-pub use backend::{Backend, Kind, fair, flavoured};
+pub use backend::{Backend, Kind, fair, with_mutex_defaults};
 pub use client::{assert_lost_at_renewal, flush_retries, long_timeouts, waiters_parked};
 pub use cluster::Cluster;
-pub use crowd::Crowd;
-pub use fleet::Fleet;
+pub use deployment::Deployment;
 pub use group::Group;
 pub use history::History;
+pub use holder::HolderProcess;
 pub use isolation::{isolated, isolated_async};
-pub use lasting::Lasting;
+pub use long_holds::LongHolds;
 pub use nemesis::Nemesis;
-pub use peer::{Driver, Library, Peer, Thing};
+pub use peer::{Driver, Library, Object, Peer};
 pub use port::Port;
 pub use proxy::Proxy;
 pub use random::Random;
 pub use run::Run;
 pub use server::Server;
 pub use server_args::{DURABLE, NO_SYNC_DELAY};
-pub use taker::Taker;
+pub use test_ca::TestCa;
 pub use time::{
-    HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, in_time, limit, soak, step,
-    within,
+    HANG, LONG, PAST_TTL, TTL, WAIT, assert_timed_out, eventually, limit, soak, step, within,
+    within_blocking,
 };
 pub use worker::Worker;
+pub use workload::Workload;

@@ -6,32 +6,32 @@ use leasehold::{Client, LeaseState, MutexGuard, testing};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Fleet, HANG, eventually};
+use crate::{Deployment, HANG, eventually};
 
 /// Longer than any test, so that lease expiry never wakes a waiter or ends a hold.
 const TTL: Duration = Duration::from_secs(900);
 
 /// Locks that one client holds and another client waits for.
 #[derive(Debug)]
-pub struct Lasting {
+pub struct LongHolds {
     guards: Vec<MutexGuard>,
     waiter: Client,
     waiting: JoinSet<MutexGuard>,
 }
 
-impl Lasting {
+impl LongHolds {
     /// Acquires `count` locks with `holder`, and starts a waiter for each on `waiter`.
     ///
     /// # Panics
     ///
     /// If a lock cannot be acquired.
-    pub async fn take(holder: &Client, waiter: &Client, count: usize) -> Self {
+    pub async fn acquire(holder: &Client, waiter: &Client, count: usize) -> Self {
         let mut guards = vec![];
         let mut waiting = JoinSet::new();
         for index in 0..count {
-            let guard = holder.mutex(&Self::lock(index)).ttl(TTL).lock().await;
+            let guard = holder.mutex(&Self::lock_name(index)).ttl(TTL).lock().await;
             guards.push(guard.expect("failed to acquire a free lock"));
-            let mutex = waiter.mutex(&Self::lock(index)).ttl(TTL);
+            let mutex = waiter.mutex(&Self::lock_name(index)).ttl(TTL);
             waiting.spawn(async move {
                 // Keep waiting however long the server is unreachable.
                 let mutex = mutex.outage(TTL);
@@ -52,7 +52,7 @@ impl Lasting {
 
     /// Returns the name of the lock with this index.
     #[must_use]
-    pub fn lock(index: usize) -> String {
+    pub fn lock_name(index: usize) -> String {
         format!("long_hold:{index}")
     }
 
@@ -65,12 +65,13 @@ impl Lasting {
 
     /// Returns the holds that the master no longer has, but whose holders have not detected the
     /// loss within [`HANG`].
-    pub async fn wrongly_kept(&self, fleet: &Fleet) -> Vec<String> {
+    pub async fn undetected_losses(&self, deployment: &Deployment) -> Vec<String> {
         let deadline = Instant::now() + HANG;
         loop {
             let mut undetected = vec![];
             for guard in &self.guards {
-                if guard.lease().state() != LeaseState::Lost && !master_has_hold(fleet, guard).await
+                if guard.lease().state() != LeaseState::Lost
+                    && !master_has_hold(deployment, guard).await
                 {
                     undetected.push(format!("{guard:?}"));
                 }
@@ -88,7 +89,7 @@ impl Lasting {
     /// # Panics
     ///
     /// If a waiter panics.
-    pub async fn not_woken(mut self) -> usize {
+    pub async fn release_and_count_missed_wakeups(mut self) -> usize {
         // A waiter that acquired a lost lock keeps its guard.
         let mut acquired = vec![];
         self.wait_until_parked().await;
@@ -124,8 +125,8 @@ impl Lasting {
 }
 
 /// Returns `true` if the lock's master has this hold.
-async fn master_has_hold(fleet: &Fleet, guard: &MutexGuard) -> bool {
-    let master = &fleet.servers()[fleet.master_of(guard.name()).await];
+async fn master_has_hold(deployment: &Deployment, guard: &MutexGuard) -> bool {
+    let master = &deployment.servers()[deployment.master_of(guard.name()).await];
     let command = ["HEXISTS", guard.name(), &guard.hold_id().to_string()];
     master.query::<bool>(&command).await
 }

@@ -7,38 +7,38 @@ use nix::sys::signal::Signal;
 use tokio::time::sleep;
 
 use crate::history::KILLED;
-use crate::proxy::{Lane, Pace};
-use crate::run::Place;
-use crate::worker::{LATCH, LOCKS, POOL};
-use crate::{Fleet, Proxy, Random, Run, Server, process};
+use crate::proxy::{Direction, Flow};
+use crate::run::Store;
+use crate::worker::{LATCH, LOCKS, PERMITS};
+use crate::{Deployment, Proxy, Random, Run, Server, process};
 
 /// A kind of fault. A run injects it repeatedly, each time briefly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Nemesis {
     /// No fault.
-    Nothing,
+    NoFault,
     /// Pauses a worker for the given time.
-    StopWorker(Duration),
+    PauseWorker(Duration),
     /// Kills a worker and starts a new one.
     KillWorker,
     /// Blocks all threads of a worker's runtime for the given time.
     BlockWorker(Duration),
     /// Pauses the server for the given time.
-    StopServer(Duration),
+    PauseServer(Duration),
     /// Kills the server and restarts it with its persisted data.
     RestartServer,
     /// Simulates a power failure, which loses the last second of writes.
     PowerCut,
     /// Kills all connections of one type: `normal` or `pubsub`.
-    CutClients(&'static str),
+    KillClients(&'static str),
     /// Suspends all clients with `CLIENT PAUSE` for the given time.
-    HoldAnswers(Duration),
+    PauseClients(Duration),
     /// Flushes the server's script cache.
-    ForgetScripts,
+    FlushScripts,
     /// Deletes the keys of the locks.
     Delete,
     /// Force-unlocks every lock.
-    Break,
+    ForceUnlock,
     /// Runs `FLUSHALL`.
     Flush,
     /// Briefly puts the server over its memory limit. The effect depends on the eviction policy.
@@ -46,21 +46,21 @@ pub enum Nemesis {
     /// Shifts the server's wall clock by the given number of seconds.
     ShiftClock(i64),
     /// Closes every connection at the proxy.
-    Cut,
+    Disconnect,
     /// Delays traffic in one direction by the given time, on some connections.
-    Delay(Lane, Duration),
+    Delay(Direction, Duration),
     /// Blocks traffic in one direction for the given time.
-    Silence(Lane, Duration),
+    Blackhole(Direction, Duration),
     /// Delays, stalls or disconnects random requests before, during or after their execution.
-    Disturb,
+    FlakyNetwork,
     /// Kills a lock's master and fails over to a replica.
     KillMaster,
     /// Pauses a lock's master until a replica has been promoted, and then resumes it.
-    StopMaster,
+    PauseMaster,
     /// Performs a manual failover of a lock's master.
-    HandOver,
+    ManualFailover,
     /// Fails over to a replica that lags by the given time.
-    Forget(Duration),
+    LossyFailover(Duration),
     /// Moves a lock's slot to another master.
     MoveSlot,
     /// A mix of the faults that an exclusive lock must tolerate on a server that syncs every write.
@@ -68,54 +68,57 @@ pub enum Nemesis {
 }
 
 const TOLERATED: [Nemesis; 16] = [
-    Nemesis::StopWorker(Duration::from_millis(700)),
-    Nemesis::StopWorker(Duration::from_secs(3)),
+    Nemesis::PauseWorker(Duration::from_millis(700)),
+    Nemesis::PauseWorker(Duration::from_secs(3)),
     Nemesis::KillWorker,
     Nemesis::BlockWorker(Duration::from_secs(2)),
-    Nemesis::StopServer(Duration::from_millis(700)),
-    Nemesis::StopServer(Duration::from_secs(3)),
+    Nemesis::PauseServer(Duration::from_millis(700)),
+    Nemesis::PauseServer(Duration::from_secs(3)),
     Nemesis::RestartServer,
-    Nemesis::CutClients("normal"),
-    Nemesis::CutClients("pubsub"),
-    Nemesis::HoldAnswers(Duration::from_millis(700)),
-    Nemesis::ForgetScripts,
+    Nemesis::KillClients("normal"),
+    Nemesis::KillClients("pubsub"),
+    Nemesis::PauseClients(Duration::from_millis(700)),
+    Nemesis::FlushScripts,
     Nemesis::FillMemory,
-    Nemesis::Cut,
-    Nemesis::Delay(Lane::Replies, Duration::from_millis(300)),
-    Nemesis::Silence(Lane::Replies, Duration::from_secs(2)),
-    Nemesis::Disturb,
+    Nemesis::Disconnect,
+    Nemesis::Delay(Direction::Replies, Duration::from_millis(300)),
+    Nemesis::Blackhole(Direction::Replies, Duration::from_secs(2)),
+    Nemesis::FlakyNetwork,
 ];
 
 impl Nemesis {
     fn is_network_fault(self) -> bool {
         matches!(
             self,
-            Self::Cut | Self::Delay(..) | Self::Silence(..) | Self::Disturb
+            Self::Disconnect | Self::Delay(..) | Self::Blackhole(..) | Self::FlakyNetwork
         )
     }
 
     /// Returns the minimum number of faults in a run. Slow faults are injected less often.
-    pub(crate) fn min_faults(self, place: &Place) -> usize {
+    pub(crate) fn min_faults(self, store: &Store) -> usize {
         match self {
             Self::Any => TOLERATED.len(),
-            Self::KillMaster | Self::StopMaster | Self::HandOver | Self::Forget(_) => match place {
-                Place::Several(Fleet::Group(group)) if group.sentinels.is_empty() => 3,
-                Place::Several(Fleet::Cluster(_)) => 2,
+            Self::KillMaster
+            | Self::PauseMaster
+            | Self::ManualFailover
+            | Self::LossyFailover(_) => match store {
+                Store::Replicated(Deployment::Group(group)) if group.sentinels.is_empty() => 3,
+                Store::Replicated(Deployment::Cluster(_)) => 2,
                 // Sentinel takes up to ten seconds to reconfigure the old master.
                 _ => 1,
             },
-            Self::StopWorker(time)
+            Self::PauseWorker(time)
             | Self::BlockWorker(time)
-            | Self::StopServer(time)
-            | Self::HoldAnswers(time)
-            | Self::Silence(_, time) => {
+            | Self::PauseServer(time)
+            | Self::PauseClients(time)
+            | Self::Blackhole(_, time) => {
                 if time > Duration::from_secs(1) {
                     2
                 } else {
                     4
                 }
             }
-            Self::PowerCut | Self::Delay(..) | Self::Disturb => 3,
+            Self::PowerCut | Self::Delay(..) | Self::FlakyNetwork => 3,
             Self::MoveSlot | Self::RestartServer => 5,
             _ => 8,
         }
@@ -125,53 +128,53 @@ impl Nemesis {
     pub(crate) fn recovery_time(self, ttl: Duration) -> Duration {
         match self {
             // Without faults no waiter should have to wait for a lease to expire.
-            Self::Nothing => Duration::from_secs(1),
+            Self::NoFault => Duration::from_secs(1),
             _ => ttl,
         }
     }
 
     /// Injects the fault once and reverts it. Only lost data is not restored.
-    pub(crate) async fn strike(self, run: &mut Run) {
+    pub(crate) async fn inject(self, run: &mut Run) {
         match self {
-            Self::Nothing => sleep(Duration::from_millis(100)).await,
+            Self::NoFault => sleep(Duration::from_millis(100)).await,
             Self::Any => {
                 // Each fault once, then at random.
                 let next = TOLERATED.get(run.injected);
                 let one = *next.unwrap_or_else(|| run.random.one_of(&TOLERATED));
-                Box::pin(one.strike(run)).await;
+                Box::pin(one.inject(run)).await;
             }
-            Self::Break => {
+            Self::ForceUnlock => {
                 run.record_fault("Break", "", true);
                 let client = run.client().await;
                 for lock in LOCKS {
                     let unlocked = client.force_unlock(lock).await;
                     unlocked.expect("failed to force-unlock");
                 }
-                match client.force_unlock(POOL.0).await {
+                match client.force_unlock(PERMITS.0).await {
                     // Without held permits, the semaphore is indistinguishable from a counter.
                     Ok(_) | Err(Error::Protocol(_)) => {}
                     Err(error) => panic!("failed to revoke the permits: {error}"),
                 }
                 run.record_fault("Break", "", false);
             }
-            Self::StopWorker(_) | Self::KillWorker | Self::BlockWorker(_) => {
+            Self::PauseWorker(_) | Self::KillWorker | Self::BlockWorker(_) => {
                 self.inject_on_worker(run).await;
             }
-            Self::Forget(lag) if run.injected == 0 => self.lose_count_down(run, lag).await,
+            Self::LossyFailover(lag) if run.injected == 0 => self.lose_count_down(run, lag).await,
             _ => {
                 let name = format!("{self:?}");
                 run.record_fault(&name, "", true);
                 let seed = run.random.number();
-                match &mut run.place {
-                    Place::Server(_, Some(proxy)) if self.is_network_fault() => {
+                match &mut run.store {
+                    Store::Server(_, Some(proxy)) if self.is_network_fault() => {
                         self.inject_on_proxy(proxy, seed).await;
                     }
-                    Place::Server(server, _) => self.inject_on_server(server).await,
-                    Place::Several(fleet) => {
+                    Store::Server(server, _) => self.inject_on_server(server).await,
+                    Store::Replicated(deployment) => {
                         let lock = *run.random.one_of(&LOCKS);
-                        fleet.strike(self, lock, &mut run.random).await;
+                        deployment.inject(self, lock, &mut run.random).await;
                     }
-                    Place::Local(_) => panic!("this fault needs a server"),
+                    Store::Local(_) => panic!("this fault needs a server"),
                 }
                 run.record_fault(&name, "", false);
             }
@@ -184,14 +187,14 @@ impl Nemesis {
     /// acquires its lock. So this pauses one worker, which by itself is safe, from just before the
     /// server is killed until the others have reconnected.
     pub(crate) async fn provoke_violation(self, run: &mut Run) {
-        let pause_after = match (self, &run.place) {
+        let pause_after = match (self, &run.store) {
             (Self::RestartServer, _) => Duration::ZERO,
             (Self::PowerCut, _) => Duration::from_millis(900),
-            (Self::Forget(lag), Place::Several(fleet)) => {
-                fleet.synced_master(LATCH.0).await;
+            (Self::LossyFailover(lag), Store::Replicated(deployment)) => {
+                deployment.synced_master(LATCH.0).await;
                 lag
             }
-            _ => return self.strike(run).await,
+            _ => return self.inject(run).await,
         };
         let worker = &run.workers[run.injected % run.workers.len()];
         let pid = worker.pid();
@@ -202,7 +205,7 @@ impl Nemesis {
             }
             process::signal(pid, Signal::SIGSTOP);
         };
-        tokio::join!(pause, self.strike(run));
+        tokio::join!(pause, self.inject(run));
         sleep(Duration::from_millis(700)).await;
         process::signal(pid, Signal::SIGCONT);
     }
@@ -212,15 +215,15 @@ impl Nemesis {
     async fn lose_count_down(self, run: &mut Run, lag: Duration) {
         let (name, client) = (format!("{self:?}"), run.client().await);
         run.record_fault(&name, "", true);
-        let Place::Several(fleet) = &mut run.place else {
+        let Store::Replicated(deployment) = &mut run.store else {
             panic!("{self:?} needs a replica");
         };
-        let stale = fleet.deafen(LATCH.0).await;
+        let stale = deployment.stop_replication(LATCH.0).await;
         let counted = client.latch(LATCH.0).count_down().await;
         counted.expect("failed to count down the latch");
         client.close().await;
         sleep(lag).await;
-        fleet.forget(LATCH.0, stale).await;
+        deployment.fail_over_to_stale(LATCH.0, stale).await;
         run.record_count_down();
         run.record_fault(&name, "", false);
     }
@@ -240,7 +243,7 @@ impl Nemesis {
         let name = format!("{self:?}");
         run.record_fault(&name, &victim, true);
         match self {
-            Self::StopWorker(time) => {
+            Self::PauseWorker(time) => {
                 run.workers[index].pause();
                 sleep(time).await;
                 run.workers[index].resume();
@@ -256,7 +259,7 @@ impl Nemesis {
 
     async fn inject_on_server(self, server: &mut Server) {
         match self {
-            Self::StopServer(time) => {
+            Self::PauseServer(time) => {
                 server.pause();
                 sleep(time).await;
                 server.resume();
@@ -267,19 +270,19 @@ impl Nemesis {
                 server.restart().await;
             }
             Self::PowerCut => server.restart_without_last_second().await,
-            Self::CutClients(kind) => {
+            Self::KillClients(kind) => {
                 server.query::<u64>(&["CLIENT", "KILL", "TYPE", kind]).await;
             }
-            Self::HoldAnswers(time) => {
+            Self::PauseClients(time) => {
                 let millis = time.as_millis().to_string();
                 server
                     .query::<()>(&["CLIENT", "PAUSE", &millis, "ALL"])
                     .await;
                 sleep(time).await;
             }
-            Self::ForgetScripts => server.query(&["SCRIPT", "FLUSH"]).await,
+            Self::FlushScripts => server.query(&["SCRIPT", "FLUSH"]).await,
             Self::Delete => {
-                let keys = ["DEL", POOL.0].into_iter().chain(LOCKS);
+                let keys = ["DEL", PERMITS.0].into_iter().chain(LOCKS);
                 server.query::<u64>(&keys.collect::<Vec<_>>()).await;
             }
             Self::Flush => server.query(&["FLUSHALL"]).await,
@@ -299,26 +302,26 @@ impl Nemesis {
 
     async fn inject_on_proxy(self, proxy: &Proxy, seed: u64) {
         match self {
-            Self::Cut => proxy.cut_all(),
-            Self::Delay(lane, time) => {
+            Self::Disconnect => proxy.disconnect_all(),
+            Self::Delay(direction, time) => {
                 let mut random = Random::fixed(seed);
                 for connection in 0..proxy.connections() {
                     if random.between(0, 2) == 0 {
-                        proxy.pace_of(connection, lane, Pace::Delayed(time));
+                        proxy.set_connection_flow(connection, direction, Flow::Delayed(time));
                     }
                 }
                 sleep(Duration::from_secs(1)).await;
-                proxy.pace(lane, Pace::Free);
+                proxy.set_flow(direction, Flow::Immediate);
             }
-            Self::Silence(lane, time) => {
-                proxy.pace(lane, Pace::Stopped);
+            Self::Blackhole(direction, time) => {
+                proxy.set_flow(direction, Flow::Stopped);
                 sleep(time).await;
-                proxy.pace(lane, Pace::Free);
+                proxy.set_flow(direction, Flow::Immediate);
             }
-            Self::Disturb => {
-                proxy.disturb(seed, 50);
+            Self::FlakyNetwork => {
+                proxy.inject_random(seed, 50);
                 sleep(Duration::from_secs(1)).await;
-                proxy.calm();
+                proxy.clear_faults();
             }
             _ => panic!("{self:?} is not a proxy fault"),
         }

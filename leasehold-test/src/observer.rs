@@ -6,7 +6,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{RedisResult, Value};
 
 use crate::history::event::now;
-use crate::history::{Log, What};
+use crate::history::{EventKind, Log};
 use crate::worker::LOCKS;
 
 /// Returns the holders of a lock of any kind, each with its TTL in milliseconds. A reader has its
@@ -59,13 +59,13 @@ async fn poll_locks(url: &str, log: &Log, pending_since: &mut Option<u64>) -> Re
     }
     for _ in 0..100 {
         for lock in LOCKS {
-            let asked = *pending_since.get_or_insert_with(now);
+            let requested_at = *pending_since.get_or_insert_with(now);
             match record_holds(&mut connection, lock, log).await {
                 // Another master owns the slot.
                 Err(error) if error.code() == Some("MOVED") || error.code() == Some("ASK") => {}
                 result => result?,
             }
-            log.record_delay(asked);
+            log.record_delay(requested_at);
             *pending_since = None;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -78,7 +78,7 @@ async fn record_holds(
     lock: &str,
     log: &Log,
 ) -> RedisResult<()> {
-    let asked = now();
+    let requested_at = now();
     let mut eval = redis::cmd("EVAL");
     let holds: Vec<(String, i64)> = eval
         .arg(LIST_HOLDS)
@@ -87,7 +87,15 @@ async fn record_holds(
         .query_async(connection)
         .await?;
     for (hold, ttl) in holds {
-        log.tell(lock, 0, What::Seen { asked, hold, ttl });
+        log.record(
+            lock,
+            0,
+            EventKind::Observed {
+                requested_at,
+                hold,
+                ttl,
+            },
+        );
     }
     Ok(())
 }

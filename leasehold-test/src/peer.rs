@@ -52,7 +52,7 @@ pub enum Library {
 impl Library {
     /// Returns the name used in requests and tables.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Leasehold => "leasehold",
             Self::Redisson => "redisson",
@@ -81,7 +81,7 @@ impl Library {
 
 /// A driver's reply. Times are in nanoseconds of the system's monotonic clock.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Answer {
+pub struct Reply {
     id: u64,
     /// When the library call started.
     pub began: u64,
@@ -93,7 +93,7 @@ pub struct Answer {
     error: Option<String>,
 }
 
-type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Answer>>>>;
+type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Reply>>>>;
 
 /// A running driver. Killed when dropped.
 #[derive(Debug)]
@@ -204,7 +204,7 @@ impl Driver {
     }
 
     /// Sends a request. The receiver fails if the driver exits before it replies.
-    fn send(&self, mut request: Value) -> oneshot::Receiver<Answer> {
+    fn send(&self, mut request: Value) -> oneshot::Receiver<Reply> {
         let id = self.allocate_id();
         request["id"] = id.into();
         let (sender, reply) = oneshot::channel();
@@ -238,7 +238,7 @@ fn log(target: &Path, directory: &str) -> Stdio {
 /// Dispatches each reply to its caller until the driver exits.
 fn dispatch_replies(stdout: ChildStdout, pending: &Pending) {
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-        let reply: Answer = match serde_json::from_str(&line) {
+        let reply: Reply = match serde_json::from_str(&line) {
             Ok(reply) => reply,
             Err(error) => panic!("invalid reply from a driver: {line:?}: {error}"),
         };
@@ -256,11 +256,11 @@ const POTTERY_PREFIX: &str = "redlock:";
 
 /// The object that a request operates on, with its options.
 #[derive(Clone, Debug)]
-pub struct Thing {
+pub struct Object {
     request: Value,
 }
 
-impl Thing {
+impl Object {
     /// Names a lock, semaphore or other object of the given kind.
     #[must_use]
     pub fn new(kind: &str, name: &str) -> Self {
@@ -271,7 +271,7 @@ impl Thing {
 
     /// Names a multi-lock.
     #[must_use]
-    pub fn several(names: &[&str]) -> Self {
+    pub fn multi(names: &[&str]) -> Self {
         Self {
             request: json!({ "kind": "multi", "names": names }),
         }
@@ -324,20 +324,20 @@ impl Peer {
     /// # Errors
     ///
     /// If the library returns an error or the driver does not reply.
-    pub async fn ask(&self, request: Value) -> Result<Answer, String> {
+    pub async fn request(&self, request: Value) -> Result<Reply, String> {
         self.request_within(HANG, request).await
     }
 
-    async fn request_within(&self, timeout: Duration, request: Value) -> Result<Answer, String> {
-        let what = format!("{} {request}", self.library.word());
+    async fn request_within(&self, timeout: Duration, request: Value) -> Result<Reply, String> {
+        let what = format!("{} {request}", self.library.name());
         let reply = tokio::time::timeout(timeout, self.send(request)).await;
         reply.map_err(|_| format!("no reply to {what}"))?
     }
 
-    async fn send(&self, mut request: Value) -> Result<Answer, String> {
+    async fn send(&self, mut request: Value) -> Result<Reply, String> {
         request["client"] = self.client.into();
         request["actor"] = self.actor.into();
-        request["library"] = self.library.word().into();
+        request["library"] = self.library.name().into();
         // The mutex of other libraries corresponds to Leasehold's plain format.
         if request["kind"] == "plain" && self.library != Library::Leasehold {
             request["kind"] = "mutex".into();
@@ -356,7 +356,7 @@ impl Peer {
 
     /// Closes the client, if the driver supports that. Call this before stopping the server.
     pub async fn close(self) {
-        let _ = self.ask(json!({ "do": "close" })).await;
+        let _ = self.request(json!({ "do": "close" })).await;
     }
 
     /// Runs the operation `verb` and returns the reply.
@@ -364,17 +364,17 @@ impl Peer {
     /// # Errors
     ///
     /// If the library returns an error or the driver does not reply.
-    pub async fn attempt(&self, verb: &str, object: &Thing) -> Result<Answer, String> {
-        self.ask(object.with("do", verb).request).await
+    pub async fn try_call(&self, verb: &str, object: &Object) -> Result<Reply, String> {
+        self.request(object.with("do", verb).request).await
     }
 
-    /// Like [`attempt`](Self::attempt), for a request that stays pending across several steps of a
-    /// test. The caller provides the hang guard.
+    /// Like [`try_call`](Self::try_call), for a request that stays pending across several steps of
+    /// a test. The caller provides the hang guard.
     ///
     /// # Errors
     ///
     /// If the library returns an error or the driver exits.
-    pub async fn attempt_unbounded(&self, verb: &str, object: &Thing) -> Result<Answer, String> {
+    pub async fn try_call_unbounded(&self, verb: &str, object: &Object) -> Result<Reply, String> {
         self.send(object.with("do", verb).request).await
     }
 
@@ -383,27 +383,27 @@ impl Peer {
     /// # Panics
     ///
     /// If the operation fails.
-    pub async fn does(&self, verb: &str, object: &Thing) -> Value {
-        match self.attempt(verb, object).await {
+    pub async fn call(&self, verb: &str, object: &Object) -> Value {
+        match self.try_call(verb, object).await {
             Ok(reply) => reply.value,
-            Err(error) => panic!("{} {verb} {object:?}: {error}", self.library.word()),
+            Err(error) => panic!("{} {verb} {object:?}: {error}", self.library.name()),
         }
     }
 
     /// Acquires the lock, waiting if necessary. Returns the token, the permit ID or `true`.
-    pub async fn lock(&self, object: &Thing) -> Value {
-        let held = self.does("lock", object).await;
+    pub async fn lock(&self, object: &Object) -> Value {
+        let held = self.call("lock", object).await;
         assert_ne!(held, false, "an acquire without a timeout returned false");
         held
     }
 
     /// Tries once to acquire the lock, and returns `true` on success.
-    pub async fn try_lock(&self, object: &Thing) -> bool {
-        self.does("lock", &object.with("wait", 0)).await != false
+    pub async fn try_lock(&self, object: &Object) -> bool {
+        self.call("lock", &object.with("wait", 0)).await != false
     }
 
     /// Releases the lock.
-    pub async fn unlock(&self, object: &Thing) {
-        self.does("unlock", object).await;
+    pub async fn unlock(&self, object: &Object) {
+        self.call("unlock", object).await;
     }
 }

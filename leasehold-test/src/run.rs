@@ -8,11 +8,11 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::history::event::{nanos, tell_stalls};
-use crate::history::{History, Log, MACHINE, Tail, Verdict, What};
-use crate::time::{TEST_TIMEOUT, soon};
-use crate::worker::{COUNTS, HEAP, LATCH, POOL, Plan, Worker};
-use crate::{Fleet, Nemesis, Proxy, Random, Server, observer, soak};
+use crate::history::event::{nanos, record_stalls};
+use crate::history::{EventKind, History, Log, MACHINE, Tail, Verdict};
+use crate::time::{TEST_TIMEOUT, eventually_within};
+use crate::worker::{COUNTS, LATCH, PERMITS, Plan, SEMAPHORE, Worker};
+use crate::{Deployment, Nemesis, Proxy, Random, Server, observer, soak};
 
 /// The number of worker processes.
 const WORKERS: u64 = 3;
@@ -29,21 +29,21 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The store that a run uses.
 #[derive(Debug)]
-pub enum Place {
+pub enum Store {
     /// The local store.
     Local(TempDir),
     /// A single server, optionally behind a proxy.
     Server(Server, Option<Proxy>),
     /// A replicated deployment.
-    Several(Fleet),
+    Replicated(Deployment),
 }
 
-impl Place {
+impl Store {
     fn servers(&self) -> &[Server] {
         match self {
             Self::Local(_) => &[],
             Self::Server(server, _) => std::slice::from_ref(server),
-            Self::Several(fleet) => fleet.servers(),
+            Self::Replicated(deployment) => deployment.servers(),
         }
     }
 }
@@ -54,7 +54,7 @@ pub struct Run {
     /// The source of all random choices.
     pub random: Random,
     /// The store.
-    pub place: Place,
+    pub store: Store,
     /// The worker processes.
     pub workers: Vec<Worker>,
     seed: u64,
@@ -80,7 +80,7 @@ impl Run {
     pub async fn start(
         binary: &str,
         dir: &Path,
-        place: Place,
+        store: Store,
         ttl: Duration,
         nemesis: Nemesis,
     ) -> Self {
@@ -90,19 +90,19 @@ impl Run {
         let _ = std::fs::remove_dir_all(dir);
         std::fs::create_dir_all(dir).expect("failed to write the history");
         let log = Log::new(dir, "nemesis");
-        let parameters = What::Run {
+        let parameters = EventKind::Run {
             seed,
             ttl: nanos(nemesis.recovery_time(ttl)),
             slack: nanos(SLACK),
         };
-        log.tell("", 0, parameters);
+        log.record("", 0, parameters);
         // Mix in the name, so that one seed gives each cell a different workload.
         let mix = |seed, byte| Random::fixed(seed ^ u64::from(byte)).number();
         let mut random = Random::fixed(cell.bytes().fold(seed, mix));
         let seed = random.number();
         let mut run = Self {
             random,
-            place,
+            store,
             workers: vec![],
             seed,
             ttl,
@@ -125,7 +125,7 @@ impl Run {
     /// Connects a client, retrying until a master is available.
     pub(crate) async fn client(&self) -> leasehold::Client {
         let mut client = None;
-        soon(STEP_TIMEOUT, "the store accepts connections", async || {
+        eventually_within(STEP_TIMEOUT, "the store accepts connections", async || {
             client = leasehold::Client::connect(&self.url()).await.ok();
             client.is_some()
         })
@@ -136,45 +136,64 @@ impl Run {
     /// Initializes the semaphore and the latch, and records the initial counts.
     async fn set_counts(&self) {
         let client = self.client().await;
-        let permits = client.semaphore(HEAP.0).try_set_permits(HEAP.1).await;
+        let permits = client
+            .semaphore(SEMAPHORE.0)
+            .try_set_permits(SEMAPHORE.1)
+            .await;
         let latch = client.latch(LATCH.0).try_set(LATCH.1).await;
         let set = permits.expect("semaphore setup failed") && latch.expect("latch setup failed");
         assert!(set, "the store is not empty");
         client.close().await;
-        for (lock, step) in [
-            (HEAP.0, HEAP.1.into()),
+        for (lock, delta) in [
+            (SEMAPHORE.0, SEMAPHORE.1.into()),
             (LATCH.0, LATCH.1.cast_signed()),
-            (POOL.0, POOL.1.cast_signed()),
+            (PERMITS.0, PERMITS.1.cast_signed()),
         ] {
-            let answered = true;
-            self.log.tell(lock, 0, What::Changed { step, answered });
+            let acknowledged = true;
+            self.log.record(
+                lock,
+                0,
+                EventKind::Updated {
+                    delta,
+                    acknowledged,
+                },
+            );
         }
     }
 
     /// Records an acknowledged count-down of the latch by the nemesis.
     pub(crate) fn record_count_down(&self) {
-        let (step, answered) = (-1, true);
-        self.log.tell(LATCH.0, 0, What::Changed { step, answered });
+        let (delta, acknowledged) = (-1, true);
+        self.log.record(
+            LATCH.0,
+            0,
+            EventKind::Updated {
+                delta,
+                acknowledged,
+            },
+        );
     }
 
     /// Records the final counts, and whether all leased permits can be acquired.
     async fn read_counts(&self) {
         let client = self.client().await;
-        let permits = client.semaphore(HEAP.0).available_permits().await;
+        let permits = client.semaphore(SEMAPHORE.0).available_permits().await;
         let latch = client.latch(LATCH.0).count().await;
-        let pool = client.permit_semaphore(POOL.0);
-        let _ = pool.try_set_permits(POOL.1).await;
-        let all = u16::try_from(POOL.1).expect("count out of range");
+        let pool = client.permit_semaphore(PERMITS.0);
+        let _ = pool.try_set_permits(PERMITS.1).await;
+        let all = u16::try_from(PERMITS.1).expect("count out of range");
         let all = pool.try_acquire_many_for(all, self.recovery()).await;
-        let acquired = all.expect("permit acquire failed").map_or(0, |_all| POOL.1);
+        let acquired = all
+            .expect("permit acquire failed")
+            .map_or(0, |_all| PERMITS.1);
         client.close().await;
         let latch = latch.expect("failed to read the latch");
         for (lock, count) in [
-            (HEAP.0, permits.expect("failed to read the semaphore")),
+            (SEMAPHORE.0, permits.expect("failed to read the semaphore")),
             (LATCH.0, latch.cast_signed()),
-            (POOL.0, acquired.cast_signed()),
+            (PERMITS.0, acquired.cast_signed()),
         ] {
-            self.log.tell(lock, 0, What::Counted { count });
+            self.log.record(lock, 0, EventKind::FinalCount { count });
         }
     }
 
@@ -183,7 +202,7 @@ impl Run {
         self.spawned += 1;
         let name = format!("worker-{}", self.spawned);
         let worker = name.clone();
-        self.log.tell("", 0, What::Started { worker });
+        self.log.record("", 0, EventKind::Started { worker });
         let plan = Plan {
             name,
             url: self.url(),
@@ -193,7 +212,7 @@ impl Run {
             tasks: self.random.between(2, 12),
             threads: 1 + usize::from(self.spawned.is_multiple_of(2)),
             ttl: self.ttl,
-            outlasts: self.nemesis != Nemesis::Nothing,
+            outlasts: self.nemesis != Nemesis::NoFault,
         };
         self.workers.push(Worker::spawn(&self.binary, plan));
     }
@@ -201,21 +220,21 @@ impl Run {
     /// Returns the URL that the workers connect to.
     #[must_use]
     pub fn url(&self) -> String {
-        match &self.place {
-            Place::Local(dir) => format!("local:{}", dir.path().join("locks").display()),
-            Place::Server(_, Some(proxy)) => proxy.url(),
-            Place::Server(server, None) => server.url(),
-            Place::Several(fleet) => fleet.url(),
+        match &self.store {
+            Store::Local(dir) => format!("local:{}", dir.path().join("locks").display()),
+            Store::Server(_, Some(proxy)) => proxy.url(),
+            Store::Server(server, None) => server.url(),
+            Store::Replicated(deployment) => deployment.url(),
         }
     }
 
     /// Records the start or end of a fault.
     pub fn record_fault(&self, name: &str, victim: &str, begins: bool) {
         let (name, victim) = (name.to_owned(), victim.to_owned());
-        self.log.tell(
+        self.log.record(
             "",
             0,
-            What::Fault {
+            EventKind::Fault {
                 name,
                 victim,
                 begins,
@@ -233,29 +252,29 @@ impl Run {
     ///
     /// If the workers stop making progress, the goal is not reached within [`TEST_TIMEOUT`], or the
     /// server is gone at the end.
-    pub async fn judge(mut self, goal: fn(&History) -> bool) -> Verdict {
+    pub async fn execute(mut self, goal: fn(&History) -> bool) -> Verdict {
         let mut observing = JoinSet::new();
         let machine = Arc::new(Log::new(&self.dir, MACHINE));
-        tell_stalls(&machine);
-        for (number, server) in self.place.servers().iter().enumerate() {
+        record_stalls(&machine);
+        for (number, server) in self.store.servers().iter().enumerate() {
             let log = Log::new(&self.dir, &format!("observer-{number}"));
             observing.spawn(observer::observe(server.url(), log));
         }
         let outcome = self.inject_faults(goal).await;
         let mut ending = JoinSet::new();
         for worker in std::mem::take(&mut self.workers) {
-            ending.spawn(worker.end(STEP_TIMEOUT));
+            ending.spawn(worker.stop(STEP_TIMEOUT));
         }
         ending.join_all().await;
         observing.shutdown().await;
         drop(machine);
         self.read_counts().await;
-        if let Place::Server(_, Some(proxy)) = &self.place {
+        if let Store::Server(_, Some(proxy)) = &self.store {
             // The proxy keeps half-open connections after their clients have exited.
-            proxy.cut_all();
+            proxy.disconnect_all();
         }
         let left = self.leftovers().await;
-        self.log.tell("", 0, What::Rest { left });
+        self.log.record("", 0, EventKind::Leftovers { left });
         let verdict = Verdict::of(&History::read(&self.dir));
         if let Err(reason) = outcome {
             panic!(
@@ -270,7 +289,7 @@ impl Run {
         let workers = self.workers.len();
         self.wait_for(|tail| tail.holders.len() == workers).await?;
         let soak_end = Instant::now() + soak(Duration::ZERO);
-        let min_faults = self.nemesis.min_faults(&self.place);
+        let min_faults = self.nemesis.min_faults(&self.store);
         while self.injected < min_faults
             || Instant::now() < soak_end
             || !goal(&self.tail.completed_holds())
@@ -288,7 +307,7 @@ impl Run {
             }
             sleep(self.random.up_to(Duration::from_millis(600))).await;
             if self.injected < min_faults || Instant::now() < soak_end {
-                self.nemesis.strike(self).await;
+                self.nemesis.inject(self).await;
             } else {
                 self.nemesis.provoke_violation(self).await;
             }
@@ -340,13 +359,13 @@ impl Run {
             // Only a scan that starts after the expiry can report a leak, however long it takes.
             let expired = Instant::now() > expiry;
             let mut left = vec![];
-            match &self.place {
-                Place::Local(_) => left = held_locks(&self.url()).await,
-                Place::Server(server, _) => left = server_leftovers(server).await,
+            match &self.store {
+                Store::Local(_) => left = held_locks(&self.url()).await,
+                Store::Server(server, _) => left = server_leftovers(server).await,
                 // Replicas only mirror their masters.
-                Place::Several(fleet) => {
-                    for master in fleet.masters().await {
-                        left.extend(server_leftovers(&fleet.servers()[master]).await);
+                Store::Replicated(deployment) => {
+                    for master in deployment.masters().await {
+                        left.extend(server_leftovers(&deployment.servers()[master]).await);
                     }
                 }
             }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::time::soon;
+use crate::time::eventually_within;
 use crate::{HANG, Port, clock, process};
 
 /// The argument that makes a server a sentinel.
@@ -224,7 +224,7 @@ impl Server {
     ///
     /// If the command fails or the reply has an unexpected type.
     pub async fn query<T: FromRedisValue>(&self, command: &[&str]) -> T {
-        ask(&mut self.connection().await, command).await
+        query(&mut self.connection().await, command).await
     }
 
     /// Returns `true` if the server reports the master role within a second.
@@ -245,14 +245,14 @@ impl Server {
     /// # Panics
     ///
     /// If they do not catch up in time.
-    pub async fn is_replicated_to(&self, replicas: usize) {
+    pub async fn wait_for_replicas(&self, replicas: usize) {
         // A replica whose first sync with a new master fails retries only after several seconds.
-        soon(HANG * 2, "the replicas are in sync", async || {
+        eventually_within(HANG * 2, "the replicas are in sync", async || {
             let mut connection = self.connection().await;
             // `WAIT` covers the replication offset at the connection's last command.
-            ask::<String>(&mut connection, &["PING"]).await;
+            query::<String>(&mut connection, &["PING"]).await;
             let wait = ["WAIT", &replicas.to_string(), "100"];
-            ask::<usize>(&mut connection, &wait).await >= replicas
+            query::<usize>(&mut connection, &wait).await >= replicas
         })
         .await;
     }
@@ -306,11 +306,11 @@ impl Server {
     /// # Panics
     ///
     /// If the connection fails.
-    pub async fn listen(&self, channel: &str) -> Listener {
+    pub async fn subscribe(&self, channel: &str) -> Subscriber {
         let stream = TcpStream::connect(("127.0.0.1", self.port()))
             .await
             .expect("failed to connect");
-        let mut listener = Listener(BufReader::new(stream));
+        let mut listener = Subscriber(BufReader::new(stream));
         let command = format!(
             "*2\r\n$9\r\nSUBSCRIBE\r\n${}\r\n{channel}\r\n",
             channel.len()
@@ -383,9 +383,9 @@ impl Drop for Server {
 
 /// A subscription to one channel.
 #[derive(Debug)]
-pub struct Listener(BufReader<TcpStream>);
+pub struct Subscriber(BufReader<TcpStream>);
 
-impl Listener {
+impl Subscriber {
     /// Returns the payload of the next message.
     ///
     /// # Panics
@@ -436,7 +436,10 @@ impl Listener {
 /// # Panics
 ///
 /// If the command fails or the reply has an unexpected type.
-pub async fn ask<T: FromRedisValue>(connection: &mut MultiplexedConnection, command: &[&str]) -> T {
+pub async fn query<T: FromRedisValue>(
+    connection: &mut MultiplexedConnection,
+    command: &[&str],
+) -> T {
     let mut cmd = redis::Cmd::new();
     for arg in command {
         cmd.arg(arg);

@@ -10,7 +10,7 @@ use rcgen::{
 
 /// A self-signed CA that only one test trusts.
 #[derive(Debug)]
-pub struct Authority {
+pub struct TestCa {
     /// The CA certificate in PEM format.
     pub pem: String,
     issuer: Issuer<'static, KeyPair>,
@@ -18,14 +18,14 @@ pub struct Authority {
 
 /// A certificate and its private key, both in PEM format.
 #[derive(Debug)]
-pub struct Pair {
+pub struct CertifiedKey {
     /// The certificate.
     pub certificate: String,
     /// The private key.
     pub key: String,
 }
 
-impl Authority {
+impl TestCa {
     /// Generates a CA.
     ///
     /// # Panics
@@ -53,7 +53,7 @@ impl Authority {
     ///
     /// If certificate generation fails.
     #[must_use]
-    pub fn sign(&self, names: &[&str]) -> Pair {
+    pub fn sign(&self, names: &[&str]) -> CertifiedKey {
         self.sign_with(names, |_| ())
     }
 
@@ -63,14 +63,18 @@ impl Authority {
     ///
     /// If certificate generation fails.
     #[must_use]
-    pub fn sign_expired(&self, names: &[&str]) -> Pair {
+    pub fn sign_expired(&self, names: &[&str]) -> CertifiedKey {
         self.sign_with(names, |params| {
             params.not_before = date_time_ymd(2001, 1, 1);
             params.not_after = date_time_ymd(2002, 1, 1);
         })
     }
 
-    fn sign_with(&self, names: &[&str], customize: impl FnOnce(&mut CertificateParams)) -> Pair {
+    fn sign_with(
+        &self,
+        names: &[&str],
+        customize: impl FnOnce(&mut CertificateParams),
+    ) -> CertifiedKey {
         let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("invalid subject names");
         params.extended_key_usages = vec![
@@ -83,20 +87,20 @@ impl Authority {
         let certificate = params
             .signed_by(&key, &self.issuer)
             .expect("failed to sign the certificate");
-        Pair {
+        CertifiedKey {
             certificate: certificate.pem(),
             key: key.serialize_pem(),
         }
     }
 }
 
-impl Default for Authority {
+impl Default for TestCa {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Authority {
+impl TestCa {
     /// Writes a certificate for 127.0.0.1 to `dir`, and returns the server arguments that use it.
     /// The server does not require client certificates, and uses TLS for replication and the
     /// cluster bus.
@@ -105,7 +109,7 @@ impl Authority {
     ///
     /// If certificate generation fails.
     #[must_use]
-    pub fn serves(&self, dir: &Path) -> Vec<String> {
+    pub fn server_args(&self, dir: &Path) -> Vec<String> {
         let (certificate, key) = self.sign(&["127.0.0.1"]).write(dir, "server");
         let ca = dir.join("ca.pem");
         std::fs::write(&ca, &self.pem).expect("failed to write a file");
@@ -125,7 +129,7 @@ impl Authority {
     }
 }
 
-impl Pair {
+impl CertifiedKey {
     /// Writes the certificate and the key to files in `dir`, and returns their paths.
     ///
     /// # Panics

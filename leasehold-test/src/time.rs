@@ -60,7 +60,10 @@ pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
 /// # Panics
 ///
 /// If `work` panics or takes longer than [`TEST_TIMEOUT`].
-pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
+pub fn within_blocking<T: Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let (done, wait) = std::sync::mpsc::channel();
     let thread = std::thread::spawn(move || {
         let _ = done.send(work());
@@ -81,7 +84,7 @@ pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 
 ///
 /// If it is still false after [`HANG`].
 pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
-    soon(HANG, what, condition).await;
+    eventually_within(HANG, what, condition).await;
 }
 
 /// Like [`eventually`], with a custom timeout.
@@ -89,7 +92,11 @@ pub async fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) {
 /// # Panics
 ///
 /// If the condition is still false after `timeout`.
-pub async fn soon(timeout: Duration, what: &str, mut condition: impl AsyncFnMut() -> bool) {
+pub async fn eventually_within(
+    timeout: Duration,
+    what: &str,
+    mut condition: impl AsyncFnMut() -> bool,
+) {
     let started = Instant::now();
     while !condition().await {
         assert!(

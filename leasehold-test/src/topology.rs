@@ -7,14 +7,14 @@ use crate::{Cluster, Server};
 
 /// A master, and the replica or sentinel that its topology needs.
 #[derive(Debug)]
-pub struct Site {
+pub struct TestServer {
     server: Server,
     /// The replica or the sentinel.
     companion: Option<Server>,
     topology: String,
 }
 
-impl Site {
+impl TestServer {
     /// Starts a server in the topology that `LEASEHOLD_TOPOLOGY` names: a single-node `cluster`, a
     /// master with a replica (`replicas`), or a master with a `sentinel`. The default is
     /// standalone.
@@ -26,7 +26,7 @@ impl Site {
         let topology = std::env::var("LEASEHOLD_TOPOLOGY").unwrap_or_default();
         let (server, companion) = match topology.as_str() {
             "" => (Server::start().await, None),
-            "cluster" => (Cluster::of_one(&[]).await, None),
+            "cluster" => (Cluster::single_node(&[]).await, None),
             "replicas" => {
                 let server = Server::start().await;
                 let replica_of = ["--replicaof", "127.0.0.1", &server.port().to_string()];
@@ -65,7 +65,7 @@ impl Site {
     }
 }
 
-impl Deref for Site {
+impl Deref for TestServer {
     type Target = Server;
 
     fn deref(&self) -> &Server {
@@ -73,7 +73,7 @@ impl Deref for Site {
     }
 }
 
-impl DerefMut for Site {
+impl DerefMut for TestServer {
     fn deref_mut(&mut self) -> &mut Server {
         &mut self.server
     }

@@ -12,7 +12,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use crate::process;
 
 /// A mutex without fencing tokens. All runs use the same lock names.
-pub const BARE: &str = "bare";
+pub const UNFENCED: &str = "bare";
 /// A fenced mutex.
 pub const FENCED: &str = "fenced";
 /// A fenced mutex in the plain format.
@@ -21,18 +21,18 @@ pub const PLAIN: &str = "plain";
 pub const FAIR: &str = "fair";
 /// A read-write lock with fenced writers.
 pub const SHARED: &str = "shared";
-/// A second mutex without tokens, which the multi-lock acquires together with [`BARE`].
+/// A second mutex without tokens, which the multi-lock acquires together with [`UNFENCED`].
 pub const PAIR: &str = "pair";
 /// All locks.
-pub const LOCKS: [&str; 6] = [BARE, FENCED, PLAIN, FAIR, SHARED, PAIR];
+pub const LOCKS: [&str; 6] = [UNFENCED, FENCED, PLAIN, FAIR, SHARED, PAIR];
 /// The name and permit count of the semaphore with leased permits.
-pub const POOL: (&str, u64) = ("pool", 3);
+pub const PERMITS: (&str, u64) = ("pool", 3);
 /// The name and initial permit count of the semaphore without leases.
-pub const HEAP: (&str, u32) = ("heap", 5);
+pub const SEMAPHORE: (&str, u32) = ("heap", 5);
 /// The name and initial count of a latch that never reaches zero.
 pub const LATCH: (&str, u64) = ("latch", 1 << 40);
 /// The objects that hold a count, whose keys remain after all workers have exited.
-pub const COUNTS: [&str; 3] = [POOL.0, HEAP.0, LATCH.0];
+pub const COUNTS: [&str; 3] = [PERMITS.0, SEMAPHORE.0, LATCH.0];
 
 /// A worker's configuration, passed as the argument of `src/bin/worker`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,7 +120,7 @@ impl Worker {
     /// # Panics
     ///
     /// If waiting for the process fails.
-    pub async fn end(self, timeout: Duration) -> Option<ExitStatus> {
+    pub async fn stop(self, timeout: Duration) -> Option<ExitStatus> {
         let Self {
             mut child, stdin, ..
         } = self;

@@ -24,9 +24,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running workload.
 #[derive(Debug)]
-pub struct Crowd {
+pub struct Workload {
     client: Client,
-    tasks: JoinSet<Tally>,
+    tasks: JoinSet<Report>,
     stopped: Arc<AtomicBool>,
     /// One per task, notified after each successful acquire and release.
     cycles: Vec<watch::Receiver<()>>,
@@ -34,20 +34,20 @@ pub struct Crowd {
 
 /// The results of a workload.
 #[derive(Clone, Debug, Default)]
-pub struct Tally {
+pub struct Report {
     /// The time and task index of each successful acquire.
     pub grants: Vec<(Instant, usize)>,
     /// The number of failed calls.
     pub failed: usize,
     /// Requests that were executed more than once.
-    pub twice: Vec<String>,
+    pub duplicates: Vec<String>,
     /// Impossible replies, and errors that no fault explains.
-    pub wrong: Vec<String>,
+    pub violations: Vec<String>,
     /// The number of times that the store lost an acknowledged write.
-    pub forgotten: usize,
+    pub lost_writes: usize,
 }
 
-impl Crowd {
+impl Workload {
     /// Starts `tasks` tasks, each of which sleeps for `pause` between iterations.
     ///
     /// `setup` initializes the counters, so that `client` can have short timeouts.
@@ -57,7 +57,7 @@ impl Crowd {
     /// If the counters cannot be initialized.
     pub async fn start(setup: &Client, client: &Client, tasks: usize, pause: Duration) -> Self {
         let stopped = Arc::new(AtomicBool::new(false));
-        let mut crowd = Self {
+        let mut workload = Self {
             client: client.clone(),
             tasks: JoinSet::new(),
             stopped,
@@ -70,11 +70,11 @@ impl Crowd {
         }
         for index in 0..tasks {
             let task = Task::new(index);
-            let (client, stopped) = (client.clone(), Arc::clone(&crowd.stopped));
-            crowd.cycles.push(task.cycles.subscribe());
-            crowd.tasks.spawn(task.run(client, stopped, pause));
+            let (client, stopped) = (client.clone(), Arc::clone(&workload.stopped));
+            workload.cycles.push(task.cycles.subscribe());
+            workload.tasks.spawn(task.run(client, stopped, pause));
         }
-        crowd
+        workload
     }
 
     /// Waits until every task has acquired and released its lock since this call.
@@ -104,7 +104,7 @@ impl Crowd {
 
     /// Returns the name of a task's lock.
     #[must_use]
-    pub fn lock(index: usize) -> String {
+    pub fn lock_name(index: usize) -> String {
         format!("workload:{index}")
     }
 
@@ -117,9 +117,9 @@ impl Crowd {
     /// # Panics
     ///
     /// If a task hangs or panics.
-    pub async fn end(mut self) -> Tally {
+    pub async fn stop(mut self) -> Report {
         self.stopped.store(true, Ordering::SeqCst);
-        let mut all = Tally::default();
+        let mut all = Report::default();
         let ends = async {
             while let Some(one) = self.tasks.join_next().await {
                 all.add(one.expect("a task panicked"));
@@ -137,13 +137,13 @@ impl Crowd {
     }
 }
 
-impl Tally {
+impl Report {
     fn add(&mut self, other: Self) {
         self.grants.extend(other.grants);
         self.failed += other.failed;
-        self.twice.extend(other.twice);
-        self.wrong.extend(other.wrong);
-        self.forgotten += other.forgotten;
+        self.duplicates.extend(other.duplicates);
+        self.violations.extend(other.violations);
+        self.lost_writes += other.lost_writes;
     }
 
     /// Returns the longest interval after `begun` in which none of the given tasks acquired its
@@ -174,7 +174,7 @@ struct Task {
     /// The counter's minimum value after the last reply.
     min: i64,
     token: Option<Token>,
-    tally: Tally,
+    report: Report,
     cycles: watch::Sender<()>,
 }
 
@@ -187,36 +187,39 @@ impl Task {
             uncertain: 0,
             min: base(index),
             token: None,
-            tally: Tally::default(),
+            report: Report::default(),
             cycles: watch::Sender::new(()),
         }
     }
 
-    async fn run(mut self, client: Client, stopped: Arc<AtomicBool>, pause: Duration) -> Tally {
-        let counter = client.counter(&Crowd::counter(self.index));
-        let mutex = client.mutex(&Crowd::lock(self.index)).ttl(TTL).fenced();
+    async fn run(mut self, client: Client, stopped: Arc<AtomicBool>, pause: Duration) -> Report {
+        let counter = client.counter(&Workload::counter(self.index));
+        let mutex = client
+            .mutex(&Workload::lock_name(self.index))
+            .ttl(TTL)
+            .fenced();
         while !stopped.load(Ordering::SeqCst) {
             let found = counter.fetch_add(1).await;
             self.check_count(found);
             match mutex.try_lock().await {
                 Ok(Some(guard)) => {
-                    self.tally.grants.push((Instant::now(), self.index));
+                    self.report.grants.push((Instant::now(), self.index));
                     self.check_token(guard.token());
                     match guard.release().await {
                         Ok(()) => self.cycles.send_replace(()),
                         // The acquire was not replicated to the new master.
-                        Err(Error::Lost(_)) => self.tally.failed += 1,
+                        Err(Error::Lost(_)) => self.report.failed += 1,
                         Err(error) => self.record_error(&error),
                     }
                 }
                 // The lock can be busy: an acquire without a reply is undone in the background, and
                 // a hold whose release was not replicated lasts until its lease expires.
-                Ok(None) => self.tally.failed += 1,
+                Ok(None) => self.report.failed += 1,
                 Err(error) => self.record_error(&error),
             }
             sleep(pause).await;
         }
-        self.tally
+        self.report
     }
 
     /// Validates the previous value that an increment returned.
@@ -236,11 +239,11 @@ impl Task {
         let max = self.base + self.acknowledged + self.uncertain;
         if found < self.min {
             // The counter continues from the new master's value, or restarts at zero.
-            self.tally.forgotten += 1;
+            self.report.lost_writes += 1;
             (self.base, self.acknowledged) = (found, 0);
         } else if found > max {
             let message = format!("{}: {found} exceeds the maximum of {max}", self.index);
-            self.tally.twice.push(message);
+            self.report.duplicates.push(message);
             (self.base, self.acknowledged) = (found, 0);
         }
         self.acknowledged += 1;
@@ -255,7 +258,7 @@ impl Task {
     }
 
     fn record_error(&mut self, error: &Error) {
-        self.tally.failed += 1;
+        self.report.failed += 1;
         if !error.is_retryable() {
             self.record_violation(error.to_string());
         }
@@ -263,7 +266,7 @@ impl Task {
 
     fn record_violation(&mut self, message: String) {
         let index = self.index;
-        self.tally.wrong.push(format!("{index}: {message}"));
+        self.report.violations.push(format!("{index}: {message}"));
     }
 }
 
@@ -272,37 +275,46 @@ mod tests {
     use super::*;
 
     /// Returns the violation counts for a sequence of replies, where `None` is a lost reply.
-    fn violations(replies: &[Option<i64>]) -> [usize; 3] {
+    fn count_violations(replies: &[Option<i64>]) -> [usize; 3] {
         let mut task = Task::new(1);
         for reply in replies {
             let lost = || Err(Error::Timeout(Duration::ZERO));
             task.check_count(reply.map_or_else(lost, |count| Ok(2 * RANGE + count)));
         }
-        let Tally {
-            twice,
-            wrong,
-            forgotten,
+        let Report {
+            duplicates,
+            violations,
+            lost_writes,
             ..
-        } = task.tally;
-        [twice.len(), wrong.len(), forgotten]
+        } = task.report;
+        [duplicates.len(), violations.len(), lost_writes]
     }
 
     #[test]
     fn detects_a_request_executed_twice() {
-        assert_eq!(violations(&[Some(0), Some(1), Some(2)]), [0, 0, 0]);
-        assert_eq!(violations(&[Some(0), Some(2), Some(3)]), [1, 0, 0]);
-        assert_eq!(violations(&[Some(0), None, Some(2), Some(3)]), [0, 0, 0]);
+        assert_eq!(count_violations(&[Some(0), Some(1), Some(2)]), [0, 0, 0]);
+        assert_eq!(count_violations(&[Some(0), Some(2), Some(3)]), [1, 0, 0]);
+        assert_eq!(
+            count_violations(&[Some(0), None, Some(2), Some(3)]),
+            [0, 0, 0]
+        );
         // The request did not execute, or executed later.
-        assert_eq!(violations(&[Some(0), None, Some(1), Some(3)]), [0, 0, 0]);
-        assert_eq!(violations(&[Some(0), None, Some(3)]), [1, 0, 0]);
+        assert_eq!(
+            count_violations(&[Some(0), None, Some(1), Some(3)]),
+            [0, 0, 0]
+        );
+        assert_eq!(count_violations(&[Some(0), None, Some(3)]), [1, 0, 0]);
     }
 
     #[test]
     fn detects_a_reply_meant_for_another_task() {
-        assert_eq!(violations(&[Some(0), Some(RANGE + 7), Some(1)]), [0, 1, 0]);
-        assert_eq!(violations(&[Some(5), Some(2), Some(3)]), [1, 0, 1]);
         assert_eq!(
-            violations(&[Some(0), Some(-2 * RANGE), Some(-2 * RANGE + 1)]),
+            count_violations(&[Some(0), Some(RANGE + 7), Some(1)]),
+            [0, 1, 0]
+        );
+        assert_eq!(count_violations(&[Some(5), Some(2), Some(3)]), [1, 0, 1]);
+        assert_eq!(
+            count_violations(&[Some(0), Some(-2 * RANGE), Some(-2 * RANGE + 1)]),
             [0, 0, 1]
         );
     }
@@ -311,11 +323,11 @@ mod tests {
     fn the_outage_is_the_longest_gap_between_acquires() {
         let begun = Instant::now();
         let at = |millis| begun + Duration::from_millis(millis);
-        let tally = Tally {
+        let report = Report {
             grants: vec![(at(1), 0), (at(2), 1), (at(300), 1), (at(900), 0)],
-            ..Tally::default()
+            ..Report::default()
         };
-        let outage = |tasks: &[usize]| tally.outage(&tasks.iter().copied().collect(), begun);
+        let outage = |tasks: &[usize]| report.outage(&tasks.iter().copied().collect(), begun);
         assert_eq!(outage(&[0, 1]), Duration::from_millis(600));
         assert_eq!(outage(&[1]), Duration::from_millis(298));
         assert_eq!(outage(&[2]), Duration::MAX);

@@ -1,6 +1,6 @@
 //! URLs, durations and paths are honoured, refused or warned about, and never silently misread.
 
-use leasehold_test::{Authority, DURABLE, Port, Server};
+use leasehold_test::{DURABLE, Port, Server, TestCa};
 
 use crate::support::{Fixture, Process, ProcessOutput};
 
@@ -58,8 +58,8 @@ fn an_unknown_parameter_is_reported_once_despite_retries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_parameters_are_honoured_and_verification_stays_on() {
-    let (fixture, authority) = (Fixture::local(), Authority::new());
-    let args = authority.serves(&fixture.file(""));
+    let (fixture, ca) = (Fixture::local(), TestCa::new());
+    let args = ca.server_args(&fixture.file(""));
     let server = Server::start_with(&args.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let url = format!("redis://127.0.0.1:{}?ssl=true", server.secure_port());
     let nested = |options: &[&str]| {
@@ -68,7 +68,7 @@ async fn tls_parameters_are_honoured_and_verification_stays_on() {
     };
     nested(&["--url", &url, "--cacert", "ca.pem"]);
 
-    std::fs::write(fixture.file("other.pem"), Authority::new().pem).unwrap();
+    std::fs::write(fixture.file("other.pem"), TestCa::new().pem).unwrap();
     let untrusting = format!("ls --cacert other.pem --url {url}");
     expect(
         &fixture,
@@ -86,7 +86,7 @@ async fn tls_parameters_are_honoured_and_verification_stays_on() {
     server
         .query::<()>(&["CONFIG", "SET", "tls-auth-clients", "yes"])
         .await;
-    let client = authority.sign(&["client"]);
+    let client = ca.sign(&["client"]);
     std::fs::write(fixture.file("cert"), client.certificate).unwrap();
     std::fs::write(fixture.file("key"), client.key).unwrap();
     nested(&[

@@ -1,6 +1,6 @@
 //! Errors name the flag or environment variable that supplied a value, never a builder method.
 
-use leasehold_test::Authority;
+use leasehold_test::TestCa;
 
 use crate::support::{Fixture, Process, ProcessOutput};
 
@@ -135,7 +135,7 @@ fn run(fixture: &Fixture, line: &str) -> ProcessOutput {
 #[test]
 fn an_invalid_setting_is_reported_with_its_source() {
     let fixture = Fixture::redis_with(&["--rename-command", "WAIT", ""]);
-    let ca = Authority::new();
+    let ca = TestCa::new();
     let client = ca.sign(&["client"]);
     std::fs::write(fixture.file("ca"), &ca.pem).unwrap();
     std::fs::write(fixture.file("cert"), client.certificate).unwrap();

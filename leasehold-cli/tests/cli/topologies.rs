@@ -1,7 +1,7 @@
 //! Each server topology, configured by flags and by the environment.
 
 use crate::support::{Fixture, Process, SHORT_TTL};
-use leasehold_test::{Authority, Cluster, Group, Server};
+use leasehold_test::{Cluster, Group, Server, TestCa};
 
 /// Checks `run`, `status`, `ls`, `wait` and `unlock` on `url`. Passes `options` to each.
 fn assert_lock_commands_work(url: &str, options: &[&str]) {
@@ -42,7 +42,7 @@ fn assert_lock_commands_work(url: &str, options: &[&str]) {
 async fn standalone_multi_host_and_sentinel_urls_work() {
     let group = Group::start().await;
     assert_lock_commands_work(&group.servers[0].url(), &[]);
-    assert_lock_commands_work(&group.url_of_servers(), &[]);
+    assert_lock_commands_work(&group.direct_url(), &[]);
     assert_lock_commands_work(&group.url(), &[]);
 }
 
@@ -54,8 +54,8 @@ async fn a_cluster_url_works() {
 /// Returns the server arguments that require a password and TLS, and the path of the CA
 /// certificate.
 fn secure_server_args(files: &Fixture) -> (Vec<String>, String) {
-    let authority = Authority::new();
-    let mut args = authority.serves(files.file("").as_path());
+    let authority = TestCa::new();
+    let mut args = authority.server_args(files.file("").as_path());
     let auth = ["--requirepass", "sesame", "--masterauth", "sesame"];
     args.extend(auth.map(str::to_owned));
     (args, files.file("ca.pem").display().to_string())
@@ -67,7 +67,7 @@ async fn a_password_and_tls_work_with_standalone_multi_host_and_sentinel_urls() 
     let (args, ca) = secure_server_args(&files);
     let args: Vec<_> = args.iter().map(String::as_str).collect();
     let group = Group::start_with(&args, &[("auth-pass", "sesame")]).await;
-    let several = group.url_of_servers();
+    let several = group.direct_url();
     let one = several.split(',').next().expect("empty URL");
     for url in [one, &several, &group.url()] {
         let url = url.replacen("//", "//:sesame@", 1);
@@ -89,7 +89,7 @@ async fn a_password_and_tls_work_in_a_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nested_command_inherits_the_address_map_and_the_pubsub_mode() {
     let hidden = ["--cluster-announce-ip", "127.0.0.99"];
-    let server: Server = Cluster::of_one(&hidden).await;
+    let server: Server = Cluster::single_node(&hidden).await;
     let url = server.url().replace("redis:", "redis-cluster:");
     let (fixture, map) = (Fixture::local(), "127.0.0.99=127.0.0.1");
     let run = ["run", "job", "--", "sh", "-c"];

@@ -1,10 +1,10 @@
 //! Acquires and holds a lock, in a process that tests can pause and kill.
 //!
-//! `taker URL NAME --permit [--ttl MS] [--loop --work FILE --of N]`
-//! `taker URL NAME --read|--write [--ttl MS]`
-//! `taker URL NAME [--and NAME,…] [--fixed MS | --ttl MS] [--fenced] [--fair]
+//! `holder URL NAME --permit [--ttl MS] [--loop --work FILE --of N]`
+//! `holder URL NAME --read|--write [--ttl MS]`
+//! `holder URL NAME [--and NAME,…] [--fixed MS | --ttl MS] [--fenced] [--fair]
 //! [--loop [--work FILE]]`
-//! `taker URL NAME --and NAME,NAME --mixed [--ttl MS] [--loop]`
+//! `holder URL NAME --and NAME,NAME --mixed [--ttl MS] [--loop]`
 //!
 //! Prints `held HOLD_ID` after acquiring, and `lost` if the hold is lost. On the input line
 //! `release` it releases and prints `released` or `lost`. If standard input is closed, it holds the
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use leasehold::guard::{Guard, Side};
 use leasehold::{Client, Error, MultiLock, Mutex, PermitSemaphore, testing};
-use leasehold_test::taker::mixed;
+use leasehold_test::holder::mixed;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 
@@ -31,7 +31,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 async fn main() {
     let args: Vec<_> = std::env::args().skip(1).collect();
     let [url, name, options @ ..] = args.as_slice() else {
-        unreachable!("usage: taker URL NAME [options]");
+        unreachable!("usage: holder URL NAME [options]");
     };
     let has = |option: &str| options.iter().any(|arg| arg == option);
     let value = |option: &str| {

@@ -1,6 +1,6 @@
 //! Repeatedly acquires a RedLock and reports when it held the lock.
 //!
-//! `voter NAME TTL_MS SEED URL…`
+//! `redlock_holder NAME TTL_MS SEED URL…`
 //!
 //! Prints `+ BEGIN DEADLINE` when it acquires the lock, and `- END TOKEN` when it stops relying on
 //! it. Times are in nanoseconds since boot.
@@ -16,7 +16,7 @@ use leasehold_test::history::event::{nanos, now};
 async fn main() {
     let args: Vec<_> = std::env::args().skip(1).collect();
     let [name, ttl, seed, urls @ ..] = args.as_slice() else {
-        unreachable!("usage: voter NAME TTL_MS SEED URL…");
+        unreachable!("usage: redlock_holder NAME TTL_MS SEED URL…");
     };
     let ttl = Duration::from_millis(ttl.parse().expect("invalid TTL"));
     let mut random = Random::fixed(seed.parse().expect("invalid seed"));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{History, What};
+use super::{EventKind, History};
 
 /// The possible final values of a count.
 #[derive(Clone, Copy, Default)]
@@ -23,19 +23,22 @@ pub fn miscounts(history: &History) -> Vec<String> {
         let call = (event.by.as_str(), event.op);
         let count = counts.entry(&event.lock).or_default();
         match event.what {
-            What::Changes { step } => {
-                in_flight.insert(call, (step, event.lock.as_str()));
+            EventKind::Updating { delta } => {
+                in_flight.insert(call, (delta, event.lock.as_str()));
             }
             // A live process completes or undoes its cancelled calls.
-            What::Changed { step, answered } if answered || !killed.contains_key(call.0) => {
+            EventKind::Updated {
+                delta,
+                acknowledged,
+            } if acknowledged || !killed.contains_key(call.0) => {
                 in_flight.remove(&call);
-                count.min += step;
-                count.max += step;
+                count.min += delta;
+                count.max += delta;
             }
-            What::Counted { count: actual } => {
-                for (step, _) in in_flight.values().filter(|(_, lock)| *lock == event.lock) {
-                    count.min += step.min(&0);
-                    count.max += step.max(&0);
+            EventKind::FinalCount { count: actual } => {
+                for (delta, _) in in_flight.values().filter(|(_, lock)| *lock == event.lock) {
+                    count.min += delta.min(&0);
+                    count.max += delta.max(&0);
                 }
                 let Range { min, max } = *count;
                 if !(min..=max).contains(&actual) {
@@ -51,20 +54,23 @@ pub fn miscounts(history: &History) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::What;
+    use super::super::EventKind;
     use super::super::sample::{Line, history, killed};
     use super::miscounts;
 
     /// Starts at three, acquires one permit, and releases two in a call that is cancelled.
     fn changes(actual: i64) -> Vec<Line> {
-        let changed = |step, answered| What::Changed { step, answered };
+        let changed = |delta, acknowledged| EventKind::Updated {
+            delta,
+            acknowledged,
+        };
         vec![
             (1, "nemesis", 0, changed(3, true)),
-            (2, "a", 1, What::Changes { step: -1 }),
+            (2, "a", 1, EventKind::Updating { delta: -1 }),
             (3, "a", 1, changed(-1, true)),
-            (4, "a", 2, What::Changes { step: 2 }),
+            (4, "a", 2, EventKind::Updating { delta: 2 }),
             (5, "a", 2, changed(2, false)),
-            (9, "nemesis", 0, What::Counted { count: actual }),
+            (9, "nemesis", 0, EventKind::FinalCount { count: actual }),
         ]
     }
 

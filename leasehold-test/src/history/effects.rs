@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Effect, Event, History, What};
+use super::{Effect, Event, EventKind, History};
 
 /// Returns the fenced or the unfenced writes, in the order in which the resource applied them.
 fn effects(history: &History, fenced: bool) -> Vec<(&Event, &Effect)> {
     let mut effects = vec![];
     for event in &history.events {
-        if let What::Effect(effect) = &event.what {
+        if let EventKind::Effect(effect) = &event.what {
             effects.push((event, effect));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{History, Span, What};
+use super::{EventKind, History, Span};
 
 /// One successful acquire, and everything up to its release.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,13 +18,13 @@ pub struct Entry {
     /// The fencing token.
     pub token: Option<u64>,
     /// When the acquire started.
-    pub asked: u64,
+    pub requested_at: u64,
     /// When the acquire returned the guard.
     pub since: u64,
     /// The last lease deadline that the holder recorded.
     pub until: u64,
     /// The maximum number of concurrent holders.
-    pub share: u64,
+    pub max_holders: u64,
     /// When the holder was notified of the loss.
     pub lost: Option<u64>,
     /// When the guard was released or dropped, or its process was killed.
@@ -39,16 +39,16 @@ impl Entry {
     /// Returns the span in which the holder considered the hold valid: from the acquire until the
     /// release, loss or lease deadline, whichever came first.
     #[must_use]
-    pub fn claim(&self) -> Span {
+    pub fn valid_span(&self) -> Span {
         let ends = [Some(self.until), self.lost, self.left];
         let end = ends.into_iter().flatten().min();
         (self.since, end.unwrap_or(self.since))
     }
 
-    fn apply(&mut self, at: u64, what: &What) {
+    fn apply(&mut self, at: u64, what: &EventKind) {
         match what {
-            What::Enter { watches } => self.works.push((*watches, (at, u64::MAX))),
-            What::Exit => {
+            EventKind::Enter { watches } => self.works.push((*watches, (at, u64::MAX))),
+            EventKind::Exit => {
                 let open = self
                     .works
                     .iter_mut()
@@ -58,9 +58,9 @@ impl Entry {
                     work.1 = at;
                 }
             }
-            What::Lost { .. } => self.lost = self.lost.or(Some(at)),
-            What::Left { until } => (self.until, self.left) = (*until, Some(at)),
-            What::Released { error: None } => self.released = Some(at),
+            EventKind::Lost { .. } => self.lost = self.lost.or(Some(at)),
+            EventKind::Releasing { until } => (self.until, self.left) = (*until, Some(at)),
+            EventKind::Released { error: None } => self.released = Some(at),
             _ => {}
         }
     }
@@ -70,20 +70,20 @@ impl History {
     /// Returns all successful acquires, in order of completion.
     #[must_use]
     pub fn entries(&self) -> Vec<Entry> {
-        let mut asked = BTreeMap::new();
+        let mut requested_at = BTreeMap::new();
         let mut indices = BTreeMap::new();
         let mut entries: Vec<Entry> = vec![];
         for event in &self.events {
             let call = (event.by.as_str(), event.op);
             match &event.what {
-                What::Asked { .. } => {
-                    asked.insert(call, event.at);
+                EventKind::Acquiring { .. } => {
+                    requested_at.insert(call, event.at);
                 }
-                What::Held {
+                EventKind::Acquired {
                     hold,
                     token,
                     until,
-                    share,
+                    max_holders,
                 } => {
                     indices.insert(call, entries.len());
                     entries.push(Entry {
@@ -92,10 +92,10 @@ impl History {
                         op: event.op,
                         hold: hold.clone(),
                         token: *token,
-                        asked: asked.get(&call).copied().unwrap_or(event.at),
+                        requested_at: requested_at.get(&call).copied().unwrap_or(event.at),
                         since: event.at,
                         until: *until,
-                        share: *share,
+                        max_holders: *max_holders,
                         lost: None,
                         left: None,
                         released: None,

@@ -23,7 +23,7 @@ pub struct Event {
     pub op: u64,
     /// What happened.
     #[serde(flatten)]
-    pub what: What,
+    pub what: EventKind,
 }
 
 /// The holder limit of a hold that any number of its kind can share, such as a read lock.
@@ -32,16 +32,16 @@ pub const ANY: u64 = u64::MAX;
 /// The kind of an event, with its data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
-pub enum What {
+pub enum EventKind {
     /// A worker was started.
     Started {
         /// The worker's name.
         worker: String,
     },
     /// An acquire started.
-    Asked {
+    Acquiring {
         /// The acquire method used.
-        how: String,
+        method: String,
     },
     /// The acquire reported a busy lock.
     Busy,
@@ -50,12 +50,12 @@ pub enum What {
         /// The error message.
         error: String,
         /// Whether the error is retryable.
-        passing: bool,
+        retryable: bool,
     },
     /// The acquire was cancelled before it completed.
-    Dropped,
+    Cancelled,
     /// The acquire returned a guard.
-    Held {
+    Acquired {
         /// The hold ID, which reentrant acquires share.
         hold: String,
         /// The fencing token.
@@ -63,7 +63,7 @@ pub enum What {
         /// The lease deadline before any renewal.
         until: u64,
         /// The maximum number of concurrent holders.
-        share: u64,
+        max_holders: u64,
     },
     /// A critical section started.
     Enter {
@@ -81,7 +81,7 @@ pub enum What {
         reason: String,
     },
     /// The guard is about to be released or dropped.
-    Left {
+    Releasing {
         /// The lease deadline, including renewals.
         until: u64,
     },
@@ -91,47 +91,47 @@ pub enum What {
         error: Option<String>,
     },
     /// An update of a semaphore or latch started.
-    Changes {
+    Updating {
         /// The change in the count if the update takes effect.
-        step: i64,
+        delta: i64,
     },
     /// An update of a semaphore or latch completed or was cancelled.
-    Changed {
+    Updated {
         /// The change in the count.
-        step: i64,
+        delta: i64,
         /// Whether the store acknowledged the change. If not, the change is what the library
         /// guarantees for a cancelled call.
-        answered: bool,
+        acknowledged: bool,
     },
     /// A count was read at the end of the run.
-    Counted {
+    FinalCount {
         /// The final value.
         count: i64,
     },
     /// A worker exited normally. The fields count its waiters' wake-ups by cause.
-    Ended {
+    Exited {
         /// Wake-ups by a notification.
         message: u64,
         /// Wake-ups because notifications may have been missed.
         gap: u64,
         /// Wake-ups to poll a lock whose holder publishes no notifications.
-        look: u64,
+        poll: u64,
         /// Wake-ups by lease expiry alone.
         timer: u64,
         /// The number of holds, waiters, channels, owners and releases that remained in the client.
         left: usize,
     },
     /// The observer found a hold on the server, without using Leasehold.
-    Seen {
+    Observed {
         /// When the observer sent its request.
-        asked: u64,
+        requested_at: u64,
         /// The hold ID.
         hold: String,
         /// The hold's TTL in milliseconds, as returned by `PTTL`.
         ttl: i64,
     },
     /// The store was scanned after all workers had exited and all leases had expired.
-    Rest {
+    Leftovers {
         /// The remaining keys (except token counters), channels and connections.
         left: Vec<String>,
     },
@@ -195,7 +195,7 @@ const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// Records the stalls of this process until the log is dropped. This uses a dedicated thread, so
 /// that a blocked runtime is not excused as a stall.
-pub fn tell_stalls(log: &Arc<Log>) {
+pub fn record_stalls(log: &Arc<Log>) {
     let log = Arc::downgrade(log);
     std::thread::spawn(move || {
         while let Some(log) = log.upgrade() {
@@ -208,7 +208,7 @@ pub fn tell_stalls(log: &Arc<Log>) {
 
 /// Records a stall whenever a thread of this process spends half of its time waiting for a CPU.
 ///
-/// [`tell_stalls`] misses this, because the scheduler keeps serving its mostly idle thread while
+/// [`record_stalls`] misses this, because the scheduler keeps serving its mostly idle thread while
 /// busy threads starve. A blocked thread is not runnable, so a blocked runtime is not recorded.
 pub fn record_cpu_starvation(log: &Arc<Log>) {
     let log = Arc::downgrade(log);
@@ -269,7 +269,7 @@ impl Log {
     /// # Panics
     ///
     /// If the write fails.
-    pub fn tell(&self, lock: &str, op: u64, what: What) {
+    pub fn record(&self, lock: &str, op: u64, what: EventKind) {
         let event = Event {
             at: now(),
             by: self.by.clone(),
@@ -288,7 +288,7 @@ impl Log {
     /// Records a stall if more than the threshold has elapsed after `since`.
     pub(crate) fn record_delay(&self, since: u64) {
         if now() > since + nanos(STALL_THRESHOLD) {
-            self.tell("", 0, What::Stalled { since });
+            self.record("", 0, EventKind::Stalled { since });
         }
     }
 }

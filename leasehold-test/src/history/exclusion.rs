@@ -10,16 +10,16 @@ pub fn overlaps(history: &History) -> Vec<String> {
     let mut violations = vec![];
     let mut valid: Vec<Entry> = vec![];
     for entry in history.entries() {
-        valid.retain(|other| other.claim().1 > entry.since);
+        valid.retain(|other| other.valid_span().1 > entry.since);
         let others = || {
             let same = |other: &&Entry| other.lock == entry.lock && other.hold != entry.hold;
             valid.iter().filter(same)
         };
         let holds: BTreeSet<_> = others().map(|other| &other.hold).collect();
-        let strictest = others().min_by_key(|other| other.share);
+        let strictest = others().min_by_key(|other| other.max_holders);
         // Ignore a hold that had already expired when its guard was returned.
-        if let Some(other) = strictest.filter(|_| entry.claim().1 > entry.since)
-            && holds.len() as u64 >= other.share.min(entry.share)
+        if let Some(other) = strictest.filter(|_| entry.valid_span().1 > entry.since)
+            && holds.len() as u64 >= other.max_holders.min(entry.max_holders)
         {
             violations.push(format!(
                 "{} {} of {} began at {} while {} {} of {} was valid until {}, one of {}",
@@ -30,7 +30,7 @@ pub fn overlaps(history: &History) -> Vec<String> {
                 other.lock,
                 other.hold,
                 other.by,
-                other.claim().1,
+                other.valid_span().1,
                 holds.len()
             ));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Event, History, What};
+use super::{Event, EventKind, History};
 
 /// Finds holds that had no expiry, existed after their release, or were renewed after their process
 /// was killed. Requests of the same owner that were in flight may extend a hold briefly.
@@ -22,16 +22,22 @@ pub fn zombies(history: &History) -> Vec<String> {
     let mut ends: BTreeMap<&str, u64> = BTreeMap::new();
     let mut violations = vec![];
     for event in &history.events {
-        let What::Seen { asked, hold, ttl } = &event.what else {
+        let EventKind::Observed {
+            requested_at,
+            hold,
+            ttl,
+        } = &event.what
+        else {
             continue;
         };
-        let after = |time: Option<u64>| time.is_some_and(|at| at + slack < *asked);
+        let after = |time: Option<u64>| time.is_some_and(|at| at + slack < *requested_at);
         let reason = match u64::try_from(*ttl) {
             Err(_) => "has no expiry",
             Ok(_) if after(released.get(hold).copied().flatten()) => "was released",
             Ok(millis) if after(killed(hold)) => {
                 // The server read the TTL at some point between the request and the reply.
-                let [earliest, latest] = [*asked, event.at].map(|at| at + millis * 1_000_000);
+                let [earliest, latest] =
+                    [*requested_at, event.at].map(|at| at + millis * 1_000_000);
                 if earliest <= *ends.entry(hold).or_insert(latest) + slack {
                     continue;
                 }
@@ -39,7 +45,10 @@ pub fn zombies(history: &History) -> Vec<String> {
             }
             Ok(_) => continue,
         };
-        violations.push(format!("{} {hold}, seen at {asked}, {reason}", event.lock));
+        violations.push(format!(
+            "{} {hold}, seen at {requested_at}, {reason}",
+            event.lock
+        ));
     }
     violations
 }
@@ -48,8 +57,8 @@ pub fn zombies(history: &History) -> Vec<String> {
 #[must_use]
 pub fn leaks(history: &History) -> Vec<String> {
     let left = |event: &Event| match &event.what {
-        What::Rest { left } => left.clone(),
-        What::Ended { left: 1.., .. } => vec![format!("{} in a client", event.by)],
+        EventKind::Leftovers { left } => left.clone(),
+        EventKind::Exited { left: 1.., .. } => vec![format!("{} in a client", event.by)],
         _ => vec![],
     };
     history.events.iter().flat_map(left).collect()
@@ -57,14 +66,23 @@ pub fn leaks(history: &History) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::What;
+    use super::super::EventKind;
     use super::super::sample::{Line, history, killed, ms, valid_run};
     use super::{leaks, zombies};
 
     fn seen(at: u64, hold: &str, ttl: i64) -> Line {
-        let asked = ms(at - 1);
+        let requested_at = ms(at - 1);
         let hold = hold.to_owned();
-        (at, "observer", 0, What::Seen { asked, hold, ttl })
+        (
+            at,
+            "observer",
+            0,
+            EventKind::Observed {
+                requested_at,
+                hold,
+                ttl,
+            },
+        )
     }
 
     fn found(lines: &[Line]) -> usize {
@@ -102,7 +120,12 @@ mod tests {
         assert!(leaks(&history(valid_run())).is_empty());
         let left = vec!["x".to_owned()];
         assert_eq!(
-            leaks(&history([(99, "nemesis", 0, What::Rest { left })])),
+            leaks(&history([(
+                99,
+                "nemesis",
+                0,
+                EventKind::Leftovers { left }
+            )])),
             ["x"]
         );
     }

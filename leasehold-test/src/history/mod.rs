@@ -23,13 +23,13 @@ use std::path::Path;
 pub use counts::miscounts;
 pub use effects::{lost_updates, refused, stale_effects};
 pub use entry::Entry;
-pub use event::{Effect, Event, Log, What};
+pub use event::{Effect, Event, EventKind, Log};
 pub use exclusion::overlaps;
 pub use keys::{leaks, zombies};
 pub(crate) use tail::Tail;
 pub use tokens::disorder;
 pub use verdict::Verdict;
-pub use waits::{idle, timers, wrong_answers};
+pub use waits::{idle, timers, unexpected_errors};
 pub use work::overruns;
 
 /// The name of the fault that kills a process.
@@ -60,7 +60,7 @@ pub struct Fault<'a> {
 impl Fault<'_> {
     /// Returns `true` if this fault paused `process`.
     #[must_use]
-    pub fn stops(&self, process: &str) -> bool {
+    pub fn pauses(&self, process: &str) -> bool {
         self.victim == process || self.victim == MACHINE
     }
 }
@@ -104,7 +104,7 @@ impl History {
     #[must_use]
     pub fn bounds(&self) -> (u64, u64) {
         let bounds = self.events.iter().find_map(|event| match event.what {
-            What::Run { ttl, slack, .. } => Some((ttl, slack)),
+            EventKind::Run { ttl, slack, .. } => Some((ttl, slack)),
             _ => None,
         });
         bounds.expect("the history has no Run event")
@@ -114,7 +114,9 @@ impl History {
     #[must_use]
     pub fn killed(&self) -> BTreeMap<&str, u64> {
         let killed = self.events.iter().filter_map(|event| match &event.what {
-            What::Fault { name, victim, .. } if name == KILLED => Some((victim.as_str(), event.at)),
+            EventKind::Fault { name, victim, .. } if name == KILLED => {
+                Some((victim.as_str(), event.at))
+            }
             _ => None,
         });
         killed.collect()
@@ -128,7 +130,7 @@ impl History {
         for event in &self.events {
             let now = (event.at, event.at);
             match &event.what {
-                What::Fault {
+                EventKind::Fault {
                     name,
                     victim,
                     begins: true,
@@ -136,12 +138,12 @@ impl History {
                     open.insert((name, victim), faults.len());
                     faults.push(Fault { victim, span: now });
                 }
-                What::Fault { name, victim, .. } => {
+                EventKind::Fault { name, victim, .. } => {
                     if let Some(begun) = open.remove(&(name, victim)) {
                         faults[begun].span.1 = event.at;
                     }
                 }
-                What::Stalled { since } => faults.push(Fault {
+                EventKind::Stalled { since } => faults.push(Fault {
                     victim: &event.by,
                     span: (*since, event.at),
                 }),

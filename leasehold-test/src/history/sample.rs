@@ -1,18 +1,18 @@
 //! Builds small histories for testing the checkers: one lock, a TTL of 1 s and a slack of 100 ms.
 
 use super::event::nanos;
-use super::{Effect, Event, History, KILLED, What};
+use super::{Effect, Event, EventKind, History, KILLED};
 use std::time::Duration;
 
 /// An event with its time in milliseconds, process and call ID.
-pub(crate) type Line = (u64, &'static str, u64, What);
+pub(crate) type Line = (u64, &'static str, u64, EventKind);
 
 pub(crate) fn ms(millis: u64) -> u64 {
     nanos(Duration::from_millis(millis))
 }
 
 pub(crate) fn history(lines: impl IntoIterator<Item = Line>) -> History {
-    let bounds = What::Run {
+    let bounds = EventKind::Run {
         seed: 0,
         ttl: ms(1_000),
         slack: ms(100),
@@ -28,59 +28,59 @@ pub(crate) fn history(lines: impl IntoIterator<Item = Line>) -> History {
     History::new(lines.map(event).collect())
 }
 
-pub(crate) fn asked() -> What {
-    let how = "Lock".to_owned();
-    What::Asked { how }
+pub(crate) fn acquiring() -> EventKind {
+    let method = "Lock".to_owned();
+    EventKind::Acquiring { method }
 }
 
-pub(crate) fn held(hold: &str, token: u64, until: u64) -> What {
+pub(crate) fn held(hold: &str, token: u64, until: u64) -> EventKind {
     let (hold, token, until) = (hold.to_owned(), Some(token), ms(until));
-    What::Held {
+    EventKind::Acquired {
         hold,
         token,
         until,
-        share: 1,
+        max_holders: 1,
     }
 }
 
 /// Returns the acquire event of a shared hold.
-pub(crate) fn shared(hold: &str, share: u64, until: u64) -> What {
+pub(crate) fn shared(hold: &str, max_holders: u64, until: u64) -> EventKind {
     let (hold, token, until) = (hold.to_owned(), None, ms(until));
-    What::Held {
+    EventKind::Acquired {
         hold,
         token,
         until,
-        share,
+        max_holders,
     }
 }
 
-pub(crate) fn left(until: u64) -> What {
-    What::Left { until: ms(until) }
+pub(crate) fn left(until: u64) -> EventKind {
+    EventKind::Releasing { until: ms(until) }
 }
 
-pub(crate) fn released() -> What {
-    What::Released { error: None }
+pub(crate) fn released() -> EventKind {
+    EventKind::Released { error: None }
 }
 
-pub(crate) fn lost() -> What {
+pub(crate) fn lost() -> EventKind {
     let reason = "the lease expired".to_owned();
-    What::Lost { reason }
+    EventKind::Lost { reason }
 }
 
-pub(crate) fn killed(victim: &str) -> What {
+pub(crate) fn killed(victim: &str) -> EventKind {
     fault(KILLED, victim, true)
 }
 
-pub(crate) fn fault(name: &str, victim: &str, begins: bool) -> What {
-    What::Fault {
+pub(crate) fn fault(name: &str, victim: &str, begins: bool) -> EventKind {
+    EventKind::Fault {
         name: name.to_owned(),
         victim: victim.to_owned(),
         begins,
     }
 }
 
-pub(crate) fn effect(token: Option<u64>, base: u64, found: u64, order: u64) -> What {
-    What::Effect(Effect {
+pub(crate) fn effect(token: Option<u64>, base: u64, found: u64, order: u64) -> EventKind {
+    EventKind::Effect(Effect {
         token,
         accepted: true,
         base,
@@ -92,20 +92,20 @@ pub(crate) fn effect(token: Option<u64>, base: u64, found: u64, order: u64) -> W
 /// Returns a correct run in which two processes hold the lock in turn.
 pub(crate) fn valid_run() -> Vec<Line> {
     vec![
-        (1, "a", 1, asked()),
-        (2, "b", 1, asked()),
+        (1, "a", 1, acquiring()),
+        (2, "b", 1, acquiring()),
         (3, "a", 1, held("a:1", 7, 1_003)),
-        (4, "a", 1, What::Enter { watches: true }),
+        (4, "a", 1, EventKind::Enter { watches: true }),
         (5, "a", 1, effect(Some(7), 0, 0, 1)),
         (6, "a", 1, effect(None, 0, 0, 0)),
-        (7, "a", 1, What::Exit),
+        (7, "a", 1, EventKind::Exit),
         (8, "a", 1, left(1_003)),
         (9, "a", 1, released()),
         (10, "b", 1, held("b:1", 8, 1_010)),
-        (11, "b", 1, What::Enter { watches: true }),
+        (11, "b", 1, EventKind::Enter { watches: true }),
         (12, "b", 1, effect(Some(8), 1, 1, 2)),
         (13, "b", 1, effect(None, 1, 1, 1)),
-        (14, "b", 1, What::Exit),
+        (14, "b", 1, EventKind::Exit),
         (15, "b", 1, left(1_010)),
         (16, "b", 1, released()),
         (17, "a", 0, ended(0)),
@@ -113,11 +113,11 @@ pub(crate) fn valid_run() -> Vec<Line> {
     ]
 }
 
-pub(crate) fn ended(timer: u64) -> What {
-    What::Ended {
+pub(crate) fn ended(timer: u64) -> EventKind {
+    EventKind::Exited {
         message: 1,
         gap: 0,
-        look: 0,
+        poll: 0,
         timer,
         left: 0,
     }

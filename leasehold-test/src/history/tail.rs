@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
-use super::{Event, History, What};
+use super::{Event, EventKind, History};
 
 /// An incremental reader of the logs in one directory.
 #[derive(Debug, Default)]
@@ -45,15 +45,15 @@ impl Tail {
     fn record(&mut self, event: Event) {
         let call = (event.by.clone(), event.op);
         match event.what {
-            What::Held { .. } => {
+            EventKind::Acquired { .. } => {
                 self.holds += 1;
                 self.holders.insert(event.by.clone());
                 self.pending.insert(call, vec![event]);
             }
-            What::Lost { .. } | What::Effect(_) => {
+            EventKind::Lost { .. } | EventKind::Effect(_) => {
                 self.pending.entry(call).or_default().push(event);
             }
-            What::Left { .. } => {
+            EventKind::Releasing { .. } => {
                 self.completed
                     .extend(self.pending.remove(&call).unwrap_or_default());
                 self.completed.push(event);

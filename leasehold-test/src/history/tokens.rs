@@ -24,7 +24,7 @@ pub fn disorder(history: &History) -> Vec<String> {
         let tokens = locks.entry(entry.lock.clone()).or_default();
         let before = tokens
             .highest
-            .partition_point(|(since, _)| *since < entry.asked);
+            .partition_point(|(since, _)| *since < entry.requested_at);
         let previous = before.checked_sub(1).map(|last| tokens.highest[last].1);
         let owner = tokens
             .owners
@@ -47,14 +47,17 @@ pub fn disorder(history: &History) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{asked, held, history, valid_run};
+    use super::super::sample::{acquiring, held, history, valid_run};
     use super::disorder;
 
     #[test]
     fn detects_tokens_out_of_order() {
         assert!(disorder(&history(valid_run())).is_empty());
         for token in [7, 8] {
-            let next = [(20, "c", 1, asked()), (21, "c", 1, held("c:1", token, 99))];
+            let next = [
+                (20, "c", 1, acquiring()),
+                (21, "c", 1, held("c:1", token, 99)),
+            ];
             let found = disorder(&history(valid_run().into_iter().chain(next)));
             assert_eq!(found.len(), 1, "{token}: {found:?}");
         }
@@ -63,8 +66,8 @@ mod tests {
     #[test]
     fn concurrent_acquires_may_get_tokens_in_either_order() {
         let lines = [
-            (1, "a", 1, asked()),
-            (2, "b", 1, asked()),
+            (1, "a", 1, acquiring()),
+            (2, "b", 1, acquiring()),
             (3, "a", 1, held("a:1", 2, 90)),
             (4, "b", 1, held("b:1", 1, 90)),
         ];

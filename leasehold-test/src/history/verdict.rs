@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::{
-    History, What, disorder, idle, leaks, lost_updates, miscounts, overlaps, overruns, refused,
-    stale_effects, timers, wrong_answers, zombies,
+    EventKind, History, disorder, idle, leaks, lost_updates, miscounts, overlaps, overruns,
+    refused, stale_effects, timers, unexpected_errors, zombies,
 };
 
 /// A function that returns the violations in a history.
@@ -20,7 +20,7 @@ const CHECKERS: [(&str, Checker); 11] = [
     ("zombies", zombies),
     ("leaks", leaks),
     ("counts", miscounts),
-    ("answers", wrong_answers),
+    ("errors", unexpected_errors),
     // These two are violations only in a run without faults.
     ("timers", timers),
     ("lost", lost_updates),
@@ -47,17 +47,17 @@ impl Verdict {
     /// Runs every checker on a history.
     #[must_use]
     pub fn of(history: &History) -> Self {
-        let asked = |what: &What| matches!(what, What::Asked { .. });
-        let held = |what: &What| matches!(what, What::Held { .. });
-        let stalled = |what: &What| matches!(what, What::Stalled { .. });
-        let count = |predicate: fn(&What) -> bool| {
+        let acquiring = |what: &EventKind| matches!(what, EventKind::Acquiring { .. });
+        let held = |what: &EventKind| matches!(what, EventKind::Acquired { .. });
+        let stalled = |what: &EventKind| matches!(what, EventKind::Stalled { .. });
+        let count = |predicate: fn(&EventKind) -> bool| {
             history.events.iter().filter(|e| predicate(&e.what)).count()
         };
         Self {
-            calls: count(asked),
+            calls: count(acquiring),
             holds: count(held),
             stalls: count(stalled),
-            faults: count(|what| matches!(what, What::Fault { begins: true, .. })),
+            faults: count(|what| matches!(what, EventKind::Fault { begins: true, .. })),
             refused: refused(history),
             violations: CHECKERS.map(|(name, check)| (name, check(history))).into(),
         }
@@ -76,7 +76,7 @@ impl Verdict {
 
     /// Returns the header of the results table.
     #[must_use]
-    pub fn head() -> String {
+    pub fn header() -> String {
         let names = CHECKERS.map(|(name, _)| format!("  {name}")).concat();
         format!("{:<44}  faults  calls  holds  refused  stalls{names}", "")
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Event, History, KILLED, What};
+use super::{Event, EventKind, History, KILLED};
 
 /// The state of one lock, reconstructed from the workers' events.
 #[derive(Default)]
@@ -24,8 +24,8 @@ impl<'a> LockState<'a> {
             .then_some(self.free_since.max(*first_wait))
     }
 
-    fn enter(&mut self, hold: &'a str, share: u64) {
-        if share == 1 {
+    fn enter(&mut self, hold: &'a str, max_holders: u64) {
+        if max_holders == 1 {
             // Any previous holder has lost the lock, but may not have noticed yet.
             self.holders.retain(|other, _| *other == hold);
         }
@@ -61,10 +61,13 @@ pub fn idle(history: &History) -> Vec<String> {
         let call = (event.by.as_str(), event.op);
         let state = states.entry(&event.lock).or_default();
         match &event.what {
-            What::Asked { .. } => {
+            EventKind::Acquiring { .. } => {
                 state.waiting.insert(call, event.at);
             }
-            What::Busy | What::Failed { .. } | What::Dropped | What::Held { .. } => {
+            EventKind::Busy
+            | EventKind::Failed { .. }
+            | EventKind::Cancelled
+            | EventKind::Acquired { .. } => {
                 let since = state
                     .idle()
                     .map_or(event.at, |since| since.max(recovered_at));
@@ -75,15 +78,18 @@ pub fn idle(history: &History) -> Vec<String> {
                     ));
                 }
                 state.waiting.remove(&call);
-                if let What::Held { hold, share, .. } = &event.what {
-                    state.enter(hold, *share);
+                if let EventKind::Acquired {
+                    hold, max_holders, ..
+                } = &event.what
+                {
+                    state.enter(hold, *max_holders);
                     holds.insert(call, hold);
                 }
             }
-            What::Left { .. } => {
+            EventKind::Releasing { .. } => {
                 holds.get(&call).inspect(|hold| state.leave(hold, event.at));
             }
-            What::Fault { name, victim, .. } if name == KILLED => {
+            EventKind::Fault { name, victim, .. } if name == KILLED => {
                 for state in states.values_mut() {
                     state.waiting.retain(|(by, _), _| by != victim);
                 }
@@ -105,7 +111,7 @@ pub fn idle(history: &History) -> Vec<String> {
 #[must_use]
 pub fn timers(history: &History) -> Vec<String> {
     let violation = |event: &Event| match event.what {
-        What::Ended { timer, .. } if timer > 0 => Some(format!("{}: {timer}", event.by)),
+        EventKind::Exited { timer, .. } if timer > 0 => Some(format!("{}: {timer}", event.by)),
         _ => None,
     };
     history.events.iter().filter_map(violation).collect()
@@ -113,22 +119,22 @@ pub fn timers(history: &History) -> Vec<String> {
 
 /// Finds errors that no fault explains, and processes that did not exit.
 #[must_use]
-pub fn wrong_answers(history: &History) -> Vec<String> {
+pub fn unexpected_errors(history: &History) -> Vec<String> {
     let fault_free = history.faults().is_empty();
     let mut violations = vec![];
     let (mut running, mut ended) = (BTreeSet::new(), BTreeSet::new());
     for event in &history.events {
         match &event.what {
-            What::Started { worker } => {
+            EventKind::Started { worker } => {
                 running.insert(worker);
             }
-            What::Ended { .. } => {
+            EventKind::Exited { .. } => {
                 ended.insert(&event.by);
             }
-            What::Failed { error, passing } if fault_free || !passing => {
+            EventKind::Failed { error, retryable } if fault_free || !retryable => {
                 violations.push(format!("{} failed for {}: {error}", event.lock, event.by));
             }
-            What::Released { error: Some(error) } if fault_free => {
+            EventKind::Released { error: Some(error) } if fault_free => {
                 violations.push(format!("{} for {}: {error}", event.lock, event.by));
             }
             _ => {}
@@ -144,16 +150,16 @@ pub fn wrong_answers(history: &History) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::super::sample::{
-        asked, ended, fault, held, history, killed, left, released, valid_run,
+        acquiring, ended, fault, held, history, killed, left, released, valid_run,
     };
-    use super::super::{History, What};
-    use super::{idle, timers, wrong_answers};
+    use super::super::{EventKind, History};
+    use super::{idle, timers, unexpected_errors};
 
     /// `a` releases at 10 ms. `b` has waited since 2 ms and acquires only at `at`.
     fn late(at: u64) -> Vec<super::super::sample::Line> {
         vec![
             (1, "a", 1, held("a:1", 1, 900)),
-            (2, "b", 1, asked()),
+            (2, "b", 1, acquiring()),
             (10, "a", 1, left(900)),
             (11, "a", 1, released()),
             (at, "b", 1, held("b:1", 2, 9_000)),
@@ -188,7 +194,7 @@ mod tests {
         let run = |at| {
             history([
                 (1, "a", 1, held("a:1", 1, 900)),
-                (2, "b", 1, asked()),
+                (2, "b", 1, acquiring()),
                 (10, "nemesis", 0, killed("a")),
                 (at, "b", 1, held("b:1", 2, 9_000)),
             ])
@@ -205,22 +211,22 @@ mod tests {
 
     #[test]
     fn detects_unexpected_errors_and_hung_processes() {
-        assert!(wrong_answers(&history(valid_run())).is_empty());
+        assert!(unexpected_errors(&history(valid_run())).is_empty());
         let worker = "a".to_owned();
-        let started = What::Started { worker };
+        let started = EventKind::Started { worker };
         assert_eq!(
-            wrong_answers(&history([(1, "nemesis", 0, started)])),
+            unexpected_errors(&history([(1, "nemesis", 0, started)])),
             ["a did not exit"]
         );
-        let failed = |passing, begins| -> History {
+        let failed = |retryable, begins| -> History {
             let error = "no".to_owned();
-            let failed = (5, "a", 1, What::Failed { error, passing });
+            let failed = (5, "a", 1, EventKind::Failed { error, retryable });
             let fault = (4, "nemesis", 0, fault("stop", "", begins));
             let lines = [failed, fault].into_iter().take(1 + usize::from(begins));
             history(lines)
         };
-        assert_eq!(wrong_answers(&failed(true, false)).len(), 1);
-        assert_eq!(wrong_answers(&failed(true, true)).len(), 0);
-        assert_eq!(wrong_answers(&failed(false, true)).len(), 1);
+        assert_eq!(unexpected_errors(&failed(true, false)).len(), 1);
+        assert_eq!(unexpected_errors(&failed(true, true)).len(), 0);
+        assert_eq!(unexpected_errors(&failed(false, true)).len(), 1);
     }
 }

@@ -14,7 +14,7 @@ pub fn overruns(history: &History) -> Vec<String> {
     let mut violations = vec![];
     for entry in history.entries() {
         let running_time = |from: u64, to: u64| {
-            let stops = faults.iter().filter(|fault| fault.stops(&entry.by));
+            let stops = faults.iter().filter(|fault| fault.pauses(&entry.by));
             let paused = stops.map(|fault| intersection(fault.span, (from, to)));
             to.saturating_sub(from).saturating_sub(paused.sum())
         };
@@ -24,7 +24,7 @@ pub fn overruns(history: &History) -> Vec<String> {
                 "{lock} {hold} of {by} was returned after it expired"
             ));
         }
-        let end = entry.claim().1;
+        let end = entry.valid_span().1;
         let watched = entry.works.iter().filter(|(watches, _)| *watches);
         for (_, (_, exit)) in watched.filter(|(_, work)| work.1 < u64::MAX) {
             if running_time(end, *exit) > slack {
@@ -44,7 +44,7 @@ fn intersection(one: Span, two: Span) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::What;
+    use super::super::EventKind;
     use super::super::sample::{fault, held, history, left, valid_run};
     use super::overruns;
 
@@ -54,8 +54,8 @@ mod tests {
         let run = |watches| {
             vec![
                 (1, "a", 1, held("a:1", 1, 100)),
-                (2, "a", 1, What::Enter { watches }),
-                (300, "a", 1, What::Exit),
+                (2, "a", 1, EventKind::Enter { watches }),
+                (300, "a", 1, EventKind::Exit),
                 (301, "a", 1, left(100)),
             ]
         };

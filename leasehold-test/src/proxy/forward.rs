@@ -9,19 +9,19 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::plan::{Disconnect, Plan, Plans, Point};
+use super::plan::{Close, Plan, Plans, Point};
 use super::resp;
 
 /// How one direction of a connection forwards its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Pace {
+pub enum Flow {
     /// Immediately.
     #[default]
-    Free,
+    Immediate,
     /// After the given delay.
     Delayed(Duration),
     /// At the given number of bytes per second.
-    Slow(u32),
+    Throttled(u32),
     /// Not until the setting changes.
     Stopped,
 }
@@ -48,7 +48,7 @@ impl InFlight {
 pub(super) async fn forward(
     number: usize,
     plans: Arc<Plans>,
-    (requests, replies): (watch::Receiver<Pace>, watch::Receiver<Pace>),
+    (requests, replies): (watch::Receiver<Flow>, watch::Receiver<Flow>),
     (mut client, mut server): (TcpStream, TcpStream),
 ) {
     let in_flight = InFlight::default();
@@ -62,13 +62,13 @@ pub(super) async fn forward(
             end = replies.forward_replies(&in_flight) => end,
         }
     };
-    match end.unwrap_or(Disconnect::Cut) {
-        Disconnect::Cut => {}
-        Disconnect::CutClient => {
+    match end.unwrap_or(Close::Both) {
+        Close::Both => {}
+        Close::Client => {
             drop(client);
             drain(server).await;
         }
-        Disconnect::CutServer => {
+        Close::Server => {
             drop(server);
             drain(client).await;
         }
@@ -83,17 +83,17 @@ async fn drain(mut stream: TcpStream) {
 struct Pipe<R, W> {
     from: R,
     to: W,
-    pace: watch::Receiver<Pace>,
+    flow: watch::Receiver<Flow>,
     /// Received bytes that do not form a complete frame yet.
     buffer: Vec<u8>,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
-    fn new(from: R, to: W, pace: watch::Receiver<Pace>) -> Self {
+    fn new(from: R, to: W, flow: watch::Receiver<Flow>) -> Self {
         Self {
             from,
             to,
-            pace,
+            flow,
             buffer: Vec::new(),
         }
     }
@@ -103,7 +103,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
         connection: usize,
         plans: &Plans,
         in_flight: &InFlight,
-    ) -> io::Result<Disconnect> {
+    ) -> io::Result<Close> {
         let mut count = 0;
         while let Some(frames) = self.frames().await? {
             // Forward unaffected requests in one write, to preserve pipelining.
@@ -138,7 +138,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
         std::future::pending().await
     }
 
-    async fn forward_replies(mut self, in_flight: &InFlight) -> io::Result<Disconnect> {
+    async fn forward_replies(mut self, in_flight: &InFlight) -> io::Result<Close> {
         while let Some(frames) = self.frames().await? {
             let mut ready = Vec::new();
             for frame in frames {
@@ -155,7 +155,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
             }
             self.reply(&ready).await;
         }
-        Ok(Disconnect::Cut)
+        Ok(Close::Both)
     }
 
     /// Ignores write errors, so that the server still receives the requests of a closed client.
@@ -181,17 +181,17 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
 
     /// Waits for as long as the current setting delays `bytes` bytes.
     async fn wait(&mut self, bytes: usize) {
-        let mut pace = self.pace.clone();
+        let mut flow = self.flow.clone();
         loop {
-            let time = match *pace.borrow_and_update() {
-                Pace::Free => return,
-                Pace::Delayed(time) => time,
-                Pace::Slow(speed) => Duration::from_secs(bytes as u64) / speed,
-                Pace::Stopped => Duration::MAX,
+            let time = match *flow.borrow_and_update() {
+                Flow::Immediate => return,
+                Flow::Delayed(time) => time,
+                Flow::Throttled(speed) => Duration::from_secs(bytes as u64) / speed,
+                Flow::Stopped => Duration::MAX,
             };
             tokio::select! {
                 () = tokio::time::sleep(time) => return,
-                Ok(()) = pace.changed() => {}
+                Ok(()) = flow.changed() => {}
             }
         }
     }

@@ -5,11 +5,12 @@
 //!
 //! ```no_run
 //! # async fn example(server: leasehold_test::Server) {
-//! use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+//! use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 //!
 //! let proxy = Proxy::start(server.port()).await;
 //! let client = leasehold::Client::connect(&proxy.url()).await.unwrap();
-//! let fault = proxy.plan(Aim::script("mutex_release"), Point::AfterExecution, Then::Cut);
+//! let release = Trigger::script("mutex_release");
+//! let fault = proxy.inject(release, Point::AfterExecution, Action::Disconnect);
 //! // … release a lock …
 //! fault.fired().await;
 //! # }
@@ -34,12 +35,12 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use plan::{Plan, Plans};
 
-pub use forward::Pace;
-pub use plan::{Aim, Fault, Point, Then};
+pub use forward::Flow;
+pub use plan::{Action, Fault, Point, Trigger};
 
 /// A direction of traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lane {
+pub enum Direction {
     /// From the clients to the server.
     Requests,
     /// From the server to the clients, including pub/sub messages.
@@ -64,16 +65,16 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Connections {
     /// The initial settings of new connections.
-    requests: Pace,
-    replies: Pace,
+    requests: Flow,
+    replies: Flow,
     accepted: Vec<Connection>,
 }
 
 /// An accepted connection, which may have closed since.
 #[derive(Debug)]
 struct Connection {
-    requests: watch::Sender<Pace>,
-    replies: watch::Sender<Pace>,
+    requests: watch::Sender<Flow>,
+    replies: watch::Sender<Flow>,
     task: AbortHandle,
 }
 
@@ -117,35 +118,35 @@ impl Proxy {
     }
 
     /// Schedules a fault for a future request.
-    pub fn plan(&self, aim: Aim, point: Point, then: Then) -> Fault {
-        self.shared.plans.add(Plan::new(aim, point, then))
+    pub fn inject(&self, trigger: Trigger, point: Point, action: Action) -> Fault {
+        self.shared.plans.add(Plan::new(trigger, point, action))
     }
 
     /// Replies to a future request with an error, such as `ERR not now`, instead of forwarding it.
-    pub fn refuse(&self, aim: Aim, error: &str) -> Fault {
-        self.shared.plans.add(Plan::rejection(aim, error))
+    pub fn reject(&self, trigger: Trigger, error: &str) -> Fault {
+        self.shared.plans.add(Plan::rejection(trigger, error))
     }
 
     /// Injects random faults into one in `one_in` requests on all connections, except for script
     /// loads. The faults depend only on the seed and on each request's position in its connection.
-    pub fn disturb(&self, seed: u64, one_in: u64) {
-        self.shared.plans.disturb(seed, one_in);
+    pub fn inject_random(&self, seed: u64, one_in: u64) {
+        self.shared.plans.set_random(seed, one_in);
     }
 
     /// Cancels all pending and random faults. Faults that have already fired stay in effect.
-    pub fn calm(&self) {
+    pub fn clear_faults(&self) {
         self.shared.plans.clear();
     }
 
     /// Sets how traffic flows in one direction, on all current and future connections.
-    pub fn pace(&self, lane: Lane, pace: Pace) {
+    pub fn set_flow(&self, direction: Direction, flow: Flow) {
         let mut connections = self.shared.connections();
-        match lane {
-            Lane::Requests => connections.requests = pace,
-            Lane::Replies => connections.replies = pace,
+        match direction {
+            Direction::Requests => connections.requests = flow,
+            Direction::Replies => connections.replies = flow,
         }
         for connection in &connections.accepted {
-            connection.pace(lane, pace);
+            connection.set_flow(direction, flow);
         }
     }
 
@@ -154,8 +155,8 @@ impl Proxy {
     /// # Panics
     ///
     /// If the connection does not exist.
-    pub fn pace_of(&self, connection: usize, lane: Lane, pace: Pace) {
-        self.shared.connections().accepted[connection].pace(lane, pace);
+    pub fn set_connection_flow(&self, connection: usize, direction: Direction, flow: Flow) {
+        self.shared.connections().accepted[connection].set_flow(direction, flow);
     }
 
     /// Closes a connection. Connections are numbered from 0.
@@ -163,12 +164,12 @@ impl Proxy {
     /// # Panics
     ///
     /// If the connection does not exist.
-    pub fn cut(&self, connection: usize) {
+    pub fn disconnect(&self, connection: usize) {
         self.shared.connections().accepted[connection].task.abort();
     }
 
     /// Closes every connection.
-    pub fn cut_all(&self) {
+    pub fn disconnect_all(&self) {
         for connection in &self.shared.connections().accepted {
             connection.task.abort();
         }
@@ -182,7 +183,7 @@ impl Proxy {
 
     /// Forwards new connections to another port, or closes them if it is 0. Existing connections
     /// are not affected.
-    pub fn point_at(&self, port: u16) {
+    pub fn set_upstream(&self, port: u16) {
         self.shared.target.store(port, Ordering::SeqCst);
     }
 }
@@ -196,10 +197,10 @@ impl Shared {
 }
 
 impl Connection {
-    fn pace(&self, lane: Lane, pace: Pace) {
-        match lane {
-            Lane::Requests => self.requests.send_replace(pace),
-            Lane::Replies => self.replies.send_replace(pace),
+    fn set_flow(&self, direction: Direction, flow: Flow) {
+        match direction {
+            Direction::Requests => self.requests.send_replace(flow),
+            Direction::Replies => self.replies.send_replace(flow),
         };
     }
 }
@@ -208,15 +209,15 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     let mut forwarding = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         let mut connections = shared.connections();
-        let (requests, request_pace) = watch::channel(connections.requests);
-        let (replies, reply_pace) = watch::channel(connections.replies);
+        let (requests, request_flow) = watch::channel(connections.requests);
+        let (replies, reply_flow) = watch::channel(connections.replies);
         let (number, plans) = (connections.accepted.len(), Arc::clone(&shared.plans));
         let port = shared.target.load(Ordering::SeqCst);
         let task = forwarding.spawn(async move {
             // If no server is listening, the client sees its connection close.
             if let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await {
                 let _ = (client.set_nodelay(true), server.set_nodelay(true));
-                forward::forward(number, plans, (request_pace, reply_pace), (client, server)).await;
+                forward::forward(number, plans, (request_flow, reply_flow), (client, server)).await;
             }
         });
         connections.accepted.push(Connection {

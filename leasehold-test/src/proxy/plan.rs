@@ -15,7 +15,7 @@ const PLACEHOLDER: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// Selects the request that triggers a fault: by default, the next one that matches.
 #[derive(Clone)]
-pub struct Aim {
+pub struct Trigger {
     predicate: Arc<Predicate>,
     connection: Option<usize>,
     nth: usize,
@@ -37,24 +37,24 @@ pub enum Point {
 
 /// The effect of a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Then {
+pub enum Action {
     /// Closes both sides of the connection.
-    Cut,
+    Disconnect,
     /// Closes the client's side only, leaving the server with a half-open connection.
-    CutClient,
+    DisconnectClient,
     /// Closes the server's side only, leaving the client with a half-open connection.
-    CutServer,
+    DisconnectServer,
     /// Silently withholds all traffic in this direction until [`Fault::resume`].
-    Mute,
+    Stall,
     /// Delays the affected frame, and therefore everything after it.
     Delay(Duration),
 }
 
 /// Which sides of a connection to close.
-pub(super) enum Disconnect {
-    Cut,
-    CutClient,
-    CutServer,
+pub(super) enum Close {
+    Both,
+    Client,
+    Server,
 }
 
 /// A handle to a scheduled fault. Dropping it does not cancel the fault.
@@ -71,9 +71,9 @@ enum Stage {
 /// A scheduled fault.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    target: Aim,
+    target: Trigger,
     pub(super) point: Point,
-    action: Then,
+    action: Action,
     /// The error to send to the client instead of forwarding the request.
     error: Option<String>,
     fault: Fault,
@@ -90,17 +90,17 @@ struct Planned {
     random: Option<(u64, u64)>,
 }
 
-impl Aim {
+impl Trigger {
     /// Matches any request.
     #[must_use]
     pub fn any() -> Self {
-        Self::fitting(|_| true)
+        Self::matching(|_| true)
     }
 
     /// Matches requests whose arguments satisfy the predicate. The first argument is the command
     /// name, as sent.
     #[must_use]
-    pub fn fitting(predicate: impl Fn(&[String]) -> bool + Send + Sync + 'static) -> Self {
+    pub fn matching(predicate: impl Fn(&[String]) -> bool + Send + Sync + 'static) -> Self {
         Self {
             predicate: Arc::new(predicate),
             connection: None,
@@ -113,7 +113,7 @@ impl Aim {
     #[must_use]
     pub fn command(name: &str) -> Self {
         let name = name.to_owned();
-        Self::fitting(move |args| args[0].eq_ignore_ascii_case(&name))
+        Self::matching(move |args| args[0].eq_ignore_ascii_case(&name))
     }
 
     /// Matches a call of one of Leasehold's scripts, such as `mutex_release`.
@@ -127,7 +127,7 @@ impl Aim {
         let text = scripts.find_map(|(known, text)| (known == name).then_some(text));
         let text = text.unwrap_or_else(|| panic!("there is no script {name:?}"));
         let hash = redis::Script::new(text).get_hash().to_owned();
-        Self::fitting(move |args| args[0] == "EVALSHA" && args[1] == hash)
+        Self::matching(move |args| args[0] == "EVALSHA" && args[1] == hash)
     }
 
     /// Matches only on one connection. Connections are numbered from 0.
@@ -144,7 +144,8 @@ impl Aim {
         self
     }
 
-    /// Also selects every later matching request, until [`Proxy::calm`](super::Proxy::calm).
+    /// Also selects every later matching request, until
+    /// [`Proxy::clear_faults`](super::Proxy::clear_faults).
     #[must_use]
     pub fn repeating(mut self) -> Self {
         self.repeats = true;
@@ -162,9 +163,9 @@ impl Aim {
     }
 }
 
-impl fmt::Debug for Aim {
+impl fmt::Debug for Trigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Aim")
+        f.debug_struct("Trigger")
             .field("connection", &self.connection)
             .field("nth", &self.nth)
             .finish_non_exhaustive()
@@ -188,7 +189,7 @@ impl Fault {
         *self.0.borrow() >= Stage::Fired
     }
 
-    /// Forwards what [`Then::Mute`] has withheld, even if one side has disconnected since.
+    /// Forwards what [`Action::Stall`] has withheld, even if one side has disconnected since.
     pub fn resume(&self) {
         self.advance(Stage::Resumed);
     }
@@ -205,7 +206,7 @@ impl Fault {
 }
 
 impl Plan {
-    pub(super) fn new(target: Aim, point: Point, action: Then) -> Self {
+    pub(super) fn new(target: Trigger, point: Point, action: Action) -> Self {
         Self {
             target,
             point,
@@ -215,8 +216,8 @@ impl Plan {
         }
     }
 
-    pub(super) fn rejection(target: Aim, error: &str) -> Self {
-        let no_delay = Then::Delay(Duration::ZERO);
+    pub(super) fn rejection(target: Trigger, error: &str) -> Self {
+        let no_delay = Action::Delay(Duration::ZERO);
         Self {
             error: Some(error.to_owned()),
             ..Self::new(target, Point::AfterExecution, no_delay)
@@ -240,14 +241,14 @@ impl Plan {
     }
 
     /// Fires the fault. Returns which sides of the connection to close, if any.
-    pub(super) async fn fire(&self) -> Option<Disconnect> {
+    pub(super) async fn fire(&self) -> Option<Close> {
         self.fault.advance(Stage::Fired);
         match self.action {
-            Then::Cut => return Some(Disconnect::Cut),
-            Then::CutClient => return Some(Disconnect::CutClient),
-            Then::CutServer => return Some(Disconnect::CutServer),
-            Then::Mute => self.fault.reached(Stage::Resumed).await,
-            Then::Delay(time) => tokio::time::sleep(time).await,
+            Action::Disconnect => return Some(Close::Both),
+            Action::DisconnectClient => return Some(Close::Client),
+            Action::DisconnectServer => return Some(Close::Server),
+            Action::Stall => self.fault.reached(Stage::Resumed).await,
+            Action::Delay(time) => tokio::time::sleep(time).await,
         }
         None
     }
@@ -261,7 +262,7 @@ impl Plans {
         fault
     }
 
-    pub(super) fn disturb(&self, seed: u64, one_in: u64) {
+    pub(super) fn set_random(&self, seed: u64, one_in: u64) {
         self.lock().random = Some((seed, one_in));
     }
 
@@ -318,9 +319,14 @@ fn random(seed: u64, one_in: u64, connection: u64, count: u64) -> Option<Plan> {
         Point::HalfSent,
         Point::AfterExecution,
     ];
-    let actions = [Then::Cut, Then::CutServer, Then::Mute, Then::Delay(delay)];
+    let actions = [
+        Action::Disconnect,
+        Action::DisconnectServer,
+        Action::Stall,
+        Action::Delay(delay),
+    ];
     let (point, action) = (*random.one_of(&points), *random.one_of(&actions));
-    Some(Plan::new(Aim::any(), point, action))
+    Some(Plan::new(Trigger::any(), point, action))
 }
 
 #[cfg(test)]
@@ -331,7 +337,7 @@ mod tests {
     fn the_same_seed_produces_the_same_faults() {
         let run = |seed, connection| {
             let plans = Plans::default();
-            plans.disturb(seed, 10);
+            plans.set_random(seed, 10);
             let fault = |count| {
                 let plan = plans.fault_for(connection, count, b"*0\r\n")?;
                 Some((count, plan.point, plan.action))

@@ -8,11 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState};
-use leasehold_test::{HANG, Taker, assert_lost_at_renewal, isolated_async};
+use leasehold_test::{HANG, HolderProcess, assert_lost_at_renewal, isolated_async};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-const TAKER: &str = env!("CARGO_BIN_EXE_taker");
+const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 /// The size of each of the two consecutive descriptors at the start of a lock file.
 const DESCRIPTOR_SIZE: usize = 32;
 /// UIDs that are unlikely to exist on the host.
@@ -191,22 +191,22 @@ async fn each_user_has_separate_locks() {
         // Copy the binary to a directory that every user can access.
         let bin = TempDir::new().unwrap();
         fs::set_permissions(bin.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let taker = bin.path().join("taker");
-        fs::copy(TAKER, &taker).unwrap();
-        let taker = taker.to_str().unwrap();
+        let holder = bin.path().join("holder");
+        fs::copy(HOLDER_BIN, &holder).unwrap();
+        let holder = holder.to_str().unwrap();
         let name = format!("users-{}", std::process::id());
-        let mut takers = vec![];
+        let mut holders = vec![];
         for (user, prefix) in users() {
             let prefix = ["env", "-u", "LEASEHOLD_DIR"]
                 .into_iter()
                 .chain(prefix.iter().map(String::as_str));
             let prefix: Vec<_> = prefix.collect();
-            let mut one = Taker::spawn_by(&prefix, taker, "local:", &name, &[]);
+            let mut one = HolderProcess::spawn_with_wrapper(&prefix, holder, "local:", &name, &[]);
             // This succeeds even though the previous user holds a lock with the same name.
             one.held().await;
-            takers.push((user, one));
+            holders.push((user, one));
         }
-        for (user, mut one) in takers {
+        for (user, mut one) in holders {
             let dir = ["/run/lock", "/tmp"].map(|base| format!("{base}/leasehold-{user}"));
             let dir = dir.iter().find(|dir| Path::new(dir).exists()).unwrap();
             let seen = fs::metadata(dir).unwrap();
@@ -214,7 +214,7 @@ async fn each_user_has_separate_locks() {
             one.release().await;
             one.kill().await;
             if OTHER_UIDS.contains(&user) {
-                assert_other_user_is_rejected(taker, dir);
+                assert_other_user_is_rejected(holder, dir);
                 fs::remove_dir_all(dir).unwrap();
             }
         }
@@ -223,9 +223,9 @@ async fn each_user_has_separate_locks() {
 }
 
 /// Asserts that a process cannot use another user's directory.
-fn assert_other_user_is_rejected(taker: &str, dir: &str) {
+fn assert_other_user_is_rejected(holder: &str, dir: &str) {
     let mut other = Command::new("setpriv");
-    other.args(["--reuid=64003", "--regid=64003", "--clear-groups", taker]);
+    other.args(["--reuid=64003", "--regid=64003", "--clear-groups", holder]);
     let output = other.args([&format!("local:{dir}"), "m"]).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(message.contains("runs as UID 64003"), "{message}");

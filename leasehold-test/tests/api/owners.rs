@@ -7,14 +7,14 @@ use std::time::Duration;
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
 use leasehold_test::{
-    Backend, HANG, Kind, PAST_TTL, Random, Server, TTL, Taker, assert_lost_at_renewal, eventually,
-    within,
+    Backend, HANG, HolderProcess, Kind, PAST_TTL, Random, Server, TTL, assert_lost_at_renewal,
+    eventually, within,
 };
 use tokio::time::{sleep, timeout};
 
 use crate::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 
-const TAKER: &str = env!("CARGO_BIN_EXE_taker");
+const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 const SHORT: Duration = Duration::from_millis(200);
 
 /// Connects a client with a short response timeout.
@@ -292,9 +292,14 @@ async fn a_reentry_without_pexpire_permission_leaves_the_count_unchanged() {
 async fn the_hold_of_a_dead_process_can_be_adopted_on_redis() {
     let store = Backend::start(Kind::Redis).await;
     let url = store.url().unwrap();
-    let mut taker = Taker::spawn(TAKER, &url, "m", &["--ttl", &TTL.as_millis().to_string()]);
-    let hold: leasehold::HoldId = taker.held().await.parse().unwrap();
-    taker.kill().await;
+    let mut holder = HolderProcess::spawn(
+        HOLDER_BIN,
+        &url,
+        "m",
+        &["--ttl", &TTL.as_millis().to_string()],
+    );
+    let hold: leasehold::HoldId = holder.held().await.parse().unwrap();
+    holder.kill().await;
     let client = store.client().await;
     let guard = client.mutex("m").ttl(TTL).adopt(hold).await.unwrap();
     sleep(PAST_TTL).await;
@@ -306,29 +311,30 @@ async fn the_hold_of_a_dead_process_can_be_adopted_on_redis() {
 #[tokio::test]
 async fn a_live_process_detects_that_an_adopter_released_its_hold() {
     let store = Backend::start(Kind::Redis).await;
-    let mut taker = Taker::spawn(
-        TAKER,
+    let mut holder = HolderProcess::spawn(
+        HOLDER_BIN,
         &store.url().unwrap(),
         "m",
         &["--ttl", &TTL.as_millis().to_string()],
     );
-    let hold = taker.held().await.parse().unwrap();
+    let hold = holder.held().await.parse().unwrap();
     let client = store.client().await;
     let guard = client.mutex("m").adopt(hold).await.unwrap();
     guard.release().await.unwrap();
-    assert_eq!(taker.line().await, "lost");
+    assert_eq!(holder.line().await, "lost");
 }
 
 #[tokio::test]
 async fn an_adopted_local_hold_stays_bound_to_its_process() {
     let store = Backend::start(Kind::Local).await;
-    let mut taker = Taker::spawn(TAKER, &store.url().unwrap(), "m", &["--ttl", "60000"]);
-    let hold = taker.held().await.parse().unwrap();
+    let mut holder =
+        HolderProcess::spawn(HOLDER_BIN, &store.url().unwrap(), "m", &["--ttl", "60000"]);
+    let hold = holder.held().await.parse().unwrap();
     let client = store.client().await;
     let guard = client.mutex("m").ttl(TTL).adopt(hold).await.unwrap();
     sleep(TTL).await;
     assert_held(Kind::Local, guard.lease()).await;
-    taker.kill().await;
+    holder.kill().await;
     timeout(HANG, guard.lost())
         .await
         .expect("the hold is lost when its process exits");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, stats};
 use leasehold::{Backoff, Client, Memory, Wait};
-use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{HANG, Proxy, Random, Server, eventually, waiters_parked, within};
 use tokio::time::{Instant, sleep};
 
@@ -158,8 +158,8 @@ async fn a_polling_holders_release_wakes_a_subscribed_waiter() {
 async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    for lane in [Lane::Requests, Lane::Replies] {
-        proxy.pace(lane, Pace::Delayed(25 * MILLI));
+    for direction in [Direction::Requests, Direction::Replies] {
+        proxy.set_flow(direction, Flow::Delayed(25 * MILLI));
     }
     let far = Client::connect(&proxy.url()).await.unwrap();
     let near = Client::connect(&server.url()).await.unwrap();

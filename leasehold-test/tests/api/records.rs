@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use leasehold::testing::records;
 use leasehold::{Client, Memory};
-use leasehold_test::{Server, Taker, eventually};
+use leasehold_test::{HolderProcess, Server, eventually};
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);
-const TAKER: &str = env!("CARGO_BIN_EXE_taker");
+const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 
 /// Returns the key of the server's only record, if there is one.
 async fn record(server: &Server) -> Option<String> {
@@ -129,13 +129,13 @@ async fn a_record_is_rewritten_on_reconnect_with_the_same_start_time() {
 #[tokio::test]
 async fn the_record_of_a_killed_process_expires() {
     let server = Server::start().await;
-    let mut taker = Taker::spawn(TAKER, &server.url(), "m", &[]);
-    taker.held().await;
+    let mut process = HolderProcess::spawn(HOLDER_BIN, &server.url(), "m", &[]);
+    process.held().await;
     let key = record(&server).await.unwrap();
     let client = Client::connect(&server.url()).await.unwrap();
     let holder = client.mutex("m").holders().await.unwrap().remove(0);
-    assert_eq!(holder.program.as_deref(), Some("taker"));
-    taker.kill().await;
+    assert_eq!(holder.program.as_deref(), Some("holder"));
+    process.kill().await;
     let left = pttl(&server, &key).await;
     assert!(left > 0 && left <= 60_000, "{left}");
     // The record is no longer refreshed, so shorten its TTL instead of waiting for it.

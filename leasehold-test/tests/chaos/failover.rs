@@ -10,8 +10,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test::fleet::Deaf;
-use leasehold_test::{Crowd, Fleet, HANG, Lasting, Nemesis, Random, eventually, within};
+use leasehold_test::deployment::StaleReplicas;
+use leasehold_test::{Deployment, HANG, LongHolds, Nemesis, Random, Workload, eventually, within};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
@@ -58,89 +58,100 @@ impl Trial {
     }
 
     /// Runs the trial, adds its row to the table and checks it. Returns the number of lost holds.
-    async fn run(self, scenario: &str, fleet: &mut Fleet) -> usize {
+    async fn run(self, scenario: &str, deployment: &mut Deployment) -> usize {
         let _permit = TRIALS.acquire().await.unwrap();
-        let [crowd, holder, waiter] = [
-            client(fleet).await,
-            client(fleet).await,
-            client(fleet).await,
+        let [workload, holder, waiter] = [
+            client(deployment).await,
+            client(deployment).await,
+            client(deployment).await,
         ];
         let setup = Client::builder().response_timeout(HANG).call_timeout(HANG);
-        let setup = setup.connect(&fleet.url()).await.unwrap();
+        let setup = setup.connect(&deployment.url()).await.unwrap();
         // Stop replication, so that only the master has the locks acquired from now on.
-        let deaf = match self.nemesis {
-            Nemesis::Forget(_) => Some(fleet.deafen(&Crowd::lock(0)).await),
+        let stale_replicas = match self.nemesis {
+            Nemesis::LossyFailover(_) => {
+                Some(deployment.stop_replication(&Workload::lock_name(0)).await)
+            }
             _ => None,
         };
-        let lasting = Lasting::take(&holder, &waiter, LONG_HOLDS).await;
-        let affected = self.affected(fleet).await;
+        let long_holds = LongHolds::acquire(&holder, &waiter, LONG_HOLDS).await;
+        let affected = self.affected(deployment).await;
         let others = (0..self.tasks).filter(|task| !affected.contains(task));
         let others: BTreeSet<_> = others.collect();
-        let mut running = Crowd::start(&setup, &crowd, self.tasks, self.pause).await;
+        let mut running = Workload::start(&setup, &workload, self.tasks, self.pause).await;
         setup.close().await;
         running.wait_for_progress().await;
         let started = Instant::now();
-        self.inject_faults(scenario, fleet, deaf).await;
-        wait_for_current_master(&crowd, fleet).await;
+        self.inject_faults(scenario, deployment, stale_replicas)
+            .await;
+        wait_for_current_master(&workload, deployment).await;
         running.wait_for_progress().await;
-        let again = crowd.mutex(&Crowd::lock(self.tasks));
+        let again = workload.mutex(&Workload::lock_name(self.tasks));
         let guard = within("a lock", again.lock()).await;
         let guard = guard.expect("locks can be acquired after the fault");
         guard.release().await.expect("the lock is still held");
-        let tally = running.end().await;
-        let stale = lasting.wrongly_kept(fleet).await;
-        let lost = lasting.lost();
-        wait_for_current_master(&holder, fleet).await;
-        let hung = lasting.not_woken().await;
+        let report = running.stop().await;
+        let stale = long_holds.undetected_losses(deployment).await;
+        let lost = long_holds.lost();
+        wait_for_current_master(&holder, deployment).await;
+        let hung = long_holds.release_and_count_missed_wakeups().await;
         let outage = |of| match &of {
             of if BTreeSet::is_empty(of) => "-".to_owned(),
-            of => tally.outage(of, started).as_millis().to_string(),
+            of => report.outage(of, started).as_millis().to_string(),
         };
         let row = format!(
             "{scenario:<44}{:>7}{:>8}{:>8}{:>8}{:>11}{:>6}{:>7}{:>7}{:>6}{hung:>6}{:>6}",
             self.tasks,
-            tally.grants.len(),
+            report.grants.len(),
             outage(affected),
             outage(others),
-            tally.forgotten,
+            report.lost_writes,
             lost,
-            tally.failed,
-            tally.twice.len(),
-            tally.wrong.len(),
+            report.failed,
+            report.duplicates.len(),
+            report.violations.len(),
             stale.len(),
         );
         record_row(scenario, row);
         assert!(
-            tally.twice.is_empty() && tally.wrong.is_empty() && stale.is_empty() && hung == 0,
+            report.duplicates.is_empty()
+                && report.violations.is_empty()
+                && stale.is_empty()
+                && hung == 0,
             "{scenario}: {hung} not woken; executed twice: {:?}; wrong: {:?}; stale: {stale:?}",
-            tally.twice,
-            tally.wrong
+            report.duplicates,
+            report.violations
         );
         lost
     }
 
-    async fn inject_faults(&self, scenario: &str, fleet: &mut Fleet, mut deaf: Option<Deaf>) {
+    async fn inject_faults(
+        &self,
+        scenario: &str,
+        deployment: &mut Deployment,
+        mut stale_replicas: Option<StaleReplicas>,
+    ) {
         let mut random = Random::seeded(scenario);
-        let long_holds: Vec<_> = (0..LONG_HOLDS).collect();
+        let indices: Vec<_> = (0..LONG_HOLDS).collect();
         for _ in 0..self.times {
             let key = match self.nemesis {
-                Nemesis::MoveSlot => Lasting::lock(*random.one_of(&long_holds)),
-                _ => Crowd::lock(0),
+                Nemesis::MoveSlot => LongHolds::lock_name(*random.one_of(&indices)),
+                _ => Workload::lock_name(0),
             };
-            match deaf.take() {
-                Some(deaf) => fleet.forget(&key, deaf).await,
-                None => fleet.strike(self.nemesis, &key, &mut random).await,
+            match stale_replicas.take() {
+                Some(stale_replicas) => deployment.fail_over_to_stale(&key, stale_replicas).await,
+                None => deployment.inject(self.nemesis, &key, &mut random).await,
             }
             sleep(random.up_to(Duration::from_millis(60))).await;
         }
     }
 
     /// Returns the tasks whose master is affected by the fault.
-    async fn affected(&self, fleet: &Fleet) -> BTreeSet<usize> {
+    async fn affected(&self, deployment: &Deployment) -> BTreeSet<usize> {
         let mut affected = BTreeSet::new();
-        let victim = fleet.master_of(&Crowd::lock(0)).await;
+        let victim = deployment.master_of(&Workload::lock_name(0)).await;
         for task in 0..self.tasks {
-            if self.times > 1 || fleet.master_of(&Crowd::lock(task)).await == victim {
+            if self.times > 1 || deployment.master_of(&Workload::lock_name(task)).await == victim {
                 affected.insert(task);
             }
         }
@@ -148,14 +159,14 @@ impl Trial {
     }
 }
 
-async fn client(fleet: &Fleet) -> Client {
+async fn client(deployment: &Deployment) -> Client {
     let builder = Client::builder()
         .connect_timeout(Duration::from_secs(1))
         .response_timeout(Duration::from_millis(500));
     // These timeouts detect a paused master, but a stall can also trigger them.
     within("connecting", async {
         loop {
-            match builder.clone().connect(&fleet.url()).await {
+            match builder.clone().connect(&deployment.url()).await {
                 Ok(client) => return client,
                 Err(error) => assert!(error.is_retryable(), "{error}"),
             }
@@ -167,9 +178,9 @@ async fn client(fleet: &Fleet) -> Client {
 
 /// Waits until `client` reads from the current master. After `SENTINEL FAILOVER` the old master
 /// still accepts writes for a while, and a release sent there would be lost.
-async fn wait_for_current_master(client: &Client, fleet: &Fleet) {
-    let key = format!("{{{}}}:probe", Crowd::lock(0));
-    let master = &fleet.servers()[fleet.master_of(&key).await];
+async fn wait_for_current_master(client: &Client, deployment: &Deployment) {
+    let key = format!("{{{}}}:probe", Workload::lock_name(0));
+    let master = &deployment.servers()[deployment.master_of(&key).await];
     let written: i64 = master.query(&["INCR", &key]).await;
     eventually("the client uses the current master", async || {
         client.counter(&key).load().await.ok() == Some(written)
@@ -193,19 +204,26 @@ fn record_row(scenario: &str, row: String) {
 }
 
 /// Drops connections repeatedly under full load.
-async fn drop_connections(topology: &str, mut fleet: Fleet) {
+async fn drop_connections(topology: &str, mut deployment: Deployment) {
     for tasks in [64, 256] {
         for (kind, what) in [("normal", "connections"), ("pubsub", "subscriptions")] {
             let scenario = format!("{topology}: {what} dropped, {tasks}");
-            let trial = Trial::stress(Nemesis::CutClients(kind), tasks);
-            trial.run(&scenario, &mut fleet).await;
+            let trial = Trial::stress(Nemesis::KillClients(kind), tasks);
+            trial.run(&scenario, &mut deployment).await;
         }
     }
 }
 
-async fn fail_over(topology: &str, mut fleet: Fleet, nemesis: Nemesis, what: &str) -> usize {
+async fn fail_over(
+    topology: &str,
+    mut deployment: Deployment,
+    nemesis: Nemesis,
+    what: &str,
+) -> usize {
     let scenario = format!("{topology}: {what}");
-    Trial::failover(nemesis).run(&scenario, &mut fleet).await
+    Trial::failover(nemesis)
+        .run(&scenario, &mut deployment)
+        .await
 }
 
 macro_rules! failover_tests {
@@ -215,48 +233,57 @@ macro_rules! failover_tests {
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn dropped_connections_only_cause_delays() {
-                drop_connections($topology, Fleet::$start().await).await;
+                drop_connections($topology, Deployment::$start().await).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn clients_recover_from_a_killed_master() {
-                let fleet = Fleet::$start().await;
-                fail_over($topology, fleet, Nemesis::KillMaster, "master killed").await;
+                let deployment = Deployment::$start().await;
+                fail_over($topology, deployment, Nemesis::KillMaster, "master killed").await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn clients_recover_from_a_paused_master() {
-                let fleet = Fleet::$start().await;
-                fail_over($topology, fleet, Nemesis::StopMaster, "master paused").await;
+                let deployment = Deployment::$start().await;
+                fail_over($topology, deployment, Nemesis::PauseMaster, "master paused").await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn unreplicated_holds_are_reported_lost() {
-                let (fleet, nemesis) = (Fleet::$start().await, Nemesis::Forget(Duration::ZERO));
-                let lost = fail_over($topology, fleet, nemesis, "stale replica").await;
+                let (deployment, nemesis) = (
+                    Deployment::$start().await,
+                    Nemesis::LossyFailover(Duration::ZERO),
+                );
+                let lost = fail_over($topology, deployment, nemesis, "stale replica").await;
                 assert!(lost > 0, "no hold was lost");
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn clients_follow_a_manual_failover() {
-                let fleet = Fleet::$start().await;
-                fail_over($topology, fleet, Nemesis::HandOver, "manual failover").await;
+                let deployment = Deployment::$start().await;
+                fail_over(
+                    $topology,
+                    deployment,
+                    Nemesis::ManualFailover,
+                    "manual failover",
+                )
+                .await;
             }
         }
     };
 }
 
 failover_tests!(pair, pair, "master-replica");
-failover_tests!(sentinel, watched, "Sentinel");
+failover_tests!(sentinel, sentinel, "Sentinel");
 failover_tests!(cluster, cluster, "Cluster");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slot_migration_under_load_loses_no_holds() {
-    let mut fleet = Fleet::cluster().await;
+    let mut deployment = Deployment::cluster().await;
     let trial = Trial {
         times: SLOT_MIGRATIONS,
         ..Trial::stress(Nemesis::MoveSlot, 64)
     };
-    let lost = trial.run("Cluster: slot migration", &mut fleet).await;
+    let lost = trial.run("Cluster: slot migration", &mut deployment).await;
     assert_eq!(lost, 0);
 }

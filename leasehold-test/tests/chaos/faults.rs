@@ -9,9 +9,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold_test::history::{History, Verdict, lost_updates, overlaps, refused};
-use leasehold_test::proxy::Lane;
-use leasehold_test::run::Place;
-use leasehold_test::{Fleet, Nemesis, Proxy, Run, Server};
+use leasehold_test::proxy::Direction;
+use leasehold_test::run::Store;
+use leasehold_test::{Deployment, Nemesis, Proxy, Run, Server};
 use tempfile::TempDir;
 
 const WORKER: &str = env!("CARGO_BIN_EXE_worker");
@@ -39,55 +39,55 @@ fn history(scenario: &str) -> PathBuf {
     histories().join(scenario.replace([' ', ',', ':'], "-"))
 }
 
-fn local() -> Place {
-    Place::Local(TempDir::new().expect("failed to create a temporary directory"))
+fn local() -> Store {
+    Store::Local(TempDir::new().expect("failed to create a temporary directory"))
 }
 
-async fn server(args: &[&str]) -> Place {
-    Place::Server(Server::start_with(args).await, None)
+async fn server(args: &[&str]) -> Store {
+    Store::Server(Server::start_with(args).await, None)
 }
 
-async fn proxied(args: &[&str]) -> Place {
+async fn proxied(args: &[&str]) -> Store {
     let server = Server::start_with(args).await;
     let proxy = Proxy::start(server.port()).await;
-    Place::Server(server, Some(proxy))
+    Store::Server(server, Some(proxy))
 }
 
-async fn pair() -> Place {
-    Place::Several(Fleet::pair().await)
+async fn pair() -> Store {
+    Store::Replicated(Deployment::pair().await)
 }
 
-async fn sentinel() -> Place {
-    Place::Several(Fleet::watched().await)
+async fn sentinel() -> Store {
+    Store::Replicated(Deployment::sentinel().await)
 }
 
-async fn cluster() -> Place {
-    Place::Several(Fleet::cluster().await)
+async fn cluster() -> Store {
+    Store::Replicated(Deployment::cluster().await)
 }
 
-async fn server_with_clock() -> Place {
-    Place::Server(Server::start_with_clock(&[]).await, None)
+async fn server_with_clock() -> Store {
+    Store::Server(Server::start_with_clock(&[]).await, None)
 }
 
 /// Runs a scenario and adds its row to the table.
-async fn run(scenario: &str, place: Place, ttl: Duration, nemesis: Nemesis) -> Verdict {
-    run_until(scenario, place, ttl, nemesis, |_| true).await
+async fn run(scenario: &str, store: Store, ttl: Duration, nemesis: Nemesis) -> Verdict {
+    run_until(scenario, store, ttl, nemesis, |_| true).await
 }
 
 /// Like [`run`], but keeps injecting faults until `goal` is true.
 async fn run_until(
     scenario: &str,
-    place: Place,
+    store: Store,
     ttl: Duration,
     nemesis: Nemesis,
     goal: fn(&History) -> bool,
 ) -> Verdict {
-    let run = Run::start(WORKER, &history(scenario), place, ttl, nemesis).await;
-    let verdict = run.judge(goal).await;
+    let run = Run::start(WORKER, &history(scenario), store, ttl, nemesis).await;
+    let verdict = run.execute(goal).await;
     let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
     table.insert(scenario.to_owned(), verdict.row(scenario));
     let rows: Vec<_> = table.values().map(String::as_str).collect();
-    let text = format!("{}\n{}\n", Verdict::head(), rows.join("\n"));
+    let text = format!("{}\n{}\n", Verdict::header(), rows.join("\n"));
     std::fs::write(histories().join("table.txt"), text).expect("failed to write the table");
     verdict
 }
@@ -106,8 +106,8 @@ fn assert_only(scenario: &str, verdict: &Verdict, allowed: &[&str]) {
 }
 
 /// Runs a scenario without faults, which must have no violations.
-async fn assert_fault_free(scenario: &str, place: Place) {
-    let verdict = run(scenario, place, FAULT_FREE_TTL, Nemesis::Nothing).await;
+async fn assert_fault_free(scenario: &str, store: Store) {
+    let verdict = run(scenario, store, FAULT_FREE_TTL, Nemesis::NoFault).await;
     // A subscription that a stall delays by 1 s counts as a timer wake-up. `idle` still reports a
     // waiter that sleeps until a lease expires.
     let allowed = (verdict.stalls > 0).then_some("timers");
@@ -115,8 +115,8 @@ async fn assert_fault_free(scenario: &str, place: Place) {
 }
 
 /// Runs a scenario whose fault must preserve mutual exclusion.
-async fn assert_safe(scenario: &str, place: Place, nemesis: Nemesis) {
-    let verdict = run(scenario, place, TTL, nemesis).await;
+async fn assert_safe(scenario: &str, store: Store, nemesis: Nemesis) {
+    let verdict = run(scenario, store, TTL, nemesis).await;
     assert_only(scenario, &verdict, &ALLOWED_IF_SAFE);
 }
 
@@ -124,16 +124,16 @@ async fn assert_safe(scenario: &str, place: Place, nemesis: Nemesis) {
 const ALLOWED_IF_BROKEN: [&str; 5] = ["timers", "lost", "overlaps", "zombies", "counts"];
 
 /// Runs a scenario that rarely breaks mutual exclusion. Fencing must still reject stale writes.
-async fn assert_fenced(scenario: &str, place: Place, nemesis: Nemesis) {
-    let verdict = run(scenario, place, TTL, nemesis).await;
+async fn assert_fenced(scenario: &str, store: Store, nemesis: Nemesis) {
+    let verdict = run(scenario, store, TTL, nemesis).await;
     assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
 }
 
 /// Runs a scenario until it breaks mutual exclusion. Fencing must still reject stale writes.
-async fn assert_broken(scenario: &str, place: Place, nemesis: Nemesis) {
+async fn assert_broken(scenario: &str, store: Store, nemesis: Nemesis) {
     let scenario = &format!("broken: {scenario}");
     let goal = |history: &History| !overlaps(history).is_empty();
-    let verdict = run_until(scenario, place, TTL, nemesis, goal).await;
+    let verdict = run_until(scenario, store, TTL, nemesis, goal).await;
     assert!(
         !verdict.found_by("overlaps").is_empty(),
         "{scenario}: {verdict}"
@@ -143,9 +143,9 @@ async fn assert_broken(scenario: &str, place: Place, nemesis: Nemesis) {
 
 /// Runs a scenario that must lose acknowledged writes. Overlapping holds are rare, because all
 /// clients learn of the new master at the same time.
-async fn assert_loses_writes(scenario: &str, place: Place, nemesis: Nemesis) {
+async fn assert_loses_writes(scenario: &str, store: Store, nemesis: Nemesis) {
     let scenario = &format!("broken: {scenario}");
-    let verdict = run(scenario, place, TTL, nemesis).await;
+    let verdict = run(scenario, store, TTL, nemesis).await;
     assert!(
         !verdict.found_by("counts").is_empty(),
         "{scenario}: {verdict}"
@@ -161,16 +161,16 @@ async fn a_fault_free_run_has_no_violations() {
 
 #[tokio::test]
 async fn pausing_holders_for_less_than_the_ttl_is_safe() {
-    let nemesis = Nemesis::StopWorker(BELOW_TTL);
+    let nemesis = Nemesis::PauseWorker(BELOW_TTL);
     assert_safe("holder paused below the TTL", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
 async fn pausing_local_holders_is_safe() {
     let scenario = "holder paused below the TTL, local";
-    assert_safe(scenario, local(), Nemesis::StopWorker(BELOW_TTL)).await;
+    assert_safe(scenario, local(), Nemesis::PauseWorker(BELOW_TTL)).await;
     let scenario = "holder paused above the TTL, local";
-    assert_safe(scenario, local(), Nemesis::StopWorker(ABOVE_TTL)).await;
+    assert_safe(scenario, local(), Nemesis::PauseWorker(ABOVE_TTL)).await;
 }
 
 /// The control experiment: the same workload updates fenced and unfenced counters.
@@ -178,7 +178,7 @@ async fn pausing_local_holders_is_safe() {
 async fn pausing_holders_past_the_ttl_loses_only_unfenced_updates() {
     let (scenario, nemesis) = (
         "holder paused above the TTL",
-        Nemesis::StopWorker(ABOVE_TTL),
+        Nemesis::PauseWorker(ABOVE_TTL),
     );
     let goal = |history: &History| !lost_updates(history).is_empty() && refused(history) > 0;
     let verdict = run_until(scenario, server(&[]).await, TTL, nemesis, goal).await;
@@ -207,28 +207,33 @@ async fn blocking_a_holders_runtime_is_safe() {
 
 #[tokio::test]
 async fn dropped_connections_are_safe() {
-    let nemesis = Nemesis::CutClients("normal");
+    let nemesis = Nemesis::KillClients("normal");
     assert_safe("connections dropped", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
 async fn network_disconnects_and_delays_are_safe() {
-    assert_safe("network disconnects", proxied(&[]).await, Nemesis::Cut).await;
-    for lane in [Lane::Requests, Lane::Replies] {
-        let scenario = format!("network delays {lane:?}").to_lowercase();
-        let nemesis = Nemesis::Delay(lane, Duration::from_millis(300));
+    assert_safe(
+        "network disconnects",
+        proxied(&[]).await,
+        Nemesis::Disconnect,
+    )
+    .await;
+    for direction in [Direction::Requests, Direction::Replies] {
+        let scenario = format!("network delays {direction:?}").to_lowercase();
+        let nemesis = Nemesis::Delay(direction, Duration::from_millis(300));
         assert_safe(&scenario, proxied(&[]).await, nemesis).await;
     }
 }
 
 #[tokio::test]
 async fn one_way_network_stalls_are_safe() {
-    for lane in [Lane::Requests, Lane::Replies] {
-        let scenario = format!("network stalls {lane:?}").to_lowercase();
+    for direction in [Direction::Requests, Direction::Replies] {
+        let scenario = format!("network stalls {direction:?}").to_lowercase();
         assert_safe(
             &scenario,
             proxied(&[]).await,
-            Nemesis::Silence(lane, ABOVE_TTL),
+            Nemesis::Blackhole(direction, ABOVE_TTL),
         )
         .await;
     }
@@ -239,7 +244,7 @@ async fn faults_at_random_points_of_requests_are_safe() {
     assert_safe(
         "random request faults",
         proxied(&[]).await,
-        Nemesis::Disturb,
+        Nemesis::FlakyNetwork,
     )
     .await;
 }
@@ -251,21 +256,21 @@ async fn a_random_sequence_of_faults_is_safe() {
 
 #[tokio::test]
 async fn dropped_subscriptions_are_safe() {
-    let nemesis = Nemesis::CutClients("pubsub");
+    let nemesis = Nemesis::KillClients("pubsub");
     assert_safe("subscriptions dropped", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
 async fn pausing_the_server_is_safe() {
-    let nemesis = Nemesis::StopServer(BELOW_TTL);
+    let nemesis = Nemesis::PauseServer(BELOW_TTL);
     assert_safe("server paused below the TTL", server(&[]).await, nemesis).await;
-    let nemesis = Nemesis::StopServer(ABOVE_TTL);
+    let nemesis = Nemesis::PauseServer(ABOVE_TTL);
     assert_safe("server paused above the TTL", server(&[]).await, nemesis).await;
 }
 
 #[tokio::test]
 async fn delayed_server_replies_are_safe() {
-    let nemesis = Nemesis::HoldAnswers(BELOW_TTL);
+    let nemesis = Nemesis::PauseClients(BELOW_TTL);
     assert_safe("server delays replies", server(&[]).await, nemesis).await;
 }
 
@@ -274,7 +279,7 @@ async fn flushing_the_script_cache_is_safe() {
     assert_safe(
         "script cache flushed",
         server(&[]).await,
-        Nemesis::ForgetScripts,
+        Nemesis::FlushScripts,
     )
     .await;
 }
@@ -298,20 +303,20 @@ async fn a_restart_with_every_write_synced_is_safe() {
 
 #[tokio::test]
 async fn a_restart_without_persistence_breaks_exclusion() {
-    let place = server(&[]).await;
-    assert_broken("restart, no persistence", place, Nemesis::RestartServer).await;
+    let store = server(&[]).await;
+    assert_broken("restart, no persistence", store, Nemesis::RestartServer).await;
 }
 
 #[tokio::test]
 async fn a_power_cut_with_everysec_breaks_exclusion() {
-    let place = server(&["--appendonly", "yes", "--appendfsync", "everysec"]).await;
-    assert_broken("power cut, fsync everysec", place, Nemesis::PowerCut).await;
+    let store = server(&["--appendonly", "yes", "--appendfsync", "everysec"]).await;
+    assert_broken("power cut, fsync everysec", store, Nemesis::PowerCut).await;
 }
 
 #[tokio::test]
 async fn eviction_breaks_exclusion() {
-    let place = server(&["--maxmemory-policy", "allkeys-random"]).await;
-    assert_broken("keys evicted", place, Nemesis::FillMemory).await;
+    let store = server(&["--maxmemory-policy", "allkeys-random"]).await;
+    assert_broken("keys evicted", store, Nemesis::FillMemory).await;
 }
 
 #[tokio::test]
@@ -326,8 +331,8 @@ async fn flushing_the_server_breaks_exclusion() {
 
 #[tokio::test]
 async fn force_unlock_breaks_exclusion() {
-    assert_broken("force-unlock", server(&[]).await, Nemesis::Break).await;
-    assert_broken("force-unlock, local", local(), Nemesis::Break).await;
+    assert_broken("force-unlock", server(&[]).await, Nemesis::ForceUnlock).await;
+    assert_broken("force-unlock, local", local(), Nemesis::ForceUnlock).await;
 }
 
 #[tokio::test]
@@ -344,14 +349,14 @@ async fn a_backward_clock_jump_is_safe() {
 
 #[tokio::test]
 async fn dropped_connections_are_safe_with_sentinel_and_cluster() {
-    let nemesis = Nemesis::CutClients("normal");
+    let nemesis = Nemesis::KillClients("normal");
     assert_safe("Sentinel: connections dropped", sentinel().await, nemesis).await;
     assert_safe("Cluster: connections dropped", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
 async fn a_coordinated_failover_is_safe() {
-    let nemesis = Nemesis::HandOver;
+    let nemesis = Nemesis::ManualFailover;
     assert_safe("master-replica: manual failover", pair().await, nemesis).await;
     assert_safe("Cluster: manual failover", cluster().await, nemesis).await;
 }
@@ -376,7 +381,7 @@ async fn killing_a_master_loses_only_unreplicated_writes() {
 
 #[tokio::test]
 async fn pausing_a_master_loses_only_unreplicated_writes() {
-    let nemesis = Nemesis::StopMaster;
+    let nemesis = Nemesis::PauseMaster;
     assert_fenced("Sentinel: master paused", sentinel().await, nemesis).await;
     assert_fenced("Cluster: master paused", cluster().await, nemesis).await;
 }
@@ -386,7 +391,7 @@ async fn a_manual_sentinel_failover_loses_only_unreplicated_writes() {
     assert_fenced(
         "Sentinel: manual failover",
         sentinel().await,
-        Nemesis::HandOver,
+        Nemesis::ManualFailover,
     )
     .await;
 }
@@ -394,7 +399,7 @@ async fn a_manual_sentinel_failover_loses_only_unreplicated_writes() {
 /// The replica misses the last 300 ms of writes before it is promoted.
 #[tokio::test]
 async fn promoting_a_lagging_replica_breaks_exclusion() {
-    let nemesis = Nemesis::Forget(Duration::from_millis(300));
+    let nemesis = Nemesis::LossyFailover(Duration::from_millis(300));
     assert_broken("master-replica: lagging replica", pair().await, nemesis).await;
     assert_loses_writes("Sentinel: lagging replica", sentinel().await, nemesis).await;
     assert_loses_writes("Cluster: lagging replica", cluster().await, nemesis).await;

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-const VOTER: &str = env!("CARGO_BIN_EXE_voter");
+const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_redlock_holder");
 const TTL: Duration = Duration::from_secs(1);
 const PROCESSES: usize = 8;
 const SERVERS: usize = 5;
@@ -27,15 +27,15 @@ const FINAL_HOLDS: usize = 100;
 /// The start and end of a period in which a process relied on the lock, and its token if logged.
 type Claim = (u64, u64, Option<u64>);
 
-struct Voter {
+struct Contender {
     child: Child,
     log: PathBuf,
 }
 
-impl Voter {
+impl Contender {
     fn spawn(dir: &Path, number: usize, seed: u64, servers: &[Server]) -> Self {
         let log = dir.join(number.to_string());
-        let child = Command::new(VOTER)
+        let child = Command::new(HOLDER_BIN)
             .args(["x", &TTL.as_millis().to_string(), &seed.to_string()])
             .args(servers.iter().map(Server::url))
             .stdout(File::create(&log).unwrap())
@@ -78,20 +78,20 @@ impl Voter {
     }
 }
 
-impl Drop for Voter {
+impl Drop for Contender {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Waits until the voters have acquired the lock `count` more times.
-async fn wait_for_holds(voters: &[Option<Voter>], count: usize) {
+/// Waits until the contenders have acquired the lock `count` more times.
+async fn wait_for_holds(contenders: &[Option<Contender>], count: usize) {
     let holds = || {
-        voters
+        contenders
             .iter()
             .flatten()
-            .flat_map(|voter| voter.claims(now()))
+            .flat_map(|contender| contender.claims(now()))
             .count()
     };
     let target = holds() + count;
@@ -108,7 +108,7 @@ async fn wait_for_holds(voters: &[Option<Voter>], count: usize) {
 async fn inject_fault(
     random: &mut Random,
     servers: &mut [Server],
-    voters: &[Option<Voter>],
+    contenders: &[Option<Contender>],
 ) -> Option<usize> {
     let short = random.up_to(Duration::from_millis(700));
     let first = usize::try_from(random.between(0, SERVERS as u64)).unwrap();
@@ -131,8 +131,8 @@ async fn inject_fault(
             minority.iter().for_each(|&server| servers[server].resume());
         }
         2 => {
-            let voter = voters[one].as_ref().unwrap();
-            let id = Pid::from_child(&voter.child);
+            let contender = contenders[one].as_ref().unwrap();
+            let id = Pid::from_child(&contender.child);
             kill_process(id, Signal::STOP).unwrap();
             sleep(short * 3).await;
             kill_process(id, Signal::CONT).unwrap();
@@ -153,28 +153,33 @@ async fn redlock_stays_exclusive_when_a_minority_fails() {
     let (mut count, mut claims) = (0, vec![]);
     let mut spawn = |random: &mut Random, servers: &[Server]| {
         count += 1;
-        Some(Voter::spawn(dir.path(), count, random.number(), servers))
+        Some(Contender::spawn(
+            dir.path(),
+            count,
+            random.number(),
+            servers,
+        ))
     };
-    let mut voters: Vec<_> = (0..PROCESSES)
+    let mut contenders: Vec<_> = (0..PROCESSES)
         .map(|_| spawn(&mut random, &servers))
         .collect();
     let (mut faults, mut killed) = (0_usize, 0);
     let end = Instant::now() + soak(Duration::ZERO);
     while faults < MIN_FAULTS || Instant::now() < end {
-        // Every fourth fault hits active voters. The rest may hit them during recovery.
+        // Every fourth fault hits active contenders. The rest may hit them during recovery.
         if faults.is_multiple_of(4) {
-            wait_for_holds(&voters, 1).await;
+            wait_for_holds(&contenders, 1).await;
         }
-        if let Some(one) = inject_fault(&mut random, &mut servers, &voters).await {
-            claims.extend(voters[one].take().unwrap().end());
-            voters[one] = spawn(&mut random, &servers);
+        if let Some(one) = inject_fault(&mut random, &mut servers, &contenders).await {
+            claims.extend(contenders[one].take().unwrap().end());
+            contenders[one] = spawn(&mut random, &servers);
             killed += 1;
         }
         faults += 1;
         sleep(random.up_to(TTL)).await;
     }
-    wait_for_holds(&voters, FINAL_HOLDS).await;
-    claims.extend(voters.into_iter().flatten().flat_map(Voter::end));
+    wait_for_holds(&contenders, FINAL_HOLDS).await;
+    claims.extend(contenders.into_iter().flatten().flat_map(Contender::end));
     claims.sort_unstable();
     let overlaps: Vec<_> = claims
         .windows(2)

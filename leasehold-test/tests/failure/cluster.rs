@@ -55,14 +55,14 @@ async fn a_failover_keeps_holds_and_does_not_block_other_shards() {
     let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
-    cluster.servers[before].is_replicated_to(1).await;
+    cluster.servers[before].wait_for_replicas(1).await;
     cluster.servers[before].kill();
     assert_ne!(cluster.master_of("b", Some(before)).await, before);
     let other = step("the lock", client.mutex("b").lock()).await.unwrap();
     other.release().await.unwrap();
     // That did not need the failover, which starts only below.
     assert_eq!(cluster.master_of("x", Some(before)).await, before);
-    cluster.has_another_master_than(before, "x").await;
+    cluster.wait_for_failover(before, "x").await;
     eventually("the hold is confirmed again", async || {
         guard.lease().state() == LeaseState::Held
     })
@@ -107,14 +107,14 @@ async fn a_redirected_waiter_sees_a_release_during_slot_migration() {
         let mutex = two.mutex("x");
         let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
-        cluster.begin_move("x", from, to).await;
+        cluster.begin_migration("x", from, to).await;
         // This request is redirected, so the client learns that it subscribed on the wrong node.
         assert!(two.mutex("x").try_lock().await.unwrap().is_none());
         guard.release().await.unwrap();
         let released = Instant::now();
         let next = step("the waiter", waiting).await.unwrap();
         waited += released.elapsed();
-        cluster.end_move("x", from, to).await;
+        cluster.finish_migration("x", from, to).await;
         next.release().await.unwrap();
     }
     assert!(waited < HANG, "{waited:?}");
@@ -132,7 +132,7 @@ async fn an_unreplicated_hold_is_lost_after_a_cluster_failover() {
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     cluster.servers[before].kill();
     cluster.servers[before + 3].resume();
-    cluster.has_another_master_than(before, "x").await;
+    cluster.wait_for_failover(before, "x").await;
     step("the loss", guard.lost()).await;
 }
 
@@ -212,7 +212,7 @@ async fn a_waiter_polls_while_its_slot_is_migrating() {
     let mutex = two.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
     eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
-    cluster.begin_move("x", from, to).await;
+    cluster.begin_migration("x", from, to).await;
     // The waiter polls, at a limited rate.
     let attempts = async || cluster.servers[to].calls("evalsha").await;
     let before = attempts().await;
@@ -224,7 +224,7 @@ async fn a_waiter_polls_while_its_slot_is_migrating() {
     // The release is published on the importing node, which has no subscriber.
     guard.release().await.unwrap();
     let next = step("the waiter", waiting).await.unwrap();
-    cluster.end_move("x", from, to).await;
+    cluster.finish_migration("x", from, to).await;
     next.release().await.unwrap();
 }
 
@@ -244,7 +244,7 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
         refreshes().await >= target
     })
     .await;
-    cluster.has_another_master_than(before, "x").await;
+    cluster.wait_for_failover(before, "x").await;
     let guard = step("the waiter", waiting).await.unwrap();
     cluster.servers[before].resume();
     guard.release().await.unwrap();
@@ -256,7 +256,7 @@ async fn cl_03_a_redirect_loop_is_bounded() {
     let cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let from = cluster.master_of("x", None).await;
-    cluster.disown("x", from, (from + 1) % 3).await;
+    cluster.misassign_slot("x", from, (from + 1) % 3).await;
     let wait = Duration::from_secs(2);
     let result = step("the timeout", client.mutex("x").try_lock_for(wait)).await;
     assert!(result.is_err(), "{result:?}");
@@ -407,7 +407,7 @@ async fn the_address_map_overrides_announced_addresses() {
         "--cluster-announce-port",
         &port,
     ];
-    let server = Cluster::of_one(&announce).await;
+    let server = Cluster::single_node(&announce).await;
     let url = server.url().replace("redis:", "redis-cluster:");
     let real_address = format!("127.0.0.1:{}", server.port());
     let unmapped = long_timeouts().call_timeout(Duration::from_millis(500));
@@ -432,7 +432,7 @@ async fn the_client_uses_the_preferred_endpoint_type() {
         ("hostname", "localhost", "127.0.0.99"),
         ("unknown-endpoint", "127.0.0.99", "127.0.0.99"),
     ] {
-        let server = Cluster::of_one(&[
+        let server = Cluster::single_node(&[
             "--cluster-preferred-endpoint-type",
             endpoint_type,
             "--cluster-announce-hostname",

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use leasehold::{Client, PermitSemaphore};
-use leasehold_test::proxy::{Aim, Point, Then};
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
-    Backend, Kind, LONG, Proxy, Random, Server, Taker, eventually, isolated_async, long_timeouts,
-    soak, step,
+    Backend, HolderProcess, Kind, LONG, Proxy, Random, Server, eventually, isolated_async,
+    long_timeouts, soak, step,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::support::{assert_expires_within, connect, waiter_subscribed};
 
-const TAKER: &str = env!("CARGO_BIN_EXE_taker");
+const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 const ROUNDS: usize = 20;
 /// The TTL of a holder on Redis, in milliseconds. Its lock becomes free when that expires.
 const REDIS_TTL: &str = "2000";
@@ -22,10 +22,10 @@ const STORES: [(Kind, &str); 2] = [(Kind::Redis, REDIS_TTL), (Kind::Local, LOCAL
 
 /// Kills a process at a random point of its lock/unlock loop.
 async fn kill_looping_holder(url: &str, random: &mut Random, ttl: &str) {
-    let mut taker = Taker::spawn(TAKER, url, "m", &["--ttl", ttl, "--loop"]);
-    assert_eq!(taker.line().await, "looping");
+    let mut process = HolderProcess::spawn(HOLDER_BIN, url, "m", &["--ttl", ttl, "--loop"]);
+    assert_eq!(process.line().await, "looping");
     sleep(random.up_to(Duration::from_millis(20))).await;
-    taker.kill().await;
+    process.kill().await;
 }
 
 /// Acquires and releases the lock.
@@ -73,9 +73,9 @@ async fn a_waiter_acquires_after_the_holder_is_killed() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
-        let mut first = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl]);
+        let mut first = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl]);
         let hold = first.held().await;
-        let mut second = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl]);
+        let mut second = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl]);
         let client = store.client().await;
         let status = client.mutex("m").status().await.unwrap().unwrap();
         assert_eq!(status.holders[0].hold.as_str(), hold);
@@ -92,9 +92,9 @@ async fn a_waiter_in_another_process_is_woken_by_a_release() {
     for kind in [Kind::Redis, Kind::Local] {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
-        let mut first = Taker::spawn(TAKER, &url, "m", &["--ttl", "600000"]);
+        let mut first = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", "600000"]);
         first.held().await;
-        let mut second = Taker::spawn(TAKER, &url, "m", &[]);
+        let mut second = HolderProcess::spawn(HOLDER_BIN, &url, "m", &[]);
         waiter_subscribed(&store).await;
         first.release().await;
         second.held().await;
@@ -105,7 +105,7 @@ async fn a_waiter_in_another_process_is_woken_by_a_release() {
 async fn a_holder_paused_past_its_lease_reports_the_loss() {
     let store = Backend::start(Kind::Redis).await;
     let url = store.url().unwrap();
-    let mut paused = Taker::spawn(TAKER, &url, "m", &["--ttl", REDIS_TTL]);
+    let mut paused = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", REDIS_TTL]);
     paused.held().await;
     paused.pause();
     assert_expires_within(&store, "m", REDIS_TTL).await;
@@ -113,7 +113,7 @@ async fn a_holder_paused_past_its_lease_reports_the_loss() {
     let guard = step("the lock", client.mutex("m").lock()).await.unwrap();
     // The holder receives the command to release while paused. It must report a loss, not a
     // release.
-    paused.tell_release().await;
+    paused.request_release().await;
     paused.resume();
     assert_eq!(paused.line().await, "lost");
     let mutex = client.mutex("m");
@@ -152,8 +152,8 @@ async fn a_grant_that_arrives_after_its_lease_is_released() {
     let proxy = Proxy::start(server.port()).await;
     let client = connect(&proxy.url()).await;
     let lease = Duration::from_secs(3);
-    let acquire = Aim::script("mutex_acquire");
-    let fault = proxy.plan(acquire, Point::AfterExecution, Then::Mute);
+    let acquire = Trigger::script("mutex_acquire");
+    let fault = proxy.inject(acquire, Point::AfterExecution, Action::Stall);
     let mutex = client.mutex("m").fixed_lease(lease);
     let acquiring = tokio::spawn(async move { mutex.lock().await.unwrap() });
     fault.fired().await;
@@ -173,7 +173,7 @@ async fn a_grant_that_arrives_after_its_lease_is_released() {
 async fn a_paused_holder_keeps_its_local_lock() {
     let store = Backend::start(Kind::Local).await;
     let url = store.url().unwrap();
-    let mut paused = Taker::spawn(TAKER, &url, "m", &["--ttl", "2000"]);
+    let mut paused = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", "2000"]);
     let hold = paused.held().await;
     paused.pause();
     let client = store.client().await;
@@ -195,7 +195,7 @@ async fn opening_the_local_store_removes_a_killed_waiter() {
         let url = store.url().unwrap();
         let client = store.client().await;
         let guard = client.mutex("m").lock().await.unwrap();
-        let waiter = Taker::spawn(TAKER, &url, "m", &[]);
+        let waiter = HolderProcess::spawn(HOLDER_BIN, &url, "m", &[]);
         let dir = client.directory().unwrap();
         let file = |entry: std::io::Result<std::fs::DirEntry>| {
             let path = entry.unwrap().path();
@@ -234,20 +234,20 @@ async fn killing_contenders_does_not_corrupt_the_local_store() {
     let spawn = |(name, file, fenced): &(&str, String, Option<&str>)| {
         let mut options = vec!["--loop", "--work", file.as_str()];
         options.extend(fenced);
-        Taker::spawn(TAKER, &url, name, &options)
+        HolderProcess::spawn(HOLDER_BIN, &url, name, &options)
     };
-    let mut takers: Vec<_> = (0..6).map(|index| spawn(&locks[index % 2])).collect();
-    for taker in &mut takers {
-        assert_eq!(taker.line().await, "looping");
+    let mut processes: Vec<_> = (0..6).map(|index| spawn(&locks[index % 2])).collect();
+    for process in &mut processes {
+        assert_eq!(process.line().await, "looping");
     }
     let soak_end = Instant::now() + soak(Duration::ZERO);
     for _ in (0_u64..).take_while(|kills| *kills < 40 || Instant::now() < soak_end) {
         sleep(random.up_to(Duration::from_millis(60))).await;
         let index = usize::try_from(random.between(0, 6)).unwrap();
         // A process exits if it finds another one in the critical section.
-        assert!(takers.iter_mut().all(Taker::is_running));
+        assert!(processes.iter_mut().all(HolderProcess::is_running));
         let next = spawn(&locks[index % 2]);
-        std::mem::replace(&mut takers[index], next).kill().await;
+        std::mem::replace(&mut processes[index], next).kill().await;
         // A new client can read the store at any time.
         let client = store.client().await;
         client.list("*").await.unwrap();
@@ -256,9 +256,9 @@ async fn killing_contenders_does_not_corrupt_the_local_store() {
     for lock in &locks {
         assert_eq!(spawn(lock).line().await, "looping");
     }
-    assert!(takers.iter_mut().all(Taker::is_running));
-    for taker in takers {
-        taker.kill().await;
+    assert!(processes.iter_mut().all(HolderProcess::is_running));
+    for process in processes {
+        process.kill().await;
     }
     let fresh = store.client().await;
     acquire_and_release(&fresh).await;
@@ -280,10 +280,10 @@ async fn a_killed_holders_permit_is_reclaimed() {
         let semaphore = semaphore(&store, 2).await;
         let kept = semaphore.acquire().await.unwrap();
         let options = ["--permit", "--ttl", ttl];
-        let mut first = Taker::spawn(TAKER, &url, "s", &options);
+        let mut first = HolderProcess::spawn(HOLDER_BIN, &url, "s", &options);
         first.held().await;
         assert!(semaphore.try_acquire().await.unwrap().is_none());
-        let mut second = Taker::spawn(TAKER, &url, "s", &options);
+        let mut second = HolderProcess::spawn(HOLDER_BIN, &url, "s", &options);
         waiter_subscribed(&store).await;
         if let Backend::Redis(server) = &store {
             let earliest = ["ZRANGE", "{s}:timeout", "0", "0", "WITHSCORES"];
@@ -305,7 +305,7 @@ async fn a_paused_holder_keeps_its_local_permit() {
     let store = Backend::start(Kind::Local).await;
     let semaphore = semaphore(&store, 1).await;
     let options = ["--permit", "--ttl", "2000"];
-    let mut paused = Taker::spawn(TAKER, &store.url().unwrap(), "s", &options);
+    let mut paused = HolderProcess::spawn(HOLDER_BIN, &store.url().unwrap(), "s", &options);
     paused.held().await;
     paused.pause();
     let wait = Duration::from_secs(3);
@@ -328,21 +328,24 @@ async fn the_permit_limit_holds_while_holders_are_killed() {
         let options = [
             "--permit", "--ttl", ttl, "--loop", "--work", &work, "--of", &limit,
         ];
-        let spawn = || Taker::spawn(TAKER, &url, "s", &options);
+        let spawn = || HolderProcess::spawn(HOLDER_BIN, &url, "s", &options);
         let mut random = Random::seeded("kill permit holders");
-        let mut takers: Vec<_> = (0..4).map(|_| spawn()).collect();
-        for taker in &mut takers {
-            assert_eq!(taker.line().await, "looping");
+        let mut processes: Vec<_> = (0..4).map(|_| spawn()).collect();
+        for process in &mut processes {
+            assert_eq!(process.line().await, "looping");
         }
         let soak_end = Instant::now() + soak(Duration::ZERO);
         for _ in (0_u64..).take_while(|kills| *kills < 20 || Instant::now() < soak_end) {
             sleep(random.up_to(Duration::from_millis(200))).await;
             let at = usize::try_from(random.between(0, 4)).unwrap();
-            std::mem::replace(&mut takers[at], spawn()).kill().await;
-            assert!(takers.iter_mut().all(Taker::is_running), "{kind:?}");
+            std::mem::replace(&mut processes[at], spawn()).kill().await;
+            assert!(
+                processes.iter_mut().all(HolderProcess::is_running),
+                "{kind:?}"
+            );
         }
-        for taker in takers {
-            taker.kill().await;
+        for process in processes {
+            process.kill().await;
         }
         // No permit was leaked or duplicated.
         let all = u16::try_from(PERMITS).unwrap();
@@ -359,11 +362,12 @@ async fn a_writer_acquires_after_a_reader_or_writer_is_killed() {
         for mode in ["--read", "--write"] {
             let store = Backend::start(kind).await;
             let url = store.url().unwrap();
-            let mut first = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl, mode]);
+            let mut first = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl, mode]);
             first.held().await;
             let client = store.client().await;
             assert!(client.rw_lock("m").try_write().await.unwrap().is_none());
-            let mut second = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl, "--write"]);
+            let mut second =
+                HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl, "--write"]);
             waiter_subscribed(&store).await;
             assert_expires_within(&store, "m", ttl).await;
             first.kill().await;
@@ -378,7 +382,7 @@ async fn other_readers_do_not_extend_a_dead_readers_lease() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
-        let mut dead = Taker::spawn(TAKER, &url, "m", &["--ttl", ttl, "--read"]);
+        let mut dead = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl, "--read"]);
         let hold = dead.held().await;
         let lock = store.client().await.rw_lock("m");
         let live_reader = lock.read().await.unwrap();
@@ -413,7 +417,7 @@ async fn a_killed_head_of_a_fair_queue_is_skipped_after_the_waiter_ttl() {
         let client = store.client().await;
         let guard = client.fair_mutex("m").ttl(LONG).lock().await.unwrap();
         let started = Instant::now();
-        let head = Taker::spawn(TAKER, &url, "m", &["--fair"]);
+        let head = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--fair"]);
         wait_for_queue_length(&client, 1).await;
         let mutex = client.fair_mutex("m");
         let next = tokio::spawn(async move { mutex.lock().await.unwrap() });
@@ -433,7 +437,7 @@ async fn a_killed_holders_fair_lock_goes_to_the_first_waiter() {
     for (kind, ttl) in STORES {
         let store = Backend::start(kind).await;
         let url = store.url().unwrap();
-        let mut holder = Taker::spawn(TAKER, &url, "m", &["--fair", "--ttl", ttl]);
+        let mut holder = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--fair", "--ttl", ttl]);
         holder.held().await;
         let client = store.client().await;
         let mut waiters = vec![];

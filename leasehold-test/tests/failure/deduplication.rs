@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call, Count, stats};
 use leasehold::{Client, Error, Refusal, Result};
-use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{HANG, Random, Server, eventually, long_timeouts, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{sleep, timeout};
@@ -106,10 +106,10 @@ impl Case {
                 .await;
         }
         let then = match self.failure {
-            Failure::Cut => Then::Cut,
-            Failure::Mute | Failure::DeliverLate => Then::Mute,
+            Failure::Cut => Action::Disconnect,
+            Failure::Mute | Failure::DeliverLate => Action::Stall,
         };
-        let fault = proxy.plan(Aim::script(operation.script()), self.point, then);
+        let fault = proxy.inject(Trigger::script(operation.script()), self.point, then);
         let call = tokio::spawn(operation.run(client.clone(), name.clone()));
         fault.fired().await;
         if self.awaited {
@@ -213,7 +213,7 @@ async fn permits_are_conserved_under_random_connection_faults() {
         let proxy = Proxy::start(server.port()).await;
         let builder = Client::builder().response_timeout(RESPONSE_TIMEOUT);
         let client = builder.connect(&proxy.url()).await.unwrap();
-        proxy.disturb(random.number(), 15);
+        proxy.inject_random(random.number(), 15);
         for _ in 0..4 {
             let (client, direct) = (client.clone(), semaphore.clone());
             let mut random = Random::fixed(random.number());
@@ -240,7 +240,7 @@ async fn permits_are_conserved_under_random_connection_faults() {
     }
     within("the work", workers.join_all()).await;
     for (client, proxy) in clients {
-        proxy.calm();
+        proxy.clear_faults();
         let is_idle = async || stats(&client).left() == 0;
         eventually("the client has no pending work", is_idle).await;
         assert_eq!(client.close().await.unreleased, 0);
@@ -333,7 +333,7 @@ async fn a_counter_update_is_not_retried_and_reports_an_unknown_outcome() {
     let client = Client::connect(&proxy.url()).await.unwrap();
     let counter = client.counter("n");
     for (point, after) in [(Point::BeforeExecution, 0), (Point::AfterExecution, 1)] {
-        let fault = proxy.plan(Aim::script("counter_add"), point, Then::Cut);
+        let fault = proxy.inject(Trigger::script("counter_add"), point, Action::Disconnect);
         let error = counter.fetch_add(1).await.unwrap_err();
         fault.fired().await;
         assert!(error.outcome_is_unknown(), "{error:?}");

@@ -20,9 +20,9 @@ async fn subscriptions_follow_the_command_connection_to_a_new_server() {
         old.query::<(String, u64)>(&channel).await.1 == 1
     })
     .await;
-    proxy.point_at(new.port());
+    proxy.set_upstream(new.port());
     // Close only the command connection, which is the first. The pub/sub connection stays open.
-    proxy.cut(0);
+    proxy.disconnect(0);
     let guard = step("the waiter", waiter).await.unwrap();
     assert_eq!(new.keys().await, ["x"]);
     guard.release().await.unwrap();
@@ -35,8 +35,8 @@ async fn a_hold_is_lost_after_reconnecting_to_a_server_without_it() {
     let client = connect(&proxy.url()).await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(guard.lease().state(), LeaseState::Held);
-    proxy.point_at(new.port());
-    proxy.cut(0);
+    proxy.set_upstream(new.port());
+    proxy.disconnect(0);
     let loss = timeout(HANG, guard.lost()).await;
     loss.expect("the client revalidates the hold when it reconnects");
     assert!(new.keys().await.is_empty(), "the lost hold was recreated");

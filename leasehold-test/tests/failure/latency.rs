@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use leasehold::{Client, Memory, testing};
-use leasehold_test::proxy::{Lane, Pace, Proxy};
+use leasehold_test::proxy::{Direction, Flow, Proxy};
 use leasehold_test::{LONG, Server, eventually, step, within};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, advance, sleep, sleep_until, timeout};
@@ -21,7 +21,7 @@ async fn connect_with_latency(round_trip: Duration) -> (Server, Proxy, Client) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let client = connect(&proxy.url()).await;
-    proxy.pace(Lane::Replies, Pace::Delayed(round_trip));
+    proxy.set_flow(Direction::Replies, Flow::Delayed(round_trip));
     (server, proxy, client)
 }
 
@@ -92,7 +92,7 @@ async fn a_retry_just_before_the_deadline_reports_busy() {
     let mutex = client.mutex("m");
     let (result, released) = tokio::join!(mutex.try_lock_for(ms(3_000)), async {
         sleep(ms(2_900)).await;
-        proxy.pace_of(0, Lane::Replies, Pace::Stopped);
+        proxy.set_connection_flow(0, Direction::Replies, Flow::Stopped);
         let released = Instant::now();
         held.release().await.unwrap();
         released
@@ -135,9 +135,9 @@ async fn expiring_leases_do_not_starve_other_renewals() {
     }
     let last_expiry = Instant::now() + ms(12_000);
     // The leases expire 100 ms apart, which is less than the round trip set below.
-    proxy.pace(Lane::Replies, Pace::Stopped);
+    proxy.set_flow(Direction::Replies, Flow::Stopped);
     sleep_until(started + ms(11_200)).await;
-    proxy.pace(Lane::Replies, Pace::Delayed(ms(400)));
+    proxy.set_flow(Direction::Replies, Flow::Delayed(ms(400)));
     sleep_until(last_expiry).await;
     let held = guards
         .iter()
@@ -152,7 +152,7 @@ async fn a_stalled_connection_is_replaced_despite_a_short_call_timeout() {
     let proxy = Proxy::start(server.port()).await;
     let builder = Client::builder().call_timeout(ms(1_000));
     let client = builder.connect(&proxy.url()).await.unwrap();
-    proxy.pace_of(0, Lane::Replies, Pace::Stopped);
+    proxy.set_connection_flow(0, Direction::Replies, Flow::Stopped);
     let guard = within("the lock", client.mutex("m").lock()).await.unwrap();
     // A release in the background is not limited by the call timeout.
     drop(guard);

@@ -141,7 +141,7 @@ async fn every_kind_survives_every_order_of_key_migration() {
         } = migration;
         let (from, to) = (*source, 1 - source);
         phase.wait().await;
-        cluster.open_slot("x", from, to).await;
+        cluster.mark_migrating("x", from, to).await;
         cluster.migrate(&first.take(), from, to).await;
         phase.wait().await;
         // An action that gets TRYAGAIN cannot complete yet. These requests visit both nodes and
@@ -149,8 +149,8 @@ async fn every_kind_survives_every_order_of_key_migration() {
         for client in [client, rival].repeat(10) {
             assert!(!client.mutex("{x}:unused").is_locked().await.unwrap());
         }
-        cluster.begin_move("x", from, to).await;
-        cluster.end_move("x", from, to).await;
+        cluster.begin_migration("x", from, to).await;
+        cluster.finish_migration("x", from, to).await;
         phase.wait().await;
     };
     within("the cases", async {

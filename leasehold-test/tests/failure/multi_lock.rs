@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Member, MultiLock, Mutex, MutexGuard};
-use leasehold_test::proxy::{Aim, Point, Then};
-use leasehold_test::taker::mixed;
+use leasehold_test::holder::mixed;
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
-    Backend, HANG, Kind, LONG, Proxy, Random, Server, Taker, eventually, isolated_async,
+    Backend, HANG, HolderProcess, Kind, LONG, Proxy, Random, Server, eventually, isolated_async,
     long_timeouts, step, within,
 };
 use tokio::runtime::Handle;
@@ -17,16 +17,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{assert_expires_within, connect};
 
-const TAKER: &str = env!("CARGO_BIN_EXE_taker");
+const HOLDER_BIN: &str = env!("CARGO_BIN_EXE_holder");
 const NAMES: [&str; 3] = ["{t}:a", "{t}:b", "{t}:c"];
 /// Extra holder options. A plain multi-lock is acquired atomically, a fenced one member by member.
 const MODES: [&[&str]; 2] = [&[], &["--fenced"]];
 
 /// Spawns a process that acquires a multi-lock with the members in this order.
-fn taker(url: &str, names: [&str; 3], options: &[&str]) -> Taker {
+fn spawn_holder(url: &str, names: [&str; 3], options: &[&str]) -> HolderProcess {
     let others = [names[1], names[2]].join(",");
     let options = [&["--and", &others], options].concat();
-    Taker::spawn(TAKER, url, names[0], &options)
+    HolderProcess::spawn(HOLDER_BIN, url, names[0], &options)
 }
 
 /// Kills one process that holds all the locks, and others while they acquire or release them. The
@@ -39,10 +39,10 @@ async fn kill_holders(kind: Kind, ttl: &str) {
         for round in 0..5 {
             let mut options = [&["--ttl", ttl], mode].concat();
             options.extend((round > 0).then_some("--loop"));
-            let mut taker = taker(&url, NAMES, &options);
-            taker.line().await;
+            let mut process = spawn_holder(&url, NAMES, &options);
+            process.line().await;
             sleep(random.up_to(Duration::from_millis(10))).await;
-            taker.kill().await;
+            process.kill().await;
             for name in NAMES {
                 assert_expires_within(&store, name, ttl).await;
             }
@@ -72,21 +72,21 @@ async fn kill_partial_holder(kind: Kind, ttl: Duration) {
     let last = client.fair_mutex(NAMES[2]);
     let mut busy = last.lock().await.unwrap();
     let millis = ttl.as_millis().to_string();
-    let taker = taker(&url, NAMES, &["--mixed", "--ttl", &millis]);
+    let process = spawn_holder(&url, NAMES, &["--mixed", "--ttl", &millis]);
     loop {
         eventually("the process waits for the last member", async || {
             let status = client.status(NAMES[2]).await.unwrap();
             status.is_some_and(|status| !status.waiters.is_empty())
         })
         .await;
-        taker.pause();
+        process.pause();
         match first.is_locked().await {
             Ok(true) => break,
             Ok(false) => {}
             // The process was paused while it had the file locked.
             Err(error) => assert!(kind == Kind::Local && error.is_retryable(), "{error:?}"),
         }
-        taker.resume();
+        process.resume();
         // The process waits without holding any member. Let it acquire the last one while the first
         // is busy: it then releases the last and restarts with the first.
         let other = first.lock().await.unwrap();
@@ -94,7 +94,7 @@ async fn kill_partial_holder(kind: Kind, ttl: Duration) {
         busy = last.lock().await.unwrap();
         other.release().await.unwrap();
     }
-    taker.kill().await;
+    process.kill().await;
     for name in &NAMES[..2] {
         assert_expires_within(&store, name, &millis).await;
     }
@@ -120,12 +120,16 @@ async fn processes_that_lock_in_different_orders_do_not_deadlock() {
         let store = Backend::start(kind).await;
         let (url, client) = (store.url().unwrap(), store.client().await);
         let [a, b, c] = NAMES;
-        let mut takers = vec![];
+        let mut holders = vec![];
         for (order, mode) in [([a, b, c], 0), ([c, b, a], 1), ([b, a, c], 1)] {
-            takers.push(taker(&url, order, &[&["--loop"], MODES[mode]].concat()));
+            holders.push(spawn_holder(
+                &url,
+                order,
+                &[&["--loop"], MODES[mode]].concat(),
+            ));
         }
-        for taker in &mut takers {
-            assert_eq!(taker.line().await, "looping", "{kind:?}");
+        for process in &mut holders {
+            assert_eq!(process.line().await, "looping", "{kind:?}");
         }
         let mine = async {
             for order in [[c, a], [b, c], [a, b], [c, b]]
@@ -138,8 +142,8 @@ async fn processes_that_lock_in_different_orders_do_not_deadlock() {
             }
         };
         within("this process", mine).await;
-        for taker in takers {
-            taker.kill().await;
+        for process in holders {
+            process.kill().await;
         }
     }
 }
@@ -225,10 +229,10 @@ async fn assert_no_leaks(server: &Server, client: &Client) {
 }
 
 /// Loses the request or reply of an acquire, and then awaits or cancels the call.
-async fn acquire_with_fault(point: Point, then: Then, awaited: bool) {
+async fn acquire_with_fault(point: Point, then: Action, awaited: bool) {
     let case = format!("{point:?} {then:?} {awaited}");
     let (server, proxy, one, two) = start_with_proxy().await;
-    let fault = proxy.plan(Aim::script("multi_acquire"), point, then);
+    let fault = proxy.inject(Trigger::script("multi_acquire"), point, then);
     let locks = one.multi_lock(NAMES);
     let acquiring = tokio::spawn(async move { locks.lock().await });
     fault.fired().await;
@@ -253,7 +257,7 @@ async fn acquire_with_fault(point: Point, then: Then, awaited: bool) {
 async fn a_lost_reply_leaves_all_locks_or_none() {
     let (local, mut cases) = (LocalSet::new(), JoinSet::new());
     for point in [Point::BeforeExecution, Point::AfterExecution] {
-        for then in [Then::Cut, Then::Mute] {
+        for then in [Action::Disconnect, Action::Stall] {
             for awaited in [true, false] {
                 cases.spawn_local_on(acquire_with_fault(point, then, awaited), &local);
             }
@@ -278,8 +282,8 @@ async fn a_duplicate_acquire_that_arrives_after_the_release_leaks_no_lock() {
     let url = proxy.url().replace("redis://", "redis://restricted@");
     let builder = long_timeouts().response_timeout(Duration::from_secs(1));
     let one = builder.connect(&url).await.unwrap();
-    let acquire = Aim::script("multi_acquire");
-    let fault = proxy.plan(acquire, Point::BeforeExecution, Then::Mute);
+    let acquire = Trigger::script("multi_acquire");
+    let fault = proxy.inject(acquire, Point::BeforeExecution, Action::Stall);
     let guard = one.multi_lock(NAMES).lock().await.unwrap();
     guard.release().await.unwrap();
     fault.resume();
@@ -297,8 +301,8 @@ async fn a_guard_is_never_returned_with_an_expired_member() {
     let one = connect(&proxy.url()).await;
     let short = one.mutex("a").fixed_lease(Duration::from_secs(2));
     let locks = MultiLock::of([short.into(), Member::Read(one.rw_lock("b"))]);
-    let late = Then::Delay(Duration::from_millis(2_100));
-    let fault = proxy.plan(Aim::script("rw_read"), Point::AfterExecution, late);
+    let late = Action::Delay(Duration::from_millis(2_100));
+    let fault = proxy.inject(Trigger::script("rw_read"), Point::AfterExecution, late);
     let guard = locks.lock().await.unwrap();
     assert!(guard.is_held());
     fault.fired().await;
@@ -309,8 +313,8 @@ async fn a_guard_is_never_returned_with_an_expired_member() {
 #[tokio::test]
 async fn losing_a_member_before_the_reply_restarts_the_acquire() {
     let (server, proxy, one, two) = start_with_proxy().await;
-    let acquire = Aim::script("multi_acquire");
-    let fault = proxy.plan(acquire, Point::AfterExecution, Then::Mute);
+    let acquire = Trigger::script("multi_acquire");
+    let fault = proxy.inject(acquire, Point::AfterExecution, Action::Stall);
     let locks = one.multi_lock(NAMES);
     let acquiring = tokio::spawn(async move { locks.lock().await });
     fault.fired().await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test::proxy::{Aim, Lane, Pace, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Direction, Flow, Point, Proxy, Trigger};
 use leasehold_test::{LONG, Server, eventually, within};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisResult};
@@ -52,7 +52,7 @@ async fn a_request_executes_only_if_the_fault_point_is_after_execution() {
     ] {
         let key = format!("{point:?}");
         let connection = connect(&proxy).await;
-        let fault = proxy.plan(Aim::command("incr"), point, Then::Cut);
+        let fault = proxy.inject(Trigger::command("incr"), point, Action::Disconnect);
         assert!(!fault.has_fired());
         within("the call", incr(&connection, &key))
             .await
@@ -67,8 +67,10 @@ async fn a_request_executes_only_if_the_fault_point_is_after_execution() {
 async fn a_fault_fires_once_on_the_matching_request() {
     let (server, proxy) = set_up().await;
     let (first, second) = (connect(&proxy).await, connect(&proxy).await);
-    let aim = Aim::fitting(|words| words == ["INCR", "x"]).on(1).nth(2);
-    let fault = proxy.plan(aim, Point::BeforeExecution, Then::Cut);
+    let trigger = Trigger::matching(|words| words == ["INCR", "x"])
+        .on(1)
+        .nth(2);
+    let fault = proxy.inject(trigger, Point::BeforeExecution, Action::Disconnect);
     for (connection, key) in [(&first, "x"), (&first, "x"), (&second, "y"), (&second, "x")] {
         incr(connection, key).await.unwrap().unwrap();
         assert!(!fault.has_fired());
@@ -89,7 +91,7 @@ async fn a_muted_connection_buffers_traffic_until_resumed() {
     ] {
         let key = format!("{point:?}");
         let connection = connect(&proxy).await;
-        let fault = proxy.plan(Aim::command("INCR").nth(2), point, Then::Mute);
+        let fault = proxy.inject(Trigger::command("INCR").nth(2), point, Action::Stall);
         let calls: Vec<_> = (0..3).map(|_| incr(&connection, &key)).collect();
         fault.fired().await;
         eventually("the unmuted traffic is delivered", async || {
@@ -118,7 +120,11 @@ async fn a_muted_connection_buffers_traffic_until_resumed() {
 async fn an_in_flight_request_can_outlive_its_client() {
     let (server, proxy) = set_up().await;
     let connection = connect(&proxy).await;
-    let fault = proxy.plan(Aim::command("INCR"), Point::BeforeExecution, Then::Mute);
+    let fault = proxy.inject(
+        Trigger::command("INCR"),
+        Point::BeforeExecution,
+        Action::Stall,
+    );
     let call = incr(&connection, "x");
     fault.fired().await;
     call.abort();
@@ -142,7 +148,11 @@ async fn a_connection_can_be_closed_on_one_side_only() {
     };
     // The server may still list the connection of an earlier query.
     eventually("two are connected", async || connections().await == 2).await;
-    let fault = proxy.plan(Aim::command("INCR"), Point::AfterExecution, Then::CutServer);
+    let fault = proxy.inject(
+        Trigger::command("INCR"),
+        Point::AfterExecution,
+        Action::DisconnectServer,
+    );
     let call = incr(&kept, "x");
     fault.fired().await;
     eventually("the server sees the disconnect", async || {
@@ -151,7 +161,11 @@ async fn a_connection_can_be_closed_on_one_side_only() {
     .await;
     tokio::time::sleep(DELAY).await;
     assert!(!call.is_finished());
-    proxy.plan(Aim::command("INCR"), Point::AfterExecution, Then::CutClient);
+    proxy.inject(
+        Trigger::command("INCR"),
+        Point::AfterExecution,
+        Action::DisconnectClient,
+    );
     within("the disconnect", incr(&left, "x"))
         .await
         .unwrap()
@@ -165,7 +179,7 @@ async fn a_connection_can_be_closed_on_one_side_only() {
 async fn an_injected_error_replaces_the_reply_in_pipeline_order() {
     let (server, proxy) = set_up().await;
     let connection = connect(&proxy).await;
-    let fault = proxy.refuse(Aim::command("INCR").nth(2), "ERR not now");
+    let fault = proxy.reject(Trigger::command("INCR").nth(2), "ERR not now");
     let calls = [(); 3].map(|()| incr(&connection, "x"));
     let mut replies = Vec::new();
     for call in calls {
@@ -184,21 +198,21 @@ async fn an_injected_error_replaces_the_reply_in_pipeline_order() {
 async fn each_direction_is_throttled_independently() {
     let (server, proxy) = set_up().await;
     let (slow, free) = (connect(&proxy).await, connect(&proxy).await);
-    for lane in [Lane::Requests, Lane::Replies] {
+    for direction in [Direction::Requests, Direction::Replies] {
         // The shortest reply has four bytes.
-        for pace in [Pace::Delayed(DELAY), Pace::Slow(20)] {
-            proxy.pace_of(0, lane, Pace::Delayed(LONG));
+        for flow in [Flow::Delayed(DELAY), Flow::Throttled(20)] {
+            proxy.set_connection_flow(0, direction, Flow::Delayed(LONG));
             let call = incr(&slow, "x");
             incr(&free, "x").await.unwrap().unwrap();
-            assert!(!call.is_finished(), "{lane:?} {pace:?}");
+            assert!(!call.is_finished(), "{direction:?} {flow:?}");
             let started = Instant::now();
-            proxy.pace_of(0, lane, pace);
+            proxy.set_connection_flow(0, direction, flow);
             call.await.unwrap().unwrap();
-            assert!(started.elapsed() >= DELAY, "{lane:?} {pace:?}");
+            assert!(started.elapsed() >= DELAY, "{direction:?} {flow:?}");
         }
-        proxy.pace_of(0, lane, Pace::Free);
+        proxy.set_connection_flow(0, direction, Flow::Immediate);
     }
-    proxy.pace(Lane::Replies, Pace::Stopped);
+    proxy.set_flow(Direction::Replies, Flow::Stopped);
     let before = counter_value(&server, "x").await;
     let calls = [incr(&slow, "x"), incr(&free, "x")];
     eventually("both are executed", async || {
@@ -206,7 +220,7 @@ async fn each_direction_is_throttled_independently() {
     })
     .await;
     assert!(calls.iter().all(|call| !call.is_finished()));
-    proxy.pace(Lane::Replies, Pace::Free);
+    proxy.set_flow(Direction::Replies, Flow::Immediate);
     for call in calls {
         within("the reply", call).await.unwrap().unwrap();
     }
@@ -217,11 +231,16 @@ async fn a_fault_can_target_a_script_by_name() {
     let (_server, proxy) = set_up().await;
     let client = Client::connect(&proxy.url()).await.unwrap();
     let guard = client.mutex("x").lock().await.unwrap();
-    let [acquire, release] = ["mutex_acquire", "mutex_release"]
-        .map(|name| proxy.plan(Aim::script(name), Point::AfterExecution, Then::Cut));
+    let [acquire, release] = ["mutex_acquire", "mutex_release"].map(|name| {
+        proxy.inject(
+            Trigger::script(name),
+            Point::AfterExecution,
+            Action::Disconnect,
+        )
+    });
     guard.release().await.unwrap();
     assert!(release.has_fired() && !acquire.has_fired());
-    proxy.calm();
+    proxy.clear_faults();
     client
         .mutex("x")
         .lock()

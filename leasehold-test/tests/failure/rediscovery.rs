@@ -7,7 +7,7 @@ use crate::support::connect;
 /// Moves a one-node cluster to a new address while a lock is held. Afterwards the old address
 /// leads to the port `successor`.
 async fn assert_lock_survives_move(successor: u16) {
-    let server = Cluster::of_one(&[]).await;
+    let server = Cluster::single_node(&[]).await;
     let announce = async |port: u16| {
         let set = ["CONFIG", "SET", "cluster-announce-port", &port.to_string()];
         server.query::<()>(&set).await;
@@ -18,8 +18,8 @@ async fn assert_lock_survives_move(successor: u16) {
     let guard = client.mutex("x").fixed_lease(LONG).lock().await.unwrap();
     assert!(old.connections() > 0);
     announce(server.port()).await;
-    old.point_at(successor);
-    old.cut_all();
+    old.set_upstream(successor);
+    old.disconnect_all();
     step("the renewal", guard.extend(LONG)).await.unwrap();
     guard.release().await.unwrap();
 }
@@ -58,10 +58,10 @@ async fn a_master_is_found_when_its_sentinel_is_replaced_too() {
     let client = connect(&format!("redis-sentinel://127.0.0.1:{}/m", host.port())).await;
     let guard = client.mutex("x").fixed_lease(LONG).lock().await.unwrap();
     first.kill();
-    old.point_at(0);
-    old.cut_all();
+    old.set_upstream(0);
+    old.disconnect_all();
     let second = monitor(server.port()).await;
-    host.point_at(second.port());
+    host.set_upstream(second.port());
     step("the renewal", guard.extend(LONG)).await.unwrap();
     assert!(guard.lease().is_held());
 }

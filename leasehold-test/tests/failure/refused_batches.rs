@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use leasehold::testing::deadline;
 use leasehold::{Client, Lease, Wire};
-use leasehold_test::proxy::Aim;
+use leasehold_test::proxy::Trigger;
 use leasehold_test::{Cluster, Proxy, Server, TTL, eventually, step};
 
 use crate::support::connect;
@@ -18,11 +18,11 @@ const REFUSALS: [&str; 4] = [
 /// Imitates a sharding proxy: refuses every script call with keys of both `left` and `right`.
 async fn sharding_proxy(server: &Server, refusal: &str) -> (Proxy, Client) {
     let proxy = Proxy::start(server.port()).await;
-    let spans_shards = Aim::fitting(|words| {
+    let spans_shards = Trigger::matching(|words| {
         let names = |shard| words.iter().any(|word| word.contains(shard));
         words[0] == "EVALSHA" && names("left") && names("right")
     });
-    proxy.refuse(spans_shards.repeating(), refusal);
+    proxy.reject(spans_shards.repeating(), refusal);
     let client = connect(&proxy.url()).await;
     (proxy, client)
 }
@@ -132,13 +132,13 @@ async fn a_refused_hold_reports_the_reason_and_does_not_affect_its_batch() {
     let client = connect(&proxy.url()).await;
     let good = client.mutex("good").ttl(2 * TTL).lock().await.unwrap();
     let bad = client.mutex("bad").ttl(2 * TTL).lock().await.unwrap();
-    let aim = Aim::fitting(|words| words.iter().any(|word| word == "bad"));
-    proxy.refuse(aim.repeating(), "ERR shard is down");
+    let trigger = Trigger::matching(|words| words.iter().any(|word| word == "bad"));
+    proxy.reject(trigger.repeating(), "ERR shard is down");
     assert_renewed(&[good.lease()]).await;
     let error = || bad.lease().renewal_error();
     eventually("a renewal fails", async || error().is_some()).await;
     assert!(error().unwrap().to_string().contains("shard is down"));
     assert!(good.lease().renewal_error().is_none());
-    proxy.calm();
+    proxy.clear_faults();
     eventually("a renewal succeeds", async || error().is_none()).await;
 }

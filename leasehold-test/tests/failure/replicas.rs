@@ -22,7 +22,7 @@ async fn start_servers(replicas: usize) -> (Server, Vec<Server>) {
     for _ in 0..replicas {
         all.push(Server::start_with(&["--replicaof", "127.0.0.1", &port]).await);
     }
-    master.is_replicated_to(replicas).await;
+    master.wait_for_replicas(replicas).await;
     (master, all)
 }
 
@@ -128,7 +128,7 @@ async fn every_kind_waits_for_replicas_and_rolls_back_without_them() {
     })
     .await;
     replicas[0].resume();
-    master.is_replicated_to(1).await;
+    master.wait_for_replicas(1).await;
     for kind in kinds {
         let result = within(kind, acquire(&client, kind)).await;
         assert!(result.is_ok(), "{kind}: {result:?}");
@@ -227,7 +227,7 @@ async fn fo_07_failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
     replicas[1].pause();
     let disconnect = ["CLIENT", "KILL", "TYPE", "replica"];
     master.query::<u64>(&disconnect).await;
-    master.is_replicated_to(1).await;
+    master.wait_for_replicas(1).await;
     let both = short_calls(2).connect(&master.url()).await.unwrap();
     let error = both.mutex("y").try_lock().await.unwrap_err();
     assert!(is_under_replicated(&error), "{error:?}");
@@ -277,14 +277,14 @@ async fn fully_replicated_locks_survive_a_failover() {
     let mut pair = Group::pair().await;
     let guards = acquire_many(&pair.url(), 1).await;
     pair.servers[0].kill();
-    pair.takes_over_from(0).await;
+    pair.replace_master(0).await;
     assert_all_locked(&pair.url(), guards).await;
 
     let mut group = Group::start().await;
     let guards = acquire_many(&group.url(), 2).await;
     let before = group.master().await;
     group.servers[before].kill();
-    group.has_another_master_than(before).await;
+    group.wait_for_failover(before).await;
     assert_all_locked(&group.url(), guards).await;
 
     let mut cluster = Cluster::start().await;
@@ -292,7 +292,7 @@ async fn fully_replicated_locks_survive_a_failover() {
     let guards = acquire_many(&url, 1).await;
     let before = cluster.master_of("x", None).await;
     cluster.servers[before].kill();
-    cluster.has_another_master_than(before, "x").await;
+    cluster.wait_for_failover(before, "x").await;
     assert_all_locked(&url, guards).await;
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, join3};
 use futures_util::{FutureExt, TryFutureExt};
 use leasehold::{Client, ClientBuilder, Error, HoldId, Result, Wire};
-use leasehold_test::proxy::{Aim, Point, Then};
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts, step};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -33,7 +33,7 @@ impl Pair {
         let mut acl: Vec<_> = acl.unwrap().split(' ').chain(["+wait"]).collect();
         acl.retain(|word| !["~leasehold:client:*", "+client|setinfo"].contains(word));
         master.query::<()>(&acl).await;
-        master.is_replicated_to(1).await;
+        master.wait_for_replicas(1).await;
         Self { master, replica }
     }
 
@@ -125,8 +125,8 @@ async fn an_acquire_retried_on_a_new_connection_waits_for_replicas() {
     let proxy = Proxy::start(pair.master.port()).await;
     let client = log_in(short_calls(), proxy.port()).await;
     pair.replica.pause();
-    let acquire = Aim::script("semaphore_acquire");
-    let fault = proxy.plan(acquire, Point::AfterExecution, Then::Cut);
+    let acquire = Trigger::script("semaphore_acquire");
+    let fault = proxy.inject(acquire, Point::AfterExecution, Action::Disconnect);
     let result = client.semaphore("s").try_acquire().await;
     fault.fired().await;
     assert!(
@@ -204,7 +204,7 @@ async fn a_lock_in_a_migrating_slot_is_replicated_by_the_importing_node() {
         .await
         .unwrap();
     let from = cluster.master_of("x", None).await;
-    cluster.begin_move("x", from, 1 - from).await;
+    cluster.begin_migration("x", from, 1 - from).await;
     let guard = step("the lock", client.mutex("x").fixed_lease(LONG).lock())
         .await
         .unwrap();
@@ -216,7 +216,7 @@ async fn a_lock_in_a_migrating_slot_is_replicated_by_the_importing_node() {
     assert!(unreplicated.is_err(), "{unreplicated:?}");
     replica.resume();
     // Redis 8 lists a key only once its shard owns the slot.
-    cluster.end_move("x", from, 1 - from).await;
+    cluster.finish_migration("x", from, 1 - from).await;
     assert_eq!(replica.keys().await, ["x"]);
 }
 
@@ -261,7 +261,7 @@ async fn a_replica_500_ms_away_works_with_default_settings() {
     let latency = watch::Sender::new(Duration::ZERO);
     tokio::spawn(relay(listener, master.port(), latency.subscribe()));
     let replica = replica_of(port).await;
-    master.is_replicated_to(1).await;
+    master.wait_for_replicas(1).await;
     let client = Client::builder()
         .replicas(1)
         .connect(&master.url())

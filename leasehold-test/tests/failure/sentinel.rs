@@ -12,7 +12,7 @@ use crate::support::connect;
 async fn wait_for_replication(group: &Group) {
     let master = group.master().await;
     let replicas = group.servers.len() - 1;
-    group.servers[master].is_replicated_to(replicas).await;
+    group.servers[master].wait_for_replicas(replicas).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -25,7 +25,7 @@ async fn holders_and_waiters_survive_a_sentinel_failover() {
     wait_for_replication(&group).await;
     let before = group.master().await;
     group.servers[before].kill();
-    group.has_another_master_than(before).await;
+    group.wait_for_failover(before).await;
     let other = step("the lock", one.mutex("y").lock()).await.unwrap();
     other.release().await.unwrap();
     eventually("the hold is confirmed again", async || {
@@ -72,7 +72,7 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
     group.servers[before].pause();
     let mutex = client.mutex("x");
     let waiting = tokio::spawn(async move { mutex.lock().await.unwrap() });
-    group.has_another_master_than(before).await;
+    group.wait_for_failover(before).await;
     let guard = step("the waiter", waiting).await.unwrap();
     group.servers[before].resume();
     guard.release().await.unwrap();
@@ -164,7 +164,7 @@ async fn the_master_is_found_at_any_position_in_a_host_list() {
     let client = connect(&url).await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     assert_eq!(master.query::<u64>(&["EXISTS", "x"]).await, 1);
-    master.is_replicated_to(1).await;
+    master.wait_for_replicas(1).await;
     // Fail over manually, since there are no sentinels.
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     master.kill();

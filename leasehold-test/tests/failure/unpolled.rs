@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 use leasehold::MutexGuard;
 use leasehold::testing::deadline;
-use leasehold_test::proxy::{Aim, Point, Then};
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{Group, LONG, Proxy, Server, TTL, eventually, long_timeouts, step};
 use tokio::task::unconstrained;
 
@@ -22,7 +22,7 @@ async fn assert_renewed(guard: &MutexGuard) {
 #[tokio::test]
 async fn an_acquire_suspended_during_wait_does_not_block_renewals() {
     let pair = Group::pair().await;
-    pair.servers[0].is_replicated_to(1).await;
+    pair.servers[0].wait_for_replicas(1).await;
     let proxy = Proxy::start(pair.servers[0].port()).await;
     let client = long_timeouts()
         .replicas(1)
@@ -30,7 +30,11 @@ async fn an_acquire_suspended_during_wait_does_not_block_renewals() {
         .await
         .unwrap();
     let guard = client.mutex("held").ttl(2 * TTL).lock().await.unwrap();
-    let wait = proxy.plan(Aim::command("WAIT"), Point::AfterExecution, Then::Mute);
+    let wait = proxy.inject(
+        Trigger::command("WAIT"),
+        Point::AfterExecution,
+        Action::Stall,
+    );
     let mutex = client.mutex("suspended");
     let mut suspended = Box::pin(mutex.lock());
     tokio::select! {

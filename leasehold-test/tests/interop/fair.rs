@@ -131,11 +131,11 @@ async fn a_waiter_that_times_out_leaves_the_queue(fixture: &Fixture) -> Option<D
     } = fixture;
     holder.lock(&lock.lease(LONG_MS)).await;
     let next = enqueue(fixture, &other.other(1), 1).await;
-    assert_eq!(other.does("lock", &lock.with("wait", WAIT_MS)).await, false);
+    assert_eq!(other.call("lock", &lock.with("wait", WAIT_MS)).await, false);
     assert_eq!(
         holder
             .other(1)
-            .does("lock", &lock.with("wait", WAIT_MS))
+            .call("lock", &lock.with("wait", WAIT_MS))
             .await,
         false
     );

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_test::peer::Answer;
-use leasehold_test::{Driver, HANG, Library, Peer, Server, Thing, eventually};
+use leasehold_test::peer::Reply;
+use leasehold_test::{Driver, HANG, Library, Object, Peer, Server, eventually};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -36,7 +36,7 @@ pub(crate) struct Fixture {
     pub(crate) holder: Peer,
     pub(crate) other: Peer,
     /// The lock under test.
-    pub(crate) lock: Thing,
+    pub(crate) lock: Object,
     pub(crate) kind: String,
 }
 
@@ -48,9 +48,9 @@ impl Fixture {
         let name = lock_name([holder, other]);
         // Redisson's async API, with the actor number as the thread ID.
         let (kind, lock) = match kind.strip_prefix("async_") {
-            Some(kind) => (kind, Thing::new(kind, name).with("async", true)),
-            None if kind == "multi" => (kind, Thing::several(&MEMBERS)),
-            None => (kind, Thing::new(kind, name)),
+            Some(kind) => (kind, Object::new(kind, name).with("async", true)),
+            None if kind == "multi" => (kind, Object::multi(&MEMBERS)),
+            None => (kind, Object::new(kind, name)),
         };
         Self {
             holder: shared_peer(holder, topology).await,
@@ -101,7 +101,7 @@ impl Fixture {
     }
 
     /// Starts an acquire, and returns once the peer is waiting for a notification.
-    pub(crate) async fn start_waiter(&self, peer: &Peer, lock: &Thing) -> Waiter {
+    pub(crate) async fn start_waiter(&self, peer: &Peer, lock: &Object) -> Waiter {
         let attempts = async || self.server().calls("evalsha").await;
         let before = attempts().await;
         let waiting = Waiter::begin(peer, lock);
@@ -114,7 +114,7 @@ impl Fixture {
             // When a writer releases, Redisson wakes only the threads that are already parked. A
             // thread that is still handling its second reply sleeps until the lease would expire.
             eventually("the thread is parked", async || {
-                peer.does("parked", lock).await == true
+                peer.call("parked", lock).await == true
             })
             .await;
         }
@@ -134,23 +134,23 @@ fn lock_name(libraries: [Library; 2]) -> &'static str {
 /// A pending acquire.
 pub(crate) struct Waiter {
     library: Library,
-    task: JoinHandle<Result<Answer, String>>,
+    task: JoinHandle<Result<Reply, String>>,
 }
 
 impl Waiter {
-    pub(crate) fn begin(peer: &Peer, lock: &Thing) -> Self {
+    pub(crate) fn begin(peer: &Peer, lock: &Object) -> Self {
         let (peer, lock) = (peer.clone(), lock.clone());
         Self {
             library: peer.library,
-            task: tokio::spawn(async move { peer.attempt_unbounded("lock", &lock).await }),
+            task: tokio::spawn(async move { peer.try_call_unbounded("lock", &lock).await }),
         }
     }
 
     /// Waits for the lock. The hang guard starts here, so it excludes the steps since `begin`.
-    pub(crate) async fn held(self) -> Answer {
+    pub(crate) async fn held(self) -> Reply {
         let hung = format!(
             "the {} waiter does not acquire the lock",
-            self.library.word()
+            self.library.name()
         );
         let joined = timeout(HANG, self.task).await.expect(&hung);
         let reply = joined.expect("the waiter task does not panic");

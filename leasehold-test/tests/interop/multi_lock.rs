@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Peer, Thing, within};
+use leasehold_test::{Object, Peer, within};
 
 use crate::fixture::{Fixture, MEMBERS, cases};
 use crate::mutex::{a_killed_holder_blocks_for_at_most_its_ttl, a_release_wakes_a_waiter};
@@ -19,7 +19,7 @@ cases! { Redisson, multi: {
 
 pub(crate) async fn all_members_are_acquired_or_none(fixture: &Fixture) -> Option<Duration> {
     let Fixture { holder, other, .. } = fixture;
-    let (both, [a, b]) = (Thing::several(&MEMBERS), MEMBERS.map(single));
+    let (both, [a, b]) = (Object::multi(&MEMBERS), MEMBERS.map(single));
     holder.lock(&both).await;
     for one in [&a, &b] {
         assert!(!other.try_lock(one).await, "{one:?} should be held");
@@ -34,14 +34,14 @@ pub(crate) async fn all_members_are_acquired_or_none(fixture: &Fixture) -> Optio
     None
 }
 
-fn single(name: &str) -> Thing {
-    Thing::new("mutex", name)
+fn single(name: &str) -> Object {
+    Object::new("mutex", name)
 }
 
 pub(crate) async fn opposite_lock_orders_do_not_deadlock(fixture: &Fixture) -> Option<Duration> {
     let [a, b] = MEMBERS;
-    let [forward, reverse] = [[a, b], [b, a]].map(|names| Thing::several(&names));
-    let contend = async |peer: &Peer, both: &Thing| {
+    let [forward, reverse] = [[a, b], [b, a]].map(|names| Object::multi(&names));
+    let contend = async |peer: &Peer, both: &Object| {
         for _ in 0..ROUNDS {
             peer.lock(both).await;
             peer.unlock(both).await;

@@ -37,13 +37,13 @@ pub(crate) async fn a_holder_excludes_the_other_library(fixture: &Fixture) -> Op
     } = fixture;
     holder.lock(lock).await;
     assert!(!other.try_lock(lock).await, "the lock should be held");
-    assert_eq!(other.does("lock", &lock.with("wait", WAIT_MS)).await, false);
-    assert_eq!(other.does("locked", lock).await, true);
+    assert_eq!(other.call("lock", &lock.with("wait", WAIT_MS)).await, false);
+    assert_eq!(other.call("locked", lock).await, true);
     holder.unlock(lock).await;
     assert!(other.try_lock(lock).await, "the lock should be free");
     assert!(!holder.try_lock(lock).await, "the lock should be held");
     other.unlock(lock).await;
-    assert_eq!(holder.does("locked", lock).await, false);
+    assert_eq!(holder.call("locked", lock).await, false);
     None
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn a_release_wakes_a_waiter(fixture: &Fixture) -> Option<Durati
     for _ in 0..ROUNDS {
         fixture.holder.lock(&lock).await;
         let waiting = fixture.start_waiter(&fixture.other, &wanted).await;
-        let released = fixture.holder.attempt("unlock", &lock).await;
+        let released = fixture.holder.try_call("unlock", &lock).await;
         let released = released.expect("the holder releases").began;
         times.push(Duration::from_nanos(waiting.held().await.ended - released));
         fixture.other.unlock(&lock).await;
@@ -81,13 +81,13 @@ pub(crate) async fn hold_counts_are_compatible(fixture: &Fixture) -> Option<Dura
     for _ in 0..3 {
         holder.lock(lock).await;
     }
-    assert_eq!(holder.does("holds", lock).await, 3);
-    assert_eq!(other.does("holds", lock).await, 0);
+    assert_eq!(holder.call("holds", lock).await, 3);
+    assert_eq!(other.call("holds", lock).await, 0);
     let counts: Vec<String> = fixture.server().query(&["HVALS", "it"]).await;
     assert_eq!(counts, ["3"]);
     for count in [2, 1] {
         holder.unlock(lock).await;
-        assert_eq!(holder.does("holds", lock).await, count);
+        assert_eq!(holder.call("holds", lock).await, count);
         assert!(!other.try_lock(lock).await, "{count} holds remain");
     }
     holder.unlock(lock).await;
@@ -99,7 +99,7 @@ async fn lease_expiry_frees_the_lock(fixture: &Fixture) -> Option<Duration> {
     let lock = fixture.lock.lease(SHORT_MS);
     let started = Instant::now();
     fixture.holder.lock(&lock).await;
-    let left = fixture.other.does("left", &lock).await.as_u64();
+    let left = fixture.other.call("left", &lock).await.as_u64();
     assert!(
         left.is_some_and(|left| (1..=SHORT_MS).contains(&left)),
         "{left:?}"
@@ -107,7 +107,7 @@ async fn lease_expiry_frees_the_lock(fixture: &Fixture) -> Option<Duration> {
     fixture.other.lock(&fixture.lock).await;
     let waited = started.elapsed();
     assert!(waited + TICK >= TTL, "{waited:?}");
-    let late = fixture.holder.attempt("unlock", &lock).await;
+    let late = fixture.holder.try_call("unlock", &lock).await;
     assert!(late.is_err(), "a late release should fail: {late:?}");
     fixture.other.unlock(&fixture.lock).await;
     None
@@ -137,11 +137,11 @@ pub(crate) async fn force_unlock_frees_the_other_librarys_lock(
     } = fixture;
     holder.lock(&lock.lease(LONG_MS)).await;
     let waiting = fixture.start_waiter(&other.other(1), lock).await;
-    assert_eq!(other.does("force_unlock", lock).await, true);
+    assert_eq!(other.call("force_unlock", lock).await, true);
     waiting.held().await;
-    assert!(holder.attempt("unlock", lock).await.is_err());
-    assert_eq!(holder.does("force_unlock", lock).await, true);
-    assert_eq!(holder.does("force_unlock", lock).await, false);
+    assert!(holder.try_call("unlock", lock).await.is_err());
+    assert_eq!(holder.call("force_unlock", lock).await, true);
+    assert_eq!(holder.call("force_unlock", lock).await, false);
     None
 }
 
@@ -167,7 +167,7 @@ async fn a_stale_holder_does_not_renew_the_next_holders_lock(
     .await;
     let left: u64 = fixture.server().query(&["PTTL", "it"]).await;
     assert!(left > LONG_MS / 2, "{left}");
-    assert!(holder.attempt("unlock", lock).await.is_err());
+    assert!(holder.try_call("unlock", lock).await.is_err());
     assert!(
         !holder.try_lock(lock).await,
         "the other client should hold the lock"

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use leasehold::Client;
-use leasehold_test::{Driver, Library, Peer, Server, Thing};
+use leasehold_test::{Driver, Library, Object, Peer, Server};
 
 use crate::fixture::PEER_BINARY;
 
@@ -36,7 +36,7 @@ impl Pair {
     }
 
     async fn mutexes_exclude_each_other(&self) {
-        let (ours, theirs) = (self.ours.mutex("m"), Thing::new("mutex", "m"));
+        let (ours, theirs) = (self.ours.mutex("m"), Object::new("mutex", "m"));
         assert!(self.java.try_lock(&theirs).await);
         assert!(ours.try_lock().await.unwrap().is_none());
         self.java.unlock(&theirs).await;
@@ -47,7 +47,7 @@ impl Pair {
 
     async fn writers_exclude_both_sides(&self) {
         let ours = self.ours.rw_lock("w");
-        let (read, write) = (Thing::new("read", "w"), Thing::new("write", "w"));
+        let (read, write) = (Object::new("read", "w"), Object::new("write", "w"));
         assert!(self.java.try_lock(&write).await);
         assert!(ours.try_read().await.unwrap().is_none());
         assert!(ours.try_write().await.unwrap().is_none());
@@ -62,7 +62,7 @@ impl Pair {
     }
 
     async fn our_release_keeps_their_reader(&self, name: &str) {
-        let theirs = Thing::new("read", name).lease(LEASE_MS);
+        let theirs = Object::new("read", name).lease(LEASE_MS);
         assert!(self.java.try_lock(&theirs).await);
         // Only the reader with the longest lease recomputes the lock's TTL when it releases.
         let ours = self.ours.rw_lock(name).ttl(leasehold_test::LONG * 2);
@@ -81,7 +81,7 @@ impl Pair {
     /// Returns whether our read hold is still stored after a Java reader has come and gone.
     async fn their_release_keeps_our_reader(&self) -> bool {
         let reader = self.ours.rw_lock("shared").read().await.unwrap();
-        let theirs = Thing::new("read", "shared");
+        let theirs = Object::new("read", "shared");
         assert!(self.java.try_lock(&theirs).await);
         self.java.unlock(&theirs).await;
         reader.release().await.is_ok()
@@ -104,7 +104,7 @@ async fn redisson_3_3_2_keeps_its_readers_but_removes_ours() {
 
     // With a hash tag its lease key has our name, but its watchdog renews only the lock.
     let (name, server) = ("{tag}:renewed", &pair.server);
-    assert!(pair.java.try_lock(&Thing::new("read", name)).await);
+    assert!(pair.java.try_lock(&Object::new("read", name)).await);
     let ours = pair.ours.rw_lock(name);
     let reader = ours.clone().ttl(leasehold_test::LONG).read().await.unwrap();
     let keys: Vec<String> = server.query(&["KEYS", "{tag}:renewed:*:1"]).await;
@@ -118,7 +118,7 @@ async fn redisson_3_3_2_keeps_its_readers_but_removes_ours() {
     );
     reader.release().await.unwrap();
     assert!(ours.try_write().await.unwrap().is_none());
-    pair.java.unlock(&Thing::new("read", name)).await;
+    pair.java.unlock(&Object::new("read", name)).await;
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ async fn a_holder_excludes_the_other_library(fixture: &Fixture) -> Option<Durati
     let lock = fixture.lock.lease(LONG_MS);
     holder.lock(&lock).await;
     assert!(!other.try_lock(&lock).await, "the lock should be held");
-    assert_eq!(other.does("lock", &lock.with("wait", WAIT_MS)).await, false);
+    assert_eq!(other.call("lock", &lock.with("wait", WAIT_MS)).await, false);
     holder.unlock(&lock).await;
     assert!(other.try_lock(&lock).await, "the lock should be free");
     assert!(!holder.try_lock(&lock).await, "the lock should be held");
@@ -63,7 +63,7 @@ async fn a_waiter_acquires_after_a_release(fixture: &Fixture) -> Option<Duration
             attempts(fixture).await > before
         })
         .await;
-        let released = fixture.holder.attempt("unlock", &lock).await;
+        let released = fixture.holder.try_call("unlock", &lock).await;
         let released = released.expect("the holder releases").began;
         times.push(Duration::from_nanos(waiting.held().await.ended - released));
         fixture.other.unlock(&lock).await;
@@ -105,9 +105,9 @@ async fn an_extended_lease_outlasts_its_original_expiry(fixture: &Fixture) -> Op
     let Fixture { holder, other, .. } = fixture;
     let (short, long) = (fixture.lock.lease(SHORT_MS), fixture.lock.lease(LONG_MS));
     holder.lock(&short).await;
-    assert_eq!(holder.does("extend", &long).await, true);
+    assert_eq!(holder.call("extend", &long).await, true);
     let past_expiry = long.with("wait", SHORT_MS + 200);
-    assert_eq!(other.does("lock", &past_expiry).await, false);
+    assert_eq!(other.call("lock", &past_expiry).await, false);
     holder.unlock(&short).await;
     assert!(other.try_lock(&long).await, "the lock should be free");
     None
@@ -121,7 +121,7 @@ async fn a_late_release_keeps_the_other_librarys_lock(fixture: &Fixture) -> Opti
     );
     holder.lock(&short).await;
     other.lock(&long).await;
-    let late = holder.attempt("unlock", &short).await;
+    let late = holder.try_call("unlock", &short).await;
     assert!(late.is_err(), "a late release should fail: {late:?}");
     assert!(
         !holder.other(1).try_lock(&long).await,
@@ -139,9 +139,9 @@ async fn a_foreign_lock_can_be_force_unlocked(fixture: &Fixture) -> Option<Durat
     };
     let lock = fixture.lock.lease(LONG_MS);
     theirs.lock(&lock).await;
-    assert_eq!(ours.does("force_unlock", &lock).await, true);
+    assert_eq!(ours.call("force_unlock", &lock).await, true);
     assert!(ours.try_lock(&lock).await, "the lock should be free");
-    assert!(theirs.attempt("unlock", &lock).await.is_err());
+    assert!(theirs.try_call("unlock", &lock).await.is_err());
     assert!(
         !theirs.other(1).try_lock(&lock).await,
         "Leasehold should hold the lock"

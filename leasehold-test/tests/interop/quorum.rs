@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::{Client, RedLock, RedLockGuard, Wire};
-use leasehold_test::time::soon;
-use leasehold_test::{DURABLE, Driver, HANG, Library, Peer, Server, Thing};
+use leasehold_test::time::eventually_within;
+use leasehold_test::{DURABLE, Driver, HANG, Library, Object, Peer, Server};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::PEER_BINARY;
@@ -50,12 +50,12 @@ test_libraries! {
 #[derive(Clone)]
 enum Side {
     Ours(RedLock),
-    Theirs(Peer, Thing),
+    Theirs(Peer, Object),
 }
 
 enum Hold {
     Ours(RedLockGuard),
-    Theirs(Peer, Thing),
+    Theirs(Peer, Object),
 }
 
 impl Side {
@@ -134,7 +134,7 @@ async fn run_both_directions(
         let peer = driver.connect(library, &urls.join(" "), TTL).await;
         let ours = RedLock::new(&clients, lock).wire(wire).ttl(TTL);
         let ours = Side::Ours(ours.answer_timeout(NODE_TIMEOUT));
-        let theirs = Side::Theirs(peer.clone(), Thing::new(kind, lock));
+        let theirs = Side::Theirs(peer.clone(), Object::new(kind, lock));
         let [holder, other] = match pair {
             [Library::Leasehold, _] => [ours, theirs],
             _ => [theirs, ours],
@@ -162,7 +162,7 @@ impl Fixture {
     async fn wait_until_held(&self, held: bool, limit: Duration) {
         for server in &self.servers {
             let keys = async || server.keys().await.is_empty() != held;
-            soon(limit, "all servers agree", keys).await;
+            eventually_within(limit, "all servers agree", keys).await;
         }
     }
 

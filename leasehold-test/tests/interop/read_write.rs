@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Thing, eventually};
+use leasehold_test::{Object, eventually};
 use tokio::time::Instant;
 
 use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, cases};
@@ -20,8 +20,8 @@ cases! { Redisson, read_write: {
     force_unlock_frees_the_other_librarys_lock
 } }
 
-fn read_and_write() -> (Thing, Thing) {
-    (Thing::new("read", "it"), Thing::new("write", "it"))
+fn read_and_write() -> (Object, Object) {
+    (Object::new("read", "it"), Object::new("write", "it"))
 }
 
 /// Returns the time from the last reader's release until the writer holds the lock.
@@ -47,7 +47,7 @@ pub(crate) async fn readers_share_and_a_writer_waits_for_both(
         "one reader holds the lock"
     );
     let released = holder
-        .attempt("unlock", &read)
+        .try_call("unlock", &read)
         .await
         .expect("the reader releases");
     let waited = Duration::from_nanos(waiting.held().await.ended - released.began);
@@ -60,11 +60,11 @@ async fn a_writer_excludes_readers_and_writers(fixture: &Fixture) -> Option<Dura
     holder.lock(&write).await;
     assert!(!other.try_lock(&read).await, "a writer holds the lock");
     assert!(!other.try_lock(&write).await, "a writer holds the lock");
-    assert_eq!(other.does("locked", &write).await, true);
-    assert_eq!(other.does("locked", &read).await, false);
+    assert_eq!(other.call("locked", &write).await, true);
+    assert_eq!(other.call("locked", &read).await, false);
     holder.unlock(&write).await;
     assert!(other.try_lock(&read).await, "no writer holds the lock");
-    assert_eq!(holder.does("locked", &read).await, true);
+    assert_eq!(holder.call("locked", &read).await, true);
     None
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn a_write_release_wakes_all_readers(fixture: &Fixture) -> Opti
         readers.push(fixture.start_waiter(&holder.other(actor), &read).await);
     }
     let released = holder
-        .attempt("unlock", &write)
+        .try_call("unlock", &write)
         .await
         .expect("the writer releases");
     let mut longest = 0;
@@ -94,7 +94,7 @@ async fn hold_counts_are_compatible(fixture: &Fixture) -> Option<Duration> {
     for (mode, field) in [(&read, ""), (&write, ":write")] {
         fixture.holder.lock(mode).await;
         fixture.holder.lock(mode).await;
-        assert_eq!(fixture.holder.does("holds", mode).await, 2, "{mode:?}");
+        assert_eq!(fixture.holder.call("holds", mode).await, 2, "{mode:?}");
         let fields: Vec<String> = fixture.server().query(&["HGETALL", "it"]).await;
         let count = fields.chunks(2).find(|field| field[0] != "mode");
         let count = count.expect("the lock should be held");
@@ -133,7 +133,7 @@ async fn a_killed_writer_blocks_for_at_most_its_ttl(fixture: &Fixture) -> Option
 
 async fn kill_holder(fixture: &Fixture, mode: &str) -> Option<Duration> {
     let (driver, victim) = fixture.spawn_peer(fixture.holder.library).await;
-    victim.lock(&Thing::new(mode, "it")).await;
+    victim.lock(&Object::new(mode, "it")).await;
     let waiting = fixture
         .start_waiter(&fixture.other, &read_and_write().1)
         .await;
@@ -200,9 +200,9 @@ pub(crate) async fn force_unlock_frees_the_other_librarys_lock(
     for mode in [&read, &write] {
         holder.lock(&mode.lease(LONG_MS)).await;
         let waiting = fixture.start_waiter(&other.other(1), &write).await;
-        assert_eq!(other.does("force_unlock", mode).await, true);
+        assert_eq!(other.call("force_unlock", mode).await, true);
         waiting.held().await;
-        assert!(holder.attempt("unlock", mode).await.is_err(), "{mode:?}");
+        assert!(holder.try_call("unlock", mode).await.is_err(), "{mode:?}");
         other.other(1).unlock(&write).await;
     }
     None

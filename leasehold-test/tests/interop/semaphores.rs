@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Library, Peer, Thing, eventually};
+use leasehold_test::{Library, Object, Peer, eventually};
 use tokio::time::Instant;
 
 use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, Waiter, cases};
@@ -36,7 +36,7 @@ cases! { Redisson, float: {
 } }
 
 /// Returns the semaphore under test, with a long lease if its kind supports leases.
-fn leased(fixture: &Fixture) -> Thing {
+fn leased(fixture: &Fixture) -> Object {
     match fixture.kind.as_str() {
         "permits" => fixture.lock.lease(LONG_MS),
         _ => fixture.lock.clone(),
@@ -50,18 +50,18 @@ pub(crate) async fn both_libraries_share_the_permits(fixture: &Fixture) -> Optio
         lock,
         ..
     } = fixture;
-    assert_eq!(holder.does("set", &lock.with("value", 3)).await, true);
-    assert_eq!(other.does("set", &lock.with("value", 5)).await, false);
+    assert_eq!(holder.call("set", &lock.with("value", 3)).await, true);
+    assert_eq!(other.call("set", &lock.with("value", 5)).await, false);
     let mut acquired = vec![];
     for peer in [holder, other, holder] {
         acquired.push((peer, peer.lock(&leased(fixture)).await));
     }
     assert!(!other.try_lock(lock).await, "no permit should be available");
-    assert_eq!(other.does("get", lock).await, 0);
+    assert_eq!(other.call("get", lock).await, 0);
     for (peer, permit) in acquired {
         peer.unlock(&lock.with("permit", permit.as_str())).await;
     }
-    assert_eq!(other.does("get", lock).await, 3);
+    assert_eq!(other.call("get", lock).await, 3);
     None
 }
 
@@ -72,7 +72,7 @@ async fn wait_for_subscriber(fixture: &Fixture, channel: &str) {
     .await;
     if fixture.other.library == Library::Leasehold {
         eventually("the subscription is confirmed", async || {
-            fixture.other.does("stats", &fixture.lock).await["subscriptions"] == 1
+            fixture.other.call("stats", &fixture.lock).await["subscriptions"] == 1
         })
         .await;
     }
@@ -84,7 +84,7 @@ async fn timer_wakeups(fixture: &Fixture) -> u64 {
     if fixture.other.library != Library::Leasehold {
         return 0;
     }
-    let stats = fixture.other.does("stats", &fixture.lock).await;
+    let stats = fixture.other.call("stats", &fixture.lock).await;
     stats["timer_wakeups"].as_u64().expect("a count")
 }
 
@@ -95,13 +95,13 @@ pub(crate) async fn releasing_a_permit_wakes_a_waiter(fixture: &Fixture) -> Opti
         lock,
         ..
     } = fixture;
-    holder.does("set", &lock.with("value", 1)).await;
+    holder.call("set", &lock.with("value", 1)).await;
     let permit = holder.lock(&leased(fixture)).await;
     let waiting = Waiter::begin(other, &leased(fixture));
     wait_for_subscriber(fixture, "redisson_sc:{it}").await;
     let before = timer_wakeups(fixture).await;
     let released = holder
-        .attempt("unlock", &lock.with("permit", permit.as_str()))
+        .try_call("unlock", &lock.with("permit", permit.as_str()))
         .await;
     let released = released.expect("the holder releases its permit").began;
     let waited = Duration::from_nanos(waiting.held().await.ended - released);
@@ -116,7 +116,7 @@ async fn lease_expiry_frees_the_permit(fixture: &Fixture) -> Option<Duration> {
         lock,
         ..
     } = fixture;
-    holder.does("set", &lock.with("value", 1)).await;
+    holder.call("set", &lock.with("value", 1)).await;
     let started = Instant::now();
     let permit = holder.lock(&lock.lease(SHORT_MS)).await;
     fixture
@@ -126,16 +126,16 @@ async fn lease_expiry_frees_the_permit(fixture: &Fixture) -> Option<Duration> {
     let waited = started.elapsed();
     assert!(waited + TICK >= TTL, "{waited:?}");
     let late = holder
-        .attempt("unlock", &lock.with("permit", permit.as_str()))
+        .try_call("unlock", &lock.with("permit", permit.as_str()))
         .await;
     assert!(late.is_err(), "{late:?}");
-    assert_eq!(holder.does("get", lock).await, 0);
+    assert_eq!(holder.call("get", lock).await, 0);
     None
 }
 
 async fn a_killed_holders_permit_expires(fixture: &Fixture) -> Option<Duration> {
     let (driver, victim) = fixture.spawn_peer(fixture.holder.library).await;
-    victim.does("set", &fixture.lock.with("value", 1)).await;
+    victim.call("set", &fixture.lock.with("value", 1)).await;
     victim.lock(&fixture.lock.lease(SHORT_MS)).await;
     fixture
         .assert_deadlines_within(DEADLINES, 1, SHORT_MS)
@@ -153,16 +153,16 @@ pub(crate) async fn the_last_count_down_wakes_a_waiter(fixture: &Fixture) -> Opt
         lock,
         ..
     } = fixture;
-    assert_eq!(holder.does("set", &lock.with("value", 3)).await, true);
-    assert_eq!(other.does("set", &lock.with("value", 3)).await, false);
+    assert_eq!(holder.call("set", &lock.with("value", 3)).await, true);
+    assert_eq!(other.call("set", &lock.with("value", 3)).await, false);
     let (peer, latch) = (other.other(1), lock.clone());
-    let waiting = tokio::spawn(async move { peer.attempt("await", &latch).await });
+    let waiting = tokio::spawn(async move { peer.try_call("await", &latch).await });
     wait_for_subscriber(fixture, "redisson_countdownlatch__channel__{it}").await;
-    other.does("add", &lock.with("value", 1)).await;
-    holder.does("add", &lock.with("value", 1)).await;
-    assert_eq!(other.does("get", lock).await, 1);
+    other.call("add", &lock.with("value", 1)).await;
+    holder.call("add", &lock.with("value", 1)).await;
+    assert_eq!(other.call("get", lock).await, 1);
     let before = timer_wakeups(fixture).await;
-    let last = holder.attempt("add", &lock.with("value", 1)).await;
+    let last = holder.try_call("add", &lock.with("value", 1)).await;
     let last = last.expect("the count-down succeeds").began;
     let woken = waiting
         .await
@@ -182,14 +182,14 @@ async fn a_wait_times_out_while_closed_and_succeeds_once_open(
         lock,
         ..
     } = fixture;
-    holder.does("set", &lock.with("value", 1)).await;
+    holder.call("set", &lock.with("value", 1)).await;
     assert_eq!(
-        other.does("await", &lock.with("wait", WAIT_MS)).await,
+        other.call("await", &lock.with("wait", WAIT_MS)).await,
         false
     );
-    holder.does("add", &lock.with("value", 1)).await;
-    assert_eq!(other.does("await", lock).await, true);
-    assert_eq!(other.does("get", lock).await, 0);
+    holder.call("add", &lock.with("value", 1)).await;
+    assert_eq!(other.call("await", lock).await, true);
+    assert_eq!(other.call("get", lock).await, 0);
     None
 }
 
@@ -200,9 +200,9 @@ pub(crate) async fn both_libraries_update_the_same_counter(fixture: &Fixture) ->
         lock,
         ..
     } = fixture;
-    holder.does("set", &lock.with("value", 40)).await;
+    holder.call("set", &lock.with("value", 40)).await;
     let number = async |peer: &Peer, verb: &str, value: i64| {
-        let reply = peer.does(verb, &lock.with("value", value)).await;
+        let reply = peer.call(verb, &lock.with("value", value)).await;
         reply.as_f64()
     };
     assert_eq!(number(other, "add", 3).await, Some(43.0));

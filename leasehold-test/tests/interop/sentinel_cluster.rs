@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_test::{Cluster, Group, Library, Peer, Thing, eventually};
+use leasehold_test::{Cluster, Group, Library, Object, Peer, eventually};
 
 use crate::fixture::{Fixture, LONG_MS, MEMBERS, Waiter, run_both_directions, shared_peer};
 use crate::topology::Topology;
@@ -70,7 +70,7 @@ async fn waiters_on_every_master_are_woken(fixture: &Fixture) -> Option<Duration
     let names = (0..12).map(|number| format!("it:{number}"));
     let mut waiting = vec![];
     for (actor, name) in (1..).zip(names) {
-        let lock = Thing::new("mutex", &name).lease(LONG_MS);
+        let lock = Object::new("mutex", &name).lease(LONG_MS);
         fixture.holder.lock(&lock).await;
         let peer = fixture.other.other(actor);
         let one = Waiter::begin(&peer, &lock);
@@ -83,7 +83,7 @@ async fn waiters_on_every_master_are_woken(fixture: &Fixture) -> Option<Duration
     }
     let mut longest = Duration::ZERO;
     for (lock, peer, one) in waiting {
-        let released = fixture.holder.attempt("unlock", &lock).await;
+        let released = fixture.holder.try_call("unlock", &lock).await;
         let released = released.expect("the holder releases").began;
         longest = longest.max(Duration::from_nanos(one.held().await.ended - released));
         peer.unlock(&lock).await;
@@ -98,18 +98,18 @@ async fn both_libraries_survive_a_failover(mut topology: Topology) {
     let ways = [(&ours, &theirs, MEMBERS[0]), (&theirs, &ours, MEMBERS[1])];
     let mut waiting = vec![];
     for (holder, other, name) in ways {
-        let lock = Thing::new("mutex", name).lease(LONG_MS);
+        let lock = Object::new("mutex", name).lease(LONG_MS);
         holder.lock(&lock).await;
         waiting.push(Waiter::begin(&other.other(1), &lock));
         wait_for_subscriber(&topology, topology.master_of(name).await, name).await;
     }
     let master = topology.fail_over("{it}").await;
     for ((holder, other, name), waiting) in ways.into_iter().zip(waiting) {
-        let lock = Thing::new("mutex", name).lease(LONG_MS);
+        let lock = Object::new("mutex", name).lease(LONG_MS);
         let held = try_lock_with_retry(other, &lock).await;
         assert!(!held, "the new master has lost the lock");
         wait_for_subscriber(&topology, master, name).await;
-        let released = holder.attempt("unlock", &lock).await;
+        let released = holder.try_call("unlock", &lock).await;
         let released = released.expect("the holder releases").began;
         let waited = Duration::from_nanos(waiting.held().await.ended - released);
         assert!(
@@ -127,10 +127,10 @@ async fn both_libraries_survive_a_failover(mut topology: Topology) {
 
 /// Tries to acquire the lock, and retries on errors. Redisson fails a call without retrying if it
 /// is closing its connections to the old master at that moment.
-async fn try_lock_with_retry(peer: &Peer, lock: &Thing) -> bool {
+async fn try_lock_with_retry(peer: &Peer, lock: &Object) -> bool {
     let mut held = None;
     eventually("the client uses the new master", async || {
-        let reply = peer.attempt("lock", &lock.with("wait", 0)).await;
+        let reply = peer.try_call("lock", &lock.with("wait", 0)).await;
         held = reply.ok().map(|reply| reply.value != false);
         held.is_some()
     })

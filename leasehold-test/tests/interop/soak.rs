@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_test::history::event::{nanos, now, tell_stalls};
+use leasehold_test::history::event::{nanos, now, record_stalls};
 use leasehold_test::history::{
-    Event, History, KILLED, Log, MACHINE, What, disorder, idle, overlaps,
+    Event, EventKind, History, KILLED, Log, MACHINE, disorder, idle, overlaps,
 };
 use leasehold_test::time::TEST_TIMEOUT;
-use leasehold_test::{Driver, Library, Peer, Random, Server, Thing, soak};
+use leasehold_test::{Driver, Library, Object, Peer, Random, Server, soak};
 use nix::time::{ClockId, clock_gettime};
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -54,7 +54,7 @@ type Progress = BTreeMap<Library, Holds>;
 /// The state shared by all tasks of a run.
 struct Run {
     server: Server,
-    lock: Thing,
+    lock: Object,
     events: Mutex<Vec<Event>>,
     /// The running driver processes, by name.
     drivers: Mutex<BTreeMap<String, Arc<Driver>>>,
@@ -69,7 +69,7 @@ struct Run {
 }
 
 impl Run {
-    fn record(&self, at: u64, by: &str, op: u64, what: What) {
+    fn record(&self, at: u64, by: &str, op: u64, what: EventKind) {
         let (by, lock) = (by.to_owned(), "it".to_owned());
         let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         events.push(Event {
@@ -130,7 +130,7 @@ impl Run {
             if self.is_over() {
                 return;
             }
-            let name = format!("{} {number}.{generation}", library.word());
+            let name = format!("{} {number}.{generation}", library.name());
             let driver = Driver::start(library, PEER_BINARY);
             let peer = driver.connect(library, &self.server.url(), TTL).await;
             self.drivers().insert(name.clone(), driver);
@@ -158,15 +158,15 @@ impl Run {
                     .lease(lease.as_millis().try_into().expect("the lease fits in u64")),
                 None => self.lock.clone(),
             };
-            let how = format!("{lease:?}");
-            self.record(now(), &by, op, What::Asked { how });
+            let method = format!("{lease:?}");
+            self.record(now(), &by, op, EventKind::Acquiring { method });
             // The lock is unfair, so a single call may wait for the whole run.
-            let held = match peer.attempt_unbounded("lock", &lock).await {
+            let held = match peer.try_call_unbounded("lock", &lock).await {
                 Ok(held) => held,
                 Err(_) if !self.drivers().contains_key(&by) => return,
                 Err(error) => {
-                    let passing = true;
-                    self.record(now(), &by, op, What::Failed { error, passing });
+                    let retryable = true;
+                    self.record(now(), &by, op, EventKind::Failed { error, retryable });
                     sleep(MAX_PAUSE).await;
                     continue;
                 }
@@ -175,12 +175,12 @@ impl Run {
             let ends = |lease| held.ended + self.offset + nanos(lease - MAX_PAUSE);
             let until = lease.map_or(u64::MAX, ends);
             let hold = format!("{by}:{op}");
-            let (token, share) = (held.value.as_u64(), 1);
-            let what = What::Held {
+            let (token, max_holders) = (held.value.as_u64(), 1);
+            let what = EventKind::Acquired {
                 hold,
                 token,
                 until,
-                share,
+                max_holders,
             };
             self.record(held.ended + self.offset, &by, op, what);
             by.clone_into(&mut self.holder());
@@ -196,17 +196,27 @@ impl Run {
             if !self.drivers().contains_key(&by) {
                 return;
             }
-            let (left, error) = match peer.attempt("unlock", &lock).await {
+            let (left, error) = match peer.try_call("unlock", &lock).await {
                 Ok(released) => (released, None),
                 Err(_) if !self.drivers().contains_key(&by) => {
                     // The process may have released the lock and been killed before it replied.
-                    self.record(releasing, &by, op, What::Left { until });
+                    self.record(releasing, &by, op, EventKind::Releasing { until });
                     return;
                 }
                 Err(error) => (held, Some(error)),
             };
-            self.record(left.began + self.offset, &by, op, What::Left { until });
-            self.record(left.ended + self.offset, &by, op, What::Released { error });
+            self.record(
+                left.began + self.offset,
+                &by,
+                op,
+                EventKind::Releasing { until },
+            );
+            self.record(
+                left.ended + self.offset,
+                &by,
+                op,
+                EventKind::Released { error },
+            );
             sleep(random.up_to(Duration::from_millis(10))).await;
         }
     }
@@ -224,7 +234,7 @@ impl Run {
             } else {
                 random.one_of(&names).clone()
             };
-            let fault = |name: &str, begins| What::Fault {
+            let fault = |name: &str, begins| EventKind::Fault {
                 name: name.to_owned(),
                 victim: victim.clone(),
                 begins,
@@ -270,11 +280,11 @@ async fn contend(what: &str, kind: &str, libraries: &[Library]) {
     let log = Arc::new(Log::new(dir.path(), MACHINE));
     let (ttl, slack) = (nanos(TTL), nanos(MAX_IDLE));
     let seed = random.seed();
-    log.tell("", 0, What::Run { seed, ttl, slack });
-    tell_stalls(&log);
+    log.record("", 0, EventKind::Run { seed, ttl, slack });
+    record_stalls(&log);
     let run = Arc::new(Run {
         server: Server::start().await,
-        lock: Thing::new(kind, "it"),
+        lock: Object::new(kind, "it"),
         events: Mutex::default(),
         drivers: Mutex::default(),
         holder: Mutex::default(),
@@ -316,7 +326,7 @@ fn unfinished_calls(history: &History) -> Vec<&Event> {
     let mut calls = BTreeMap::new();
     for event in &history.events {
         match event.what {
-            What::Released { .. } | What::Failed { .. } => calls.remove(&event.op),
+            EventKind::Released { .. } | EventKind::Failed { .. } => calls.remove(&event.op),
             _ if event.op > 0 && !killed.contains_key(&*event.by) => calls.insert(event.op, event),
             _ => None,
         };
@@ -329,7 +339,7 @@ fn unfinished_calls(history: &History) -> Vec<&Event> {
 fn errors(history: &History) -> Vec<String> {
     let killed = history.killed();
     let describe = |event: &Event| match &event.what {
-        What::Failed { error, .. } | What::Released { error: Some(error) } => {
+        EventKind::Failed { error, .. } | EventKind::Released { error: Some(error) } => {
             (!killed.contains_key(&*event.by)).then(|| format!("{}: {error}", event.by))
         }
         _ => None,
@@ -341,7 +351,7 @@ fn errors(history: &History) -> Vec<String> {
 fn check_history(what: &str, libraries: &[Library], history: &History) {
     let mut holds: BTreeMap<&str, usize> = libraries
         .iter()
-        .map(|library| (library.word(), 0))
+        .map(|library| (library.name(), 0))
         .collect();
     let entries = history.entries();
     for entry in &entries {
@@ -349,7 +359,7 @@ fn check_history(what: &str, libraries: &[Library], history: &History) {
         *holds.entry(library).or_default() += 1;
     }
     let stops = |event: &&Event| match &event.what {
-        What::Fault { name, begins, .. } => *begins && name == "stopped",
+        EventKind::Fault { name, begins, .. } => *begins && name == "stopped",
         _ => false,
     };
     let stopped = history.events.iter().filter(stops).count();

@@ -20,7 +20,7 @@ pub(crate) fn passed(
     check: &str,
     time: Option<Duration>,
 ) {
-    let pair = format!("{}, then {}", holder.word(), other.word());
+    let pair = format!("{}, then {}", holder.name(), other.name());
     let row = format!("{pair:<28}{topology:<10}{kind:<11}");
     let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
     let checks = table.entry(row).or_default();

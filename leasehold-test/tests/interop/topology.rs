@@ -66,12 +66,12 @@ impl Topology {
             Self::Cluster(_) => 1,
             _ => 2,
         };
-        self.servers()[before].is_replicated_to(replicas).await;
+        self.servers()[before].wait_for_replicas(replicas).await;
         match self {
             Self::Standalone(_) => panic!("a standalone server cannot fail over"),
             Self::Sentinel(group) => {
                 group.servers[before].kill();
-                group.has_another_master_than(before).await;
+                group.wait_for_failover(before).await;
                 let set = [
                     "SENTINEL",
                     "SET",
@@ -86,7 +86,7 @@ impl Topology {
             }
             Self::Cluster(cluster) => {
                 cluster.servers[before].kill();
-                cluster.has_another_master_than(before, key).await;
+                cluster.wait_for_failover(before, key).await;
                 let set = ["CONFIG", "SET", "cluster-node-timeout", DOWN_AFTER];
                 for (number, server) in cluster.servers.iter().enumerate() {
                     if number != before {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::testing::{self, Call, Count, PermitCall, Reply, RwCall};
 use leasehold::{Client, HoldId, Token};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{Backend, Kind, Random};
 use redis::aio::MultiplexedConnection;
 
@@ -397,7 +397,7 @@ impl Pair {
         let mut server = None;
         if let Backend::Redis(real) = store {
             let mut connection = real.connection().await;
-            ask::<()>(&mut connection, &["FLUSHALL"]).await;
+            query::<()>(&mut connection, &["FLUSHALL"]).await;
             server = Some(connection);
         }
         let memory = Client::memory();
@@ -605,7 +605,7 @@ impl Pair {
     }
 
     async fn query<T: redis::FromRedisValue>(&mut self, command: &[&str]) -> T {
-        ask(self.server.as_mut().unwrap(), command).await
+        query(self.server.as_mut().unwrap(), command).await
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use leasehold::{Client, Error, Lease, Refusal, Result, Wire, testing};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{HANG, LONG, Server, WAIT, flush_retries, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use tokio::time::timeout;
@@ -300,7 +300,7 @@ async fn outcomes_without(missing: &'static str) -> [Vec<&'static str>; 2] {
     let mut raw = server.connection().await;
     let mut user = manual_user(&mut raw).await;
     user.retain(|word| *word != missing);
-    ask::<()>(&mut raw, &user).await;
+    query::<()>(&mut raw, &user).await;
     let outcome =
         FEATURES.map(|feature| tokio::spawn(run_feature(Arc::clone(&server), feature, missing)));
     let (mut refused, mut degraded) = (Vec::new(), Vec::new());
@@ -312,9 +312,9 @@ async fn outcomes_without(missing: &'static str) -> [Vec<&'static str>; 2] {
         }
     }
     // Every lock that could not be released must have a TTL.
-    ask::<()>(&mut raw, &["SELECT", "2"]).await;
-    for key in ask::<Vec<String>>(&mut raw, &["KEYS", "*"]).await {
-        let left: i64 = ask(&mut raw, &["PTTL", &key]).await;
+    query::<()>(&mut raw, &["SELECT", "2"]).await;
+    for key in query::<Vec<String>>(&mut raw, &["KEYS", "*"]).await {
+        let left: i64 = query(&mut raw, &["PTTL", &key]).await;
         let number = ["redisson_lock_token:", "app:latch", "app:counter"];
         let stays = number.iter().any(|begin| key.starts_with(begin));
         assert!(stays || left != -1, "without {missing}, {key} has no TTL");
@@ -397,7 +397,7 @@ async fn the_documented_acl_denies_keys_outside_its_prefix() {
     let server = Server::start().await;
     let mut raw = server.connection().await;
     let user = manual_user(&mut raw).await;
-    ask::<()>(&mut raw, &user).await;
+    query::<()>(&mut raw, &user).await;
     let url = format!("redis://locks:change-me@127.0.0.1:{}/", server.port());
     let client = Client::connect(&url).await.unwrap();
     let error = client.mutex("other").lock().await.unwrap_err();
@@ -455,7 +455,7 @@ async fn the_documented_acl_supports_fair_locks_and_a_missing_rule_never_hangs()
             let rules = user.len();
             user.retain(|word| word != missing);
             assert!(user.len() < rules || *missing == "nothing", "{missing}");
-            ask::<()>(&mut raw, &user).await;
+            query::<()>(&mut raw, &user).await;
             let handover = timeout(HANG, fair_handover(&server)).await;
             let handover =
                 handover.unwrap_or_else(|_| panic!("the handover hangs without {missing}"));

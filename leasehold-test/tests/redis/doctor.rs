@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use leasehold::{Client, Error, Examined, Finding, Refusal, Severity, Topic};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{Cluster, DURABLE, Group, NO_SYNC_DELAY, Port, Server, WAIT, eventually};
 
 async fn examine(url: &str) -> Vec<Examined> {
@@ -221,7 +221,7 @@ async fn each_missing_acl_rule_is_reported() {
         let client = Client::builder().prefix("app:");
         client.examine(&url).await.unwrap()
     };
-    ask::<()>(&mut raw, &user).await;
+    query::<()>(&mut raw, &user).await;
     let all = examine().await;
     let topics: Vec<_> = all[0].findings.iter().map(|it| it.topic).collect();
     assert_eq!(topics, [Topic::Unseen], "{all:#?}");
@@ -242,7 +242,7 @@ async fn each_missing_acl_rule_is_reported() {
             .into_iter()
             .chain(less.skip(3).copied())
             .collect();
-        ask::<()>(&mut raw, &less).await;
+        query::<()>(&mut raw, &less).await;
         let all = examine().await;
         let begin = missing.trim_end_matches(['*', '}']);
         let names = |finding: &&Finding| {
@@ -254,7 +254,7 @@ async fn each_missing_acl_rule_is_reported() {
         // The suggested fix is a valid command.
         let cure: Vec<_> = finding.cure.as_ref().unwrap().split(' ').collect();
         let cure = [&["ACL", "SETUSER", "locks"], &cure[3..]].concat();
-        ask::<()>(&mut raw, &cure).await;
+        query::<()>(&mut raw, &cure).await;
     }
     assert_eq!(server.keys().await, [""; 0]);
 }

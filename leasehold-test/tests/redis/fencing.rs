@@ -131,7 +131,7 @@ async fn tokens_increase_across_flushall() {
     let mut last = next_token(&client).await;
     for number in 0..100 {
         if number % 10 == 9 {
-            leasehold_test::server::ask::<()>(&mut raw, &["FLUSHALL"]).await;
+            leasehold_test::server::query::<()>(&mut raw, &["FLUSHALL"]).await;
         }
         let token = next_token(&client).await;
         assert!(token > last, "{token} after {last}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error};
-use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{Group, Port, Proxy, Server, long_timeouts, step};
 
 /// Joins URLs of the form `redis://host:port/` into one host list.
@@ -30,7 +30,7 @@ fn assert_points_to_red_lock(error: &Error) {
 async fn independent_masters_are_refused_even_if_one_is_slow() {
     let servers = [Server::start().await, Server::start().await];
     let slow = Proxy::start(servers[1].port()).await;
-    slow.pace(Lane::Replies, Pace::Delayed(Duration::from_millis(60)));
+    slow.set_flow(Direction::Replies, Flow::Delayed(Duration::from_millis(60)));
     let url = list(&[servers[0].url(), slow.url()]);
     for denied in [&[][..], &["-info", "-role"], &["-info", "-set"]] {
         for server in &servers {
@@ -78,7 +78,7 @@ async fn an_unresponsive_host_does_not_prevent_connecting() {
 async fn an_unfinished_failover_is_a_retryable_error() {
     let group = Group::pair().await;
     let (old, new) = (&group.servers[0], &group.servers[1]);
-    old.is_replicated_to(1).await;
+    old.wait_for_replicas(1).await;
     new.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     let error = connect(&group.url()).await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");

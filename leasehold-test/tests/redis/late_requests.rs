@@ -6,7 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use leasehold::{Client, Error, RedLock, Result, Wire};
-use leasehold_test::proxy::{Aim, Fault, Point, Then};
+use leasehold_test::proxy::{Action, Fault, Point, Trigger};
 use leasehold_test::{DURABLE, LONG, Proxy, Server, eventually, long_timeouts, step};
 
 #[derive(Clone, Copy, Debug)]
@@ -105,8 +105,8 @@ impl Fixture {
 
     /// Stalls the connection at the next request for `x`, until the fault is resumed.
     fn stall(&self, point: Point) -> Fault {
-        let aim = Aim::fitting(|words| words.iter().any(|word| word == "x"));
-        self.proxy.plan(aim, point, Then::Mute)
+        let trigger = Trigger::matching(|words| words.iter().any(|word| word == "x"));
+        self.proxy.inject(trigger, point, Action::Stall)
     }
 
     /// Acquires by a retry on a new connection, while the proxy holds back the first request.
@@ -146,7 +146,7 @@ impl Fixture {
     }
 
     async fn reconnect(&self) {
-        self.proxy.cut_all();
+        self.proxy.disconnect_all();
         self.client.mutex("probe").is_locked().await.unwrap();
     }
 
@@ -205,8 +205,10 @@ async fn a_delayed_acquire_has_no_effect_after_close_with_a_live_guard() {
 #[tokio::test]
 async fn an_unanswered_client_kill_is_retried_before_the_acquire_returns() {
     let fixture = Fixture::start(Lock::Mutex, RESPONSE_TIMEOUT).await;
-    let aim = Aim::fitting(|words| words.iter().any(|word| word == "KILL"));
-    let kill = fixture.proxy.plan(aim, Point::BeforeExecution, Then::Mute);
+    let trigger = Trigger::matching(|words| words.iter().any(|word| word == "KILL"));
+    let kill = fixture
+        .proxy
+        .inject(trigger, Point::BeforeExecution, Action::Stall);
     let (_guard, delayed) = fixture.acquire_by_retry().await;
     assert!(kill.has_fired());
     fixture.assert_not_reacquired(delayed).await;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call, PermitCall};
 use leasehold::{Client, Error, PermitSemaphore, Refusal};
-use leasehold_test::proxy::{Aim, Point, Then};
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::time::TEST_TIMEOUT;
 use leasehold_test::{
     HANG, Kind, LONG, NO_SYNC_DELAY, Proxy, Random, Server, TTL, WAIT, assert_timed_out,
@@ -89,7 +89,7 @@ async fn now(server: &Server) -> u64 {
 #[tokio::test]
 async fn key_states_match_redisson() {
     let (server, _client, semaphore) = server_and_client().await;
-    let mut messages = server.listen(CHANNEL).await;
+    let mut messages = server.subscribe(CHANNEL).await;
     assert!(semaphore.try_set_permits(2).await.unwrap());
     assert_eq!(messages.next().await, "2");
     assert_eq!(server.keys().await, ["s"]);
@@ -501,7 +501,13 @@ async fn a_renewal_never_shortens_a_lease() {
 
 /// Injects a fault into a request for two of three permits. Checks that no permit is lost or
 /// duplicated, whether the caller waits for the reply or cancels.
-async fn check_fault(server: &Server, script: &str, point: Point, then: Then, awaits_reply: bool) {
+async fn check_fault(
+    server: &Server,
+    script: &str,
+    point: Point,
+    then: Action,
+    awaits_reply: bool,
+) {
     let what = format!("{script} {point:?} {then:?} {awaits_reply}");
     let proxy = Proxy::start(server.port()).await;
     let builder = Client::builder().response_timeout(SECOND / 2);
@@ -519,7 +525,7 @@ async fn check_fault(server: &Server, script: &str, point: Point, then: Then, aw
         "permit_acquire" => None,
         _ => Some(semaphore.acquire_many(2).await.unwrap()),
     };
-    let fault = proxy.plan(Aim::script(script), point, then);
+    let fault = proxy.inject(Trigger::script(script), point, then);
     let release = script == "permit_release";
     let step = tokio::spawn(async move {
         match held {
@@ -556,10 +562,10 @@ async fn a_fault_at_any_point_preserves_the_permit_count() {
             Point::AfterExecution,
         ] {
             for (then, awaits_reply) in [
-                (Then::Cut, true),
-                (Then::Cut, false),
-                (Then::Mute, true),
-                (Then::Mute, false),
+                (Action::Disconnect, true),
+                (Action::Disconnect, false),
+                (Action::Stall, true),
+                (Action::Stall, false),
             ] {
                 let server = Arc::clone(&server);
                 let cell =
@@ -716,14 +722,14 @@ async fn random_disconnects_neither_add_nor_lose_a_permit() {
         let client = builder.connect(&proxy.url()).await.unwrap();
         let (inside, rounds) = (Arc::clone(&inside), Arc::clone(&rounds));
         workers.spawn(run_worker(client, inside, rounds, own));
-        proxy.disturb(random.between(0, u64::MAX), 30);
+        proxy.inject_random(random.between(0, u64::MAX), 30);
         proxies.push(proxy);
     }
     let clients = timeout(TEST_TIMEOUT + soak(Duration::ZERO), workers.join_all())
         .await
         .expect("the workers hang");
     // Stop the faults first: a client that closes while disconnected leaves its permits to expire.
-    proxies.iter().for_each(Proxy::calm);
+    proxies.iter().for_each(Proxy::clear_faults);
     for client in clients {
         let idle = async || testing::stats(&client).left() == 0;
         eventually("no release is pending", idle).await;

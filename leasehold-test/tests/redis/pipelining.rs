@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::testing::stats;
 use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
-use leasehold_test::proxy::{Aim, Point, Proxy, Then};
-use leasehold_test::{DURABLE, HANG, Random, Server, eventually, in_time, step, within};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
+use leasehold_test::{DURABLE, HANG, Random, Server, eventually, step, within, within_blocking};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -155,7 +155,7 @@ async fn a_lost_reply_is_reported_as_neither_busy_nor_lost() {
         ] {
             let inject_fault = || {
                 let names_lock = |words: &[String]| words.iter().any(|word| word == "x");
-                proxy.plan(Aim::fitting(names_lock), point, Then::Cut)
+                proxy.inject(Trigger::matching(names_lock), point, Action::Disconnect)
             };
             let fault = inject_fault();
             let guard = lock.try_lock().await.unwrap();
@@ -173,7 +173,7 @@ async fn a_lost_reply_is_reported_as_neither_busy_nor_lost() {
 #[tokio::test]
 async fn a_release_is_pipelined_behind_the_acquire_to_an_unresponsive_server() {
     let (servers, _) = three_servers().await;
-    let (servers, before) = in_time("the client", || {
+    let (servers, before) = within_blocking("the client", || {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let before = runtime.block_on(async {
             let mut clients = vec![];
@@ -240,7 +240,7 @@ async fn an_abandoned_attempt_sends_only_an_acquire_and_a_release() {
 async fn a_release_times_out_when_the_client_runtime_is_idle() {
     let server = Server::start_with(&DURABLE).await;
     let url = server.url();
-    let released = in_time("the release", move || {
+    let released = within_blocking("the release", move || {
         let runtime = || {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -267,7 +267,7 @@ async fn a_late_grant_counts_while_the_first_client_runtime_is_idle() {
         urls.push(server.url());
         servers.push(server);
     }
-    in_time("the late reply", move || {
+    within_blocking("the late reply", move || {
         let runtime = || {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()

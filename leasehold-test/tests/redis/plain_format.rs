@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use leasehold::testing::{self, Call, stats};
 use leasehold::{Client, Error, HoldId, Mutex, Wire};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{Server, TTL, WAIT, eventually, step, waiters_parked, within};
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
@@ -48,23 +48,23 @@ impl Peer {
 
     async fn lock(&mut self, millis: &str) -> bool {
         let set = ["SET", "m", self.value, "NX", "PX", millis];
-        ask::<Option<String>>(&mut self.connection, &set)
+        query::<Option<String>>(&mut self.connection, &set)
             .await
             .is_some()
     }
 
     async fn unlock(&mut self) -> i64 {
         let eval = ["EVAL", RELEASE, "1", "m", self.value];
-        ask(&mut self.connection, &eval).await
+        query(&mut self.connection, &eval).await
     }
 
     async fn extend(&mut self, millis: &str) -> i64 {
         let eval = ["EVAL", EXTEND, "1", "m", self.value, millis];
-        ask(&mut self.connection, &eval).await
+        query(&mut self.connection, &eval).await
     }
 
     async fn value(&mut self) -> Option<String> {
-        ask(&mut self.connection, &["GET", "m"]).await
+        query(&mut self.connection, &["GET", "m"]).await
     }
 }
 
@@ -82,7 +82,7 @@ fn plain(client: &Client) -> Mutex {
 #[tokio::test]
 async fn a_plain_lock_is_a_string_at_the_unmodified_name() {
     let (server, client, _) = start().await;
-    let mut messages = server.listen(CHANNEL).await;
+    let mut messages = server.subscribe(CHANNEL).await;
     let guard = plain(&client).lock().await.unwrap();
     assert_eq!(server.keys().await, ["m"]);
     let value: String = server.query(&["GET", "m"]).await;

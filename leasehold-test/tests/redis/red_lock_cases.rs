@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::{Answer, Client, Error, RedLock};
-use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
     DURABLE, Proxy, Random, Server, TTL, eventually, long_timeouts, step, within,
 };
@@ -50,7 +50,7 @@ async fn mr_08_a_lease_starts_before_the_first_request() {
     let lock = red_lock(&clients, "x");
     lock.lock().await.unwrap().release().await.unwrap();
     for proxy in &proxies {
-        proxy.pace(Lane::Replies, Pace::Delayed(400 * MILLI));
+        proxy.set_flow(Direction::Replies, Flow::Delayed(400 * MILLI));
     }
     let guard = lock.clone().fixed_lease(SECOND * 10).lock().await.unwrap();
     eventually("all servers granted the lock", async || {

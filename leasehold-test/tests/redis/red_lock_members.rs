@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, RedLock};
-use leasehold_test::proxy::{Lane, Pace};
+use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{DURABLE, HANG, Proxy, Server, eventually, long_timeouts, step};
 use tokio::runtime::{Builder, Runtime};
 
@@ -25,7 +25,10 @@ async fn assert_refused(urls: &[String]) {
 async fn a_slow_alias_of_a_server_is_refused() {
     let server = Server::start_with(&DURABLE).await;
     let alias = Proxy::start(server.port()).await;
-    alias.pace(Lane::Replies, Pace::Delayed(Duration::from_millis(100)));
+    alias.set_flow(
+        Direction::Replies,
+        Flow::Delayed(Duration::from_millis(100)),
+    );
     assert_refused(&[server.url(), alias.url()]).await;
     assert_eq!(server.query::<u64>(&["EXISTS", "x"]).await, 0);
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call, RwCall};
 use leasehold::{Client, Error, Memory};
-use leasehold_test::proxy::{Aim, Point, Then};
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, waiters_parked};
 use tokio::time::{Instant, sleep};
 
@@ -77,8 +77,8 @@ async fn a_downgrade_reply_after_lease_expiry_reports_a_loss() {
     let client = builder.connect(&proxy.url()).await.unwrap();
     let lock = client.rw_lock("rw").fixed_lease(TTL);
     let writer = lock.write().await.unwrap();
-    let release = Aim::script("rw_release");
-    proxy.plan(release, Point::AfterExecution, Then::Mute);
+    let release = Trigger::script("rw_release");
+    proxy.inject(release, Point::AfterExecution, Action::Stall);
     let reader = writer.downgrade().await;
     assert!(matches!(reader, Err(Error::Lost(_))), "{reader:?}");
 }
@@ -192,7 +192,7 @@ fn key(hold: &str, count: u64) -> String {
 #[tokio::test]
 async fn releasing_a_write_hold_keeps_its_nested_read_hold() {
     let fixture = Fixture::new().await;
-    let mut messages = fixture.server.listen(CHANNEL).await;
+    let mut messages = fixture.server.subscribe(CHANNEL).await;
     let writes = format!("{A}:write");
     for count in [1, 2] {
         assert_eq!(fixture.write(A, count, 30_000).await.0, "Held");

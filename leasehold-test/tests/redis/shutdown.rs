@@ -37,7 +37,7 @@ async fn close_abandons_releases_for_an_unreachable_server() {
 
 #[tokio::test]
 async fn a_lock_handle_does_not_keep_a_closed_client_connected() {
-    let server = Cluster::of_one(&[]).await;
+    let server = Cluster::single_node(&[]).await;
     for scheme in ["redis", "redis-cluster"] {
         let url = format!("{scheme}://127.0.0.1:{}", server.port());
         let client = long_timeouts().connect(&url).await.unwrap();

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use futures_util::future::join_all;
 use leasehold::{Client, ClientBuilder, Error, LeaseState, Refusal};
-use leasehold_test::authority::{Authority, Pair};
+use leasehold_test::test_ca::{CertifiedKey, TestCa};
 use leasehold_test::{Cluster, Group, HANG, Port, Server, WAIT, eventually, long_timeouts, step};
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
@@ -24,7 +24,7 @@ struct Tls {
 
 impl Tls {
     /// Starts a server that requires a client certificate from the CA `clients`, if given.
-    async fn start(pair: &Pair, clients: Option<&Authority>, more: &[&str]) -> Self {
+    async fn start(pair: &CertifiedKey, clients: Option<&TestCa>, more: &[&str]) -> Self {
         let files = tempfile::tempdir().unwrap();
         let (certificate, key) = pair.write(files.path(), "server");
         let ca = files.path().join("clients.pem");
@@ -49,7 +49,7 @@ impl Tls {
     }
 }
 
-fn trusting(authority: &Authority) -> ClientBuilder {
+fn trusting(authority: &TestCa) -> ClientBuilder {
     Client::builder().ca_certificate(authority.pem.as_str())
 }
 
@@ -66,7 +66,7 @@ fn refused(result: leasehold::Result<Client>) -> String {
 
 #[tokio::test]
 async fn acquire_wait_and_handover_work_over_tls() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let pair = authority.sign(&["localhost", "127.0.0.1"]);
     let tls = Tls::start(&pair, None, &[]).await;
     let by_name = trusting(&authority).connect(&tls.url("localhost")).await;
@@ -97,7 +97,7 @@ async fn acquire_wait_and_handover_work_over_tls() {
 
 #[tokio::test]
 async fn user_password_and_database_number_are_used_over_tls() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let user = [
         "ACL",
@@ -128,7 +128,7 @@ async fn user_password_and_database_number_are_used_over_tls() {
 
 #[tokio::test]
 async fn each_server_certificate_problem_has_a_specific_message() {
-    let (authority, other) = (Authority::new(), Authority::new());
+    let (authority, other) = (TestCa::new(), TestCa::new());
     let good = authority.sign(&["127.0.0.1"]);
     let tls = Tls::start(&good, None, &[]).await;
     let unknown = refused(trusting(&other).connect(&tls.url("127.0.0.1")).await);
@@ -150,12 +150,12 @@ async fn each_server_certificate_problem_has_a_specific_message() {
 
 #[tokio::test]
 async fn a_required_client_certificate_is_sent_or_reported_as_invalid() {
-    let (authority, clients) = (Authority::new(), Authority::new());
+    let (authority, clients) = (TestCa::new(), TestCa::new());
     for version in ["TLSv1.2", "TLSv1.3"] {
         let pair = authority.sign(&["127.0.0.1"]);
         let tls = Tls::start(&pair, Some(&clients), &["--tls-protocols", version]).await;
         let url = tls.url("127.0.0.1");
-        let with_certificate = |pair: &Pair| {
+        let with_certificate = |pair: &CertifiedKey| {
             trusting(&authority).client_certificate(pair.certificate.as_str(), pair.key.as_str())
         };
         let client = with_certificate(&clients.sign(&["me"]))
@@ -199,12 +199,12 @@ async fn a_required_client_certificate_is_sent_or_reported_as_invalid() {
 
 #[tokio::test]
 async fn an_expired_certificate_fails_calls_immediately_until_it_is_replaced() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let client = trusting(&authority).connect(&tls.url("127.0.0.1")).await;
     let mutex = client.unwrap().mutex("m");
     let files = tempfile::tempdir().unwrap();
-    let install = async |pair: Pair, name: &str| {
+    let install = async |pair: CertifiedKey, name: &str| {
         let (certificate, key) = pair.write(files.path(), name);
         let (certificate, key) = (certificate.to_str().unwrap(), key.to_str().unwrap());
         let both = [
@@ -239,7 +239,7 @@ async fn an_expired_certificate_fails_calls_immediately_until_it_is_replaced() {
 async fn connecting_to_a_server_without_tls_fails_within_the_timeout() {
     let server = Server::start().await;
     let quick = || {
-        let authority = Authority::new();
+        let authority = TestCa::new();
         long_timeouts()
             .ca_certificate(authority.pem.as_str())
             .connect_timeout(WAIT)
@@ -275,14 +275,14 @@ async fn a_plaintext_reply_is_reported_as_missing_tls() {
         stream.write_all(b"-ERR unknown command\r\n").await.unwrap();
         stream
     });
-    let message = refused(trusting(&Authority::new()).connect(&url).await);
+    let message = refused(trusting(&TestCa::new()).connect(&url).await);
     assert!(message.contains("did not reply with TLS"), "{message}");
     drop(plain.await.unwrap());
 }
 
 #[tokio::test]
 async fn a_plaintext_connection_to_a_tls_server_fails_immediately() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let tls = Tls::start(&authority.sign(&["127.0.0.1"]), None, &[]).await;
     let url = format!("redis://127.0.0.1:{}/", tls.port);
     let error = step("the error", long_timeouts().connect(&url)).await;
@@ -296,7 +296,7 @@ async fn a_plaintext_connection_to_a_tls_server_fails_immediately() {
 
 #[tokio::test]
 async fn unusable_certificates_are_configuration_errors() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let pair = authority.sign(&["me"]);
     let other = authority.sign(&["me"]);
     let bad = async |builder: ClientBuilder, url: &str| match builder.connect(url).await {
@@ -329,7 +329,7 @@ async fn unusable_certificates_are_configuration_errors() {
 
 #[tokio::test]
 async fn debug_output_omits_the_private_key() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let pair = authority.sign(&["127.0.0.1"]);
     let secret: Vec<_> = pair.key.lines().skip(1).take(1).collect();
     let tls = Tls::start(&pair, Some(&authority), &[]).await;
@@ -360,8 +360,8 @@ async fn check_handover(builder: impl Fn() -> ClientBuilder, url: &str) {
 }
 
 /// Asserts that an untrusted CA, a wrong host name and a plaintext URL are each refused.
-async fn assert_verified(authority: &Authority, url: &str) {
-    let unknown = refused(trusting(&Authority::new()).connect(url).await);
+async fn assert_verified(authority: &TestCa, url: &str) {
+    let unknown = refused(trusting(&TestCa::new()).connect(url).await);
     assert!(
         unknown.contains("not signed by a trusted CA"),
         "{url}: {unknown}"
@@ -384,11 +384,11 @@ async fn require_client_certificates(servers: &[Server]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_and_sentinels_work_over_tls() {
-    let (authority, files) = (Authority::new(), tempfile::tempdir().unwrap());
-    let args = authority.serves(files.path());
+    let (authority, files) = (TestCa::new(), tempfile::tempdir().unwrap());
+    let args = authority.server_args(files.path());
     let args: Vec<_> = args.iter().map(String::as_str).collect();
     let group = Group::start_with(&args, &[]).await;
-    let urls = [group.url_of_servers(), group.url()];
+    let urls = [group.direct_url(), group.url()];
     for url in &urls {
         check_handover(|| trusting(&authority), url).await;
         assert_verified(&authority, url).await;
@@ -412,7 +412,7 @@ async fn replicas_and_sentinels_work_over_tls() {
     let client = with_certificate().connect(&group.url()).await.unwrap();
     let guard = client.mutex("kept").lock().await.unwrap();
     let before = group.master().await;
-    group.servers[before].is_replicated_to(2).await;
+    group.servers[before].wait_for_replicas(2).await;
     group.fail_over().await;
     eventually("the hold is revalidated on the new master", async || {
         guard.lease().state() == LeaseState::Held && client.mutex("m").is_locked().await.is_ok()
@@ -423,8 +423,8 @@ async fn replicas_and_sentinels_work_over_tls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_works_over_tls() {
-    let (authority, files) = (Authority::new(), tempfile::tempdir().unwrap());
-    let args = authority.serves(files.path());
+    let (authority, files) = (TestCa::new(), tempfile::tempdir().unwrap());
+    let args = authority.server_args(files.path());
     let args: Vec<_> = args.iter().map(String::as_str).collect();
     let cluster = Cluster::start_with(3, &args).await;
     let url = cluster.url();

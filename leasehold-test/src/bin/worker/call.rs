@@ -8,8 +8,8 @@ use leasehold::guard::{Guard, Leased, Reading, Side, Writing};
 use leasehold::{Mutex, PermitSemaphore, Result, RwLock, Token, guard, testing};
 use leasehold_test::Random;
 use leasehold_test::history::event::{ANY, nanos};
-use leasehold_test::history::{Log, What};
-use leasehold_test::worker::POOL;
+use leasehold_test::history::{EventKind, Log};
+use leasehold_test::worker::PERMITS;
 use tokio::time::timeout;
 
 /// The ways to acquire a lock.
@@ -46,11 +46,11 @@ pub(crate) trait Lockable: Sync {
 }
 
 macro_rules! impl_lockable {
-    ($([$($o:ident: $order:ident)?] $lockable:ty: $side:ty, $share:expr,
+    ($([$($o:ident: $order:ident)?] $lockable:ty: $side:ty, $max_holders:expr,
         |$this:ident| $inner:expr => $lock:ident $try_once:ident $try_for:ident;)*) => {$(
         impl$(<$o: $order>)? Lockable for $lockable {
             type Side = $side;
-            const MAX_HOLDERS: u64 = $share;
+            const MAX_HOLDERS: u64 = $max_holders;
 
             async fn lock(&self) -> Result<Guard<$side>> {
                 let $this = self;
@@ -79,7 +79,7 @@ impl_lockable! {
     [O: Order] Mutex<O>: guard::Exclusive, 1, |it| it => lock try_lock try_lock_for;
     [] Reader: Reading, ANY, |it| it.0 => read try_read try_read_for;
     [] Writer: Writing, 1, |it| it.0 => write try_write try_write_for;
-    [] PermitSemaphore: Leased, POOL.1, |it| it => acquire try_acquire try_acquire_for;
+    [] PermitSemaphore: Leased, PERMITS.1, |it| it => acquire try_acquire try_acquire_for;
 }
 
 /// One acquire call, as identified in the history.
@@ -90,8 +90,8 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    pub(crate) fn tell(&self, what: What) {
-        self.log.tell(self.lock, self.op, what);
+    pub(crate) fn record(&self, what: EventKind) {
+        self.log.record(self.lock, self.op, what);
     }
 
     pub(crate) async fn acquire<D: Lockable>(
@@ -111,8 +111,8 @@ impl Call {
             call: self,
             completed: false,
         };
-        self.tell(What::Asked {
-            how: format!("{mode:?}"),
+        self.record(EventKind::Acquiring {
+            method: format!("{mode:?}"),
         });
         let result = match mode {
             AcquireMode::Lock => lockable.lock().await.map(Some),
@@ -121,12 +121,12 @@ impl Call {
             AcquireMode::Cancelled(time) => timeout(time, lockable.lock()).await.ok()?.map(Some),
         };
         cancel_guard.completed = true;
-        self.tell(match &result {
-            Ok(None) => What::Busy,
+        self.record(match &result {
+            Ok(None) => EventKind::Busy,
             Ok(Some(guard)) => acquired_event(guard, D::MAX_HOLDERS),
-            Err(error) => What::Failed {
+            Err(error) => EventKind::Failed {
                 error: error.to_string(),
-                passing: error.is_retryable(),
+                retryable: error.is_retryable(),
             },
         });
         result.ok().flatten()
@@ -134,12 +134,12 @@ impl Call {
 }
 
 /// Returns the event for a newly acquired guard.
-pub(crate) fn acquired_event<S: Side>(guard: &Guard<S>, share: u64) -> What {
-    What::Held {
+pub(crate) fn acquired_event<S: Side>(guard: &Guard<S>, max_holders: u64) -> EventKind {
+    EventKind::Acquired {
         hold: guard.hold_id().to_string(),
         token: guard.token().map(Token::get),
         until: nanos(testing::deadline(&guard.lease())),
-        share,
+        max_holders,
     }
 }
 
@@ -152,7 +152,7 @@ struct CancelGuard<'a> {
 impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
         if !self.completed {
-            self.call.tell(What::Dropped);
+            self.call.record(EventKind::Cancelled);
         }
     }
 }
@@ -162,7 +162,7 @@ pub(crate) struct ExitGuard<'a>(pub(crate) &'a Call);
 
 impl Drop for ExitGuard<'_> {
     fn drop(&mut self) {
-        self.0.tell(What::Exit);
+        self.0.record(EventKind::Exit);
     }
 }
 
@@ -181,7 +181,7 @@ impl<S: Side> RecordedGuard<'_, S> {
     fn take_guard(&mut self) -> Option<Guard<S>> {
         let guard = self.guard.take()?;
         let until = nanos(testing::deadline(&guard.lease()));
-        self.call.tell(What::Left { until });
+        self.call.record(EventKind::Releasing { until });
         Some(guard)
     }
 
@@ -203,7 +203,7 @@ impl<S: Side> RecordedGuard<'_, S> {
             },
         };
         let error = result.err().map(|error| error.to_string());
-        call.tell(What::Released { error });
+        call.record(EventKind::Released { error });
     }
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold::{Client, Result};
 use leasehold_test::Random;
-use leasehold_test::history::What;
-use leasehold_test::worker::{HEAP, LATCH};
+use leasehold_test::history::EventKind;
+use leasehold_test::worker::{LATCH, SEMAPHORE};
 use tokio::time::timeout;
 
 use crate::call::Call;
@@ -14,32 +14,32 @@ use crate::call::Call;
 struct Change<'a> {
     call: &'a Call,
     /// The change in the count. Until a reply arrives, this is the effect of a cancelled call.
-    step: i64,
-    answered: bool,
+    delta: i64,
+    acknowledged: bool,
 }
 
 impl<'a> Change<'a> {
     /// Records the largest possible change. `if_cancelled` applies if the future is dropped.
     fn begin(call: &'a Call, max_delta: i64, if_cancelled: i64) -> Self {
-        call.tell(What::Changes { step: max_delta });
-        let (step, answered) = (if_cancelled, false);
+        call.record(EventKind::Updating { delta: max_delta });
+        let (delta, acknowledged) = (if_cancelled, false);
         Self {
             call,
-            step,
-            answered,
+            delta,
+            acknowledged,
         }
     }
 
     /// Stores the outcome, given the change that the store reported.
     fn complete(&mut self, result: Result<i64>) {
         match result {
-            Ok(step) => (self.step, self.answered) = (step, step != 0),
+            Ok(delta) => (self.delta, self.acknowledged) = (delta, delta != 0),
             Err(error) => {
                 // A request that certainly did not execute has no effect later either.
-                self.step *= i64::from(error.outcome_is_unknown());
-                self.call.tell(What::Failed {
+                self.delta *= i64::from(error.outcome_is_unknown());
+                self.call.record(EventKind::Failed {
                     error: error.to_string(),
-                    passing: error.is_retryable(),
+                    retryable: error.is_retryable(),
                 });
             }
         }
@@ -48,14 +48,17 @@ impl<'a> Change<'a> {
 
 impl Drop for Change<'_> {
     fn drop(&mut self) {
-        let (step, answered) = (self.step, self.answered);
-        self.call.tell(What::Changed { step, answered });
+        let (delta, acknowledged) = (self.delta, self.acknowledged);
+        self.call.record(EventKind::Updated {
+            delta,
+            acknowledged,
+        });
     }
 }
 
 /// Acquires or releases a few permits, with equal probability.
 pub(crate) async fn permits(client: &Client, call: &Call, random: &mut Random) {
-    let semaphore = client.semaphore(HEAP.0);
+    let semaphore = client.semaphore(SEMAPHORE.0);
     let permits = u32::try_from(random.between(1, 4)).expect("count out of range");
     let delta = i64::from(permits);
     let cancel_after = random.up_to(Duration::from_millis(10));

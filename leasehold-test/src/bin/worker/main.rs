@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use leasehold::{Client, testing};
 use leasehold_test::HANG;
-use leasehold_test::history::event::{record_cpu_starvation, tell_stalls};
-use leasehold_test::history::{History, Log, Verdict, What};
+use leasehold_test::history::event::{record_cpu_starvation, record_stalls};
+use leasehold_test::history::{EventKind, History, Log, Verdict};
 use leasehold_test::worker::Plan;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::task::JoinSet;
@@ -30,7 +30,7 @@ fn main() {
     if first == "check" {
         let dir = args.next().expect("usage: worker check DIR");
         let verdict = Verdict::of(&History::read(Path::new(&dir)));
-        println!("{}\n{}\n{verdict}", Verdict::head(), verdict.row(&dir));
+        println!("{}\n{}\n{verdict}", Verdict::header(), verdict.row(&dir));
         return;
     }
     let plan: Plan = serde_json::from_str(&first).expect("invalid plan");
@@ -56,7 +56,7 @@ async fn run(plan: Plan) {
         .call_timeout(timeout(3_000));
     let client = connect(&builder, &plan.url).await;
     let log = Arc::new(Log::new(&plan.history, &plan.name));
-    tell_stalls(&log);
+    record_stalls(&log);
     record_cpu_starvation(&log);
     let threads = plan.threads;
     let work = Work::new(client.clone(), log, plan).await;
@@ -86,14 +86,14 @@ async fn run(plan: Plan) {
         stats = testing::stats(&client);
     }
     client.close().await;
-    let ended = What::Ended {
+    let ended = EventKind::Exited {
         message: stats.woken_by_message,
         gap: stats.woken_by_gap,
-        look: stats.woken_to_look,
+        poll: stats.woken_to_look,
         timer: stats.woken_by_timer,
         left: stats.left(),
     };
-    work.log.tell("", 0, ended);
+    work.log.record("", 0, ended);
 }
 
 /// Blocks a runtime thread, as badly behaved user code might.

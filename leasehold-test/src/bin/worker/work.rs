@@ -8,8 +8,10 @@ use leasehold::guard::{Guard, Side};
 use leasehold::{Backoff, Client, Error, Mutex, Owner, Token, Wait, Wire, testing};
 use leasehold_test::Random;
 use leasehold_test::history::event::nanos;
-use leasehold_test::history::{Log, What};
-use leasehold_test::worker::{BARE, FAIR, FENCED, HEAP, LATCH, PAIR, PLAIN, POOL, Plan, SHARED};
+use leasehold_test::history::{EventKind, Log};
+use leasehold_test::worker::{
+    FAIR, FENCED, LATCH, PAIR, PERMITS, PLAIN, Plan, SEMAPHORE, SHARED, UNFENCED,
+};
 use tokio::time::sleep;
 
 use crate::call::{Call, ExitGuard, Lockable, Reader, RecordedGuard, Writer, acquired_event};
@@ -91,14 +93,14 @@ impl Work {
     pub(crate) async fn run_counts(self) {
         let mut random = Random::fixed(!self.plan.seed);
         while !self.stopped.load(Ordering::SeqCst) {
-            count::permits(&self.client, &self.call(HEAP.0), &mut random).await;
+            count::permits(&self.client, &self.call(SEMAPHORE.0), &mut random).await;
             count::latch(&self.client, &self.call(LATCH.0), &mut random).await;
             self.use_permit(&mut random).await;
         }
     }
 
     async fn use_mutex(&mut self, random: &mut Random) {
-        let lock = *random.one_of(&[BARE, FENCED, PLAIN, PAIR]);
+        let lock = *random.one_of(&[UNFENCED, FENCED, PLAIN, PAIR]);
         let mutex = self.mutex(lock, random);
         match random.between(0, 8) {
             0 if lock != PLAIN => {
@@ -125,36 +127,36 @@ impl Work {
         let Some(writer) = writing.acquire(&Writer(lock), random).await else {
             return;
         };
-        reading.tell(What::Asked {
-            how: "Downgrade".to_owned(),
+        reading.record(EventKind::Acquiring {
+            method: "Downgrade".to_owned(),
         });
         let until = nanos(testing::deadline(&writer.lease()));
-        writing.tell(What::Left { until });
+        writing.record(EventKind::Releasing { until });
         match writer.downgrade().await {
             Ok(reader) => {
-                reading.tell(acquired_event(&reader, Reader::MAX_HOLDERS));
+                reading.record(acquired_event(&reader, Reader::MAX_HOLDERS));
                 self.hold_shared(&reading, reader, random).await;
             }
             Err(error) => {
-                reading.tell(What::Dropped);
+                reading.record(EventKind::Cancelled);
                 let error = Some(error.to_string());
-                writing.tell(What::Released { error });
+                writing.record(EventKind::Released { error });
             }
         }
     }
 
     /// Acquires a leased permit, first creating the semaphore if it is missing or was lost.
     async fn use_permit(&self, random: &mut Random) {
-        let pool = self.client.permit_semaphore(POOL.0).ttl(self.plan.ttl);
+        let pool = self.client.permit_semaphore(PERMITS.0).ttl(self.plan.ttl);
         // If this fails, another worker may still have set the permits.
-        let _ = pool.try_set_permits(POOL.1).await;
-        self.use_shared(POOL.0, &pool, random).await;
+        let _ = pool.try_set_permits(PERMITS.1).await;
+        self.use_shared(PERMITS.0, &pool, random).await;
     }
 
     /// Acquires two locks together, in either order. Each is recorded as a separate call, and only
     /// after both are acquired: while one is busy, the worker is not waiting for the other.
     async fn use_multi_lock(&self, random: &mut Random) {
-        let names = *random.one_of(&[[BARE, PAIR], [PAIR, BARE]]);
+        let names = *random.one_of(&[[UNFENCED, PAIR], [PAIR, UNFENCED]]);
         let both = self.client.multi_lock(names).ttl(self.plan.ttl);
         let wait = Duration::from_millis(random.between(100, 1_000));
         let Ok(Some(guard)) = both.try_lock_for(wait).await else {
@@ -162,15 +164,19 @@ impl Work {
         };
         let until = || nanos(testing::deadline(&guard.lease()));
         let calls = guard.holds().iter().map(|hold| {
-            let lock = if hold.name == BARE { BARE } else { PAIR };
+            let lock = if hold.name == UNFENCED {
+                UNFENCED
+            } else {
+                PAIR
+            };
             let call = self.call(lock);
-            let how = "Both".to_owned();
-            call.tell(What::Asked { how });
-            call.tell(What::Held {
+            let method = "Both".to_owned();
+            call.record(EventKind::Acquiring { method });
+            call.record(EventKind::Acquired {
                 hold: hold.hold.to_string(),
                 token: None,
                 until: until(),
-                share: 1,
+                max_holders: 1,
             });
             call
         });
@@ -178,17 +184,17 @@ impl Work {
         sleep(random.up_to(Duration::from_millis(10))).await;
         calls
             .iter()
-            .for_each(|call| call.tell(What::Left { until: until() }));
+            .for_each(|call| call.record(EventKind::Releasing { until: until() }));
         let error = guard.release().await.err().map(|error| error.to_string());
         for call in calls {
             let error = error.clone();
-            call.tell(What::Released { error });
+            call.record(EventKind::Released { error });
         }
     }
 
     fn mutex(&self, lock: &str, random: &mut Random) -> Mutex {
         let mut mutex = self.client.mutex(lock);
-        if lock != BARE && lock != PAIR {
+        if lock != UNFENCED && lock != PAIR {
             mutex = mutex.fenced();
         }
         if lock == PLAIN {
@@ -217,9 +223,9 @@ impl Work {
     async fn hold_shared<S: Side>(&self, call: &Call, guard: Guard<S>, random: &mut Random) {
         let guard = Some(guard);
         let held = RecordedGuard { guard, call };
-        call.tell(What::Enter { watches: false });
+        call.record(EventKind::Enter { watches: false });
         sleep(self.work_duration(random)).await;
-        call.tell(What::Exit);
+        call.record(EventKind::Exit);
         held.release(random).await;
     }
 
@@ -267,12 +273,12 @@ impl Work {
             };
             if let Err(Error::Lost(reason)) = lease.while_held(work).await {
                 let reason = reason.to_owned();
-                call.tell(What::Lost { reason });
+                call.record(EventKind::Lost { reason });
             }
         } else {
             let record_loss = async {
                 lease.lost().await;
-                call.tell(What::Lost {
+                call.record(EventKind::Lost {
                     reason: "reported to a holder that ignores it".to_owned(),
                 });
                 std::future::pending::<()>().await;
@@ -294,7 +300,7 @@ impl Work {
         random: &mut Random,
     ) {
         let (call, token) = (held.call, held.guard().token().map(Token::get));
-        call.tell(What::Enter { watches });
+        call.record(EventKind::Enter { watches });
         let _exit = ExitGuard(call);
         let unfenced = self.resource.read(call.lock, None).await;
         let with_token = match token {
@@ -312,7 +318,7 @@ impl Work {
         for (token, base) in [(token, with_token), (None, unfenced)] {
             if let Some(base) = base {
                 let effect = self.resource.write(call.lock, token, base).await;
-                call.tell(What::Effect(effect));
+                call.record(EventKind::Effect(effect));
             }
         }
     }

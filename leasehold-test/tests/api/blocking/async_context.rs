@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::Memory;
 use leasehold::blocking::{Client, Interrupt};
-use leasehold_test::{in_time, isolated};
+use leasehold_test::{isolated, within_blocking};
 use tokio::runtime::Runtime;
 
 use crate::blocking::support::{Fixture, WAIT_TIMEOUT, eventually, spawn};
@@ -55,7 +55,7 @@ fn every_call_panics_at_the_callers_location() {
 
 #[rustfmt::skip] // one call per line, because the test compares line numbers
 fn check_panic_locations() {
-    in_time("every call", || {
+    within_blocking("every call", || {
         let (runtime, wait) = (runtime(), Duration::from_millis(1));
         let client = Client::memory();
         let (mutex, interrupt) = (client.mutex("m"), Interrupt::new());
@@ -110,7 +110,7 @@ fn check_panic_locations() {
 
 #[test]
 fn a_release_that_panics_still_releases() {
-    in_time("a release in asynchronous code", || {
+    within_blocking("a release in asynchronous code", || {
         let client = Client::memory();
         let guard = client.mutex("m").lock().unwrap();
         let panicking = || runtime().block_on(async { guard.release() });
@@ -151,7 +151,7 @@ fn a_call_on_the_blocking_pool_works(fixture: &Fixture) {
 /// Creating the client does not block. Threads and tasks then contend on the same store.
 #[test]
 fn a_memory_client_can_be_built_in_async_code_and_shares_its_store() {
-    in_time("a shared memory store", || {
+    within_blocking("a shared memory store", || {
         let runtime = runtime();
         let memory = Memory::new();
         let (threads, tasks) = runtime.block_on(async {

@@ -22,7 +22,7 @@ macro_rules! on_stores {
                     let kind = leasehold_test::Kind::$kind;
                     let fixture = move || crate::blocking::support::Fixture::new(kind);
                     let body = move || super::$name(&fixture());
-                    let test = || leasehold_test::in_time(stringify!($name), body);
+                    let test = || leasehold_test::within_blocking(stringify!($name), body);
                     $(let test = || $wrapper(test);)?
                     test();
                 }

@@ -37,7 +37,8 @@ macro_rules! on_variant {
             $(
                 store_test!($kind, $name, {
                     let test = super::$part::$name(leasehold_test::Kind::$kind);
-                    let test = leasehold_test::flavoured(leasehold::Wire::$wire, $fenced, test);
+                    let wire = leasehold::Wire::$wire;
+                    let test = leasehold_test::with_mutex_defaults(wire, $fenced, test);
                     leasehold_test::within(stringify!($name), test).await;
                 });
             )*
@@ -68,7 +69,7 @@ macro_rules! on_threads {
                 #[test]
                 fn $name() {
                     let test = || super::$part::$name(leasehold_test::Kind::$kind);
-                    leasehold_test::in_time(stringify!($name), test);
+                    leasehold_test::within_blocking(stringify!($name), test);
                 }
             )*
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use leasehold::testing::stats;
-use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{HANG, Server, eventually, long_timeouts, within};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use crate::support::connect;
 async fn downgrade_with_fault(
     server: Arc<Server>,
     script: &str,
-    (point, then): (Point, Then),
+    (point, then): (Point, Action),
     awaited: bool,
 ) {
     let label = format!("{script} {point:?} {then:?} {awaited}");
@@ -27,7 +27,7 @@ async fn downgrade_with_fault(
     let others = others.rw_lock(&label);
     let lock = subject.rw_lock(&label).fixed_lease(LEASE);
     let writer = lock.write().await.unwrap();
-    let fault = proxy.plan(Aim::script(script), point, then);
+    let fault = proxy.inject(Trigger::script(script), point, then);
     let downgrade = tokio::spawn(writer.downgrade());
     fault.fired().await;
     if awaited {
@@ -58,7 +58,7 @@ async fn downgrade_tolerates_any_connection_fault() {
             Point::HalfSent,
             Point::AfterExecution,
         ] {
-            for then in [Then::Cut, Then::Mute] {
+            for then in [Action::Disconnect, Action::Stall] {
                 for awaited in [true, false] {
                     let case =
                         downgrade_with_fault(Arc::clone(&server), script, (point, then), awaited);

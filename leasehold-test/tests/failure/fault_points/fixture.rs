@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use leasehold::testing::{make_fair, make_side, stats};
 use leasehold::{Client, Error, HoldId, Mutex, MutexGuard, Result};
-use leasehold_test::proxy::{Aim, Fault, Point, Proxy, Then};
-use leasehold_test::server::ask;
+use leasehold_test::proxy::{Action, Fault, Point, Proxy, Trigger};
+use leasehold_test::server::query;
 use leasehold_test::{HANG, Server, eventually, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use tokio::time::{sleep, timeout};
@@ -100,7 +100,7 @@ impl Fixture {
                 self.guards.clear();
             }
         }
-        self.proxy.point_at(self.server.port());
+        self.proxy.set_upstream(self.server.port());
         self.assert_server_agrees(succeeded).await;
         self.release_all().await;
         rival.finish(&self.label).await;
@@ -151,18 +151,20 @@ impl Fixture {
 
     fn plan(&self) -> Fault {
         if self.case.failure == Failure::Unreachable {
-            self.proxy.point_at(0);
+            self.proxy.set_upstream(0);
         }
         let then = match self.case.failure {
-            Failure::Cut | Failure::CutTwice | Failure::Unreachable => Then::Cut,
-            Failure::Mute | Failure::DeliverLate => Then::Mute,
+            Failure::Cut | Failure::CutTwice | Failure::Unreachable => Action::Disconnect,
+            Failure::Mute | Failure::DeliverLate => Action::Stall,
         };
         if self.case.failure == Failure::CutTwice {
             // `CLIENT` starts Leasehold's handshake on the next connection.
-            let handshake = Aim::command("CLIENT").on(self.proxy.connections());
-            self.proxy.plan(handshake, self.case.point, Then::Cut);
+            let handshake = Trigger::command("CLIENT").on(self.proxy.connections());
+            self.proxy
+                .inject(handshake, self.case.point, Action::Disconnect);
         }
-        self.proxy.plan(self.case.aim(), self.case.point, then)
+        self.proxy
+            .inject(self.case.trigger(), self.case.point, then)
     }
 
     fn rival(&self) -> Rival {
@@ -244,14 +246,14 @@ impl Fixture {
         let (name, hold) = (self.label.as_str(), hold.as_str());
         let mut observer = self.observer.clone();
         if let Variant::Plain = self.case.variant {
-            let holder: Option<String> = ask(&mut observer, &["GET", name]).await;
+            let holder: Option<String> = query(&mut observer, &["GET", name]).await;
             return usize::from(holder.as_deref() == Some(hold));
         }
         let field = match self.case.variant {
             Variant::Writer => format!("{hold}:write"),
             _ => hold.to_owned(),
         };
-        let count: Option<usize> = ask(&mut observer, &["HGET", name, &field]).await;
+        let count: Option<usize> = query(&mut observer, &["HGET", name, &field]).await;
         count.unwrap_or(0)
     }
 

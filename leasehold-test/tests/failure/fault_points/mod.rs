@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Lease, Mutex, MutexGuard, Result, Wire};
-use leasehold_test::proxy::{Aim, Point};
+use leasehold_test::proxy::{Point, Trigger};
 use leasehold_test::{HANG, Server};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
@@ -329,7 +329,7 @@ impl Case {
     }
 
     /// Selects the request that triggers the fault.
-    fn aim(self) -> Aim {
+    fn trigger(self) -> Trigger {
         let [acquire, release, renew, force_unlock] = match self.variant {
             Variant::Default | Variant::Fenced | Variant::NoClientKill => [
                 "mutex_acquire",
@@ -348,13 +348,13 @@ impl Case {
             Variant::Writer => ["mutex_acquire", "rw_release", "renew", "rw_force_unlock"],
         };
         match self.operation {
-            Operation::Subscribe => Aim::command("SUBSCRIBE"),
-            Operation::Retry => Aim::script(acquire).nth(2),
-            Operation::Heartbeat => Aim::script("fair_attend"),
-            Operation::Acquire | Operation::ReentrantAcquire => Aim::script(acquire),
-            Operation::ReentrantRelease | Operation::Release => Aim::script(release),
-            Operation::Adopt | Operation::Extend | Operation::Renew => Aim::script(renew),
-            Operation::ForceUnlock => Aim::script(force_unlock),
+            Operation::Subscribe => Trigger::command("SUBSCRIBE"),
+            Operation::Retry => Trigger::script(acquire).nth(2),
+            Operation::Heartbeat => Trigger::script("fair_attend"),
+            Operation::Acquire | Operation::ReentrantAcquire => Trigger::script(acquire),
+            Operation::ReentrantRelease | Operation::Release => Trigger::script(release),
+            Operation::Adopt | Operation::Extend | Operation::Renew => Trigger::script(renew),
+            Operation::ForceUnlock => Trigger::script(force_unlock),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use leasehold_test::{Backend, Kind, Taker};
+use leasehold_test::{Backend, HolderProcess, Kind};
 
 use crate::support::waiter_subscribed;
 
@@ -43,8 +43,8 @@ async fn a_lease_expires_while_the_machine_is_suspended() {
     let client = store.client().await;
     let mutex = client.mutex("x").fixed_lease(Duration::from_secs(1_800));
     let _abandoned = mutex.lock().await.unwrap().forget();
-    let (taker, url) = (env!("CARGO_BIN_EXE_taker"), store.url().unwrap());
-    let mut later = Taker::spawn_by(suspend_wrapper, taker, &url, "x", &[]);
+    let (holder, url) = (env!("CARGO_BIN_EXE_holder"), store.url().unwrap());
+    let mut later = HolderProcess::spawn_with_wrapper(suspend_wrapper, holder, &url, "x", &[]);
     tokio::select! {
         _ = later.held() => {}
         () = waiter_subscribed(&store) => panic!("the 30-minute lease has not expired"),

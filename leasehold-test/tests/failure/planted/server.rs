@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
-use leasehold_test::proxy::{self, Aim, Point, Then};
+use leasehold_test::proxy::{self, Action, Point, Trigger};
 use leasehold_test::{LONG, Proxy, Server, eventually, long_timeouts, step, within};
 use tokio::time::{Instant, sleep};
 
@@ -106,8 +106,8 @@ async fn a_reconnect_detects_a_lost_hold_immediately() {
 #[tokio::test]
 async fn a_dropped_acquire_leaves_no_lock() {
     let (server, proxy, client) = start_with_proxy().await;
-    let acquire = Aim::script("mutex_acquire");
-    let fault = proxy.plan(acquire, Point::AfterExecution, Then::Mute);
+    let acquire = Trigger::script("mutex_acquire");
+    let fault = proxy.inject(acquire, Point::AfterExecution, Action::Stall);
     let mutex = client.mutex("x");
     tokio::select! {
         result = mutex.lock() => panic!("{result:?}"),
@@ -202,5 +202,9 @@ async fn start_with_proxy() -> (Server, Proxy, Client) {
 
 fn drop_next_reply(proxy: &Proxy) -> proxy::Fault {
     // Match any script: a planted fault changes the script's SHA.
-    proxy.plan(Aim::command("EVALSHA"), Point::AfterExecution, Then::Cut)
+    proxy.inject(
+        Trigger::command("EVALSHA"),
+        Point::AfterExecution,
+        Action::Disconnect,
+    )
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Error, MutexGuard, Wire, testing};
-use leasehold_test::proxy::{Aim, Lane, Pace, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Direction, Flow, Point, Proxy, Trigger};
 use leasehold_test::{HANG, Server, TTL, WAIT, eventually, long_timeouts, step, within};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -49,19 +49,21 @@ async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
         let pair = Pair::start(builder).await;
         let guard = pair.a.mutex("x").ttl(TTL).lock().await.unwrap();
         pair.proxy
-            .plan(Aim::script("mutex_release"), point, Then::Cut);
+            .inject(Trigger::script("mutex_release"), point, Action::Disconnect);
         // Block reconnects, so that no retry can release the lock.
-        pair.proxy.point_at(0);
-        let renewal = pair
-            .proxy
-            .plan(Aim::script("renew"), Point::BeforeExecution, Then::Cut);
+        pair.proxy.set_upstream(0);
+        let renewal = pair.proxy.inject(
+            Trigger::script("renew"),
+            Point::BeforeExecution,
+            Action::Disconnect,
+        );
         let error = guard.release().await.unwrap_err();
         assert!(error.outcome_is_unknown(), "{error:?}");
         // The release publishes if it was executed. Otherwise the lease has to expire.
         let executed = matches!(point, Point::AfterExecution);
         assert_eq!(pair.server.calls("publish").await, u64::from(executed));
         pair.acquire_as_b().await.release().await.unwrap();
-        pair.proxy.point_at(pair.server.port());
+        pair.proxy.set_upstream(pair.server.port());
         eventually("no release is pending", async || {
             testing::stats(&pair.a).owed == 0
         })
@@ -75,15 +77,17 @@ async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
     for pause in [Duration::ZERO, Duration::from_secs(2)] {
         let pair = Pair::start(Client::builder().call_timeout(HANG)).await;
         let guard = pair.hold().await;
-        let release = Aim::script("mutex_release");
-        let fault = pair.proxy.plan(release, Point::AfterExecution, Then::Cut);
-        pair.proxy.point_at(0);
+        let release = Trigger::script("mutex_release");
+        let fault = pair
+            .proxy
+            .inject(release, Point::AfterExecution, Action::Disconnect);
+        pair.proxy.set_upstream(0);
         let releasing = tokio::spawn(guard.release());
         fault.fired().await;
         // Another client holds the lock when the release is retried.
         let next = pair.acquire_as_b().await;
         sleep(pause).await;
-        pair.proxy.point_at(pair.server.port());
+        pair.proxy.set_upstream(pair.server.port());
         within("the release", releasing).await.unwrap().unwrap();
         eventually("no release is pending", async || {
             testing::stats(&pair.a).owed == 0
@@ -98,8 +102,10 @@ async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
 #[tokio::test]
 async fn ac_02_a_cancelled_acquire_is_rolled_back_before_its_reply_arrives() {
     let pair = Pair::start(Client::builder()).await;
-    let acquire = Aim::script("mutex_acquire");
-    let fault = pair.proxy.plan(acquire, Point::AfterExecution, Then::Mute);
+    let acquire = Trigger::script("mutex_acquire");
+    let fault = pair
+        .proxy
+        .inject(acquire, Point::AfterExecution, Action::Stall);
     let mutex = pair.a.mutex("x").fixed_lease(LEASE);
     let acquiring = tokio::spawn(async move { mutex.lock().await.map(drop) });
     fault.fired().await;
@@ -125,9 +131,9 @@ async fn ac_03_a_release_is_retried_after_a_disconnect() {
         for cancelled in [false, true] {
             let pair = Pair::start(Client::builder()).await;
             let guard = pair.hold().await;
-            let fault = pair
-                .proxy
-                .plan(Aim::script("mutex_release"), point, Then::Cut);
+            let fault =
+                pair.proxy
+                    .inject(Trigger::script("mutex_release"), point, Action::Disconnect);
             let releasing = tokio::spawn(guard.release());
             fault.fired().await;
             assert_eq!(testing::stats(&pair.a).watched, 0, "{point:?}");
@@ -146,9 +152,9 @@ async fn ac_03_a_release_is_retried_after_a_disconnect() {
 #[tokio::test]
 async fn ac_11_the_wait_timeout_applies_when_all_packets_are_dropped() {
     let pair = Pair::start(long_timeouts()).await;
-    let lanes = [Lane::Requests, Lane::Replies];
-    for lane in lanes {
-        pair.proxy.pace(lane, Pace::Stopped);
+    let lanes = [Direction::Requests, Direction::Replies];
+    for direction in lanes {
+        pair.proxy.set_flow(direction, Flow::Stopped);
     }
     let limit = Duration::from_millis(300);
     for wire in [Wire::Redisson, Wire::Plain] {
@@ -164,8 +170,8 @@ async fn ac_11_the_wait_timeout_applies_when_all_packets_are_dropped() {
     let late = Client::builder().connect_timeout(limit).connect(&url).await;
     assert!(matches!(late, Err(Error::Unavailable { .. })), "{late:?}");
     // The delayed requests now reach the server and are rolled back.
-    for lane in lanes {
-        pair.proxy.pace(lane, Pace::Free);
+    for direction in lanes {
+        pair.proxy.set_flow(direction, Flow::Immediate);
     }
     eventually("no release is pending", async || {
         testing::stats(&pair.a).owed == 0

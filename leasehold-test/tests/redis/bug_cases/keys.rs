@@ -1,7 +1,7 @@
 //! KN: lock names whose keys hold other data.
 
 use leasehold::{Client, Error, HoldId, Mutex, Wire, testing};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{HANG, Server, within};
 use redis::aio::MultiplexedConnection;
 
@@ -49,8 +49,8 @@ pub(crate) fn assert_idle(client: &Client, what: &str) {
 
 async fn dump(server: &mut MultiplexedConnection, key: &str) -> (Vec<u8>, i64) {
     (
-        ask(server, &["DUMP", key]).await,
-        ask(server, &["PTTL", key]).await,
+        query(server, &["DUMP", key]).await,
+        query(server, &["PTTL", key]).await,
     )
 }
 
@@ -65,7 +65,7 @@ async fn kn_01_every_mutex_operation_rejects_a_key_of_another_type(server: Serve
         ("stream", &["XADD", "stream", "1-1", "field", "value"]),
     ];
     for (name, write) in foreign {
-        let _: redis::Value = ask(&mut raw, write).await;
+        let _: redis::Value = query(&mut raw, write).await;
         let before = dump(&mut raw, name).await;
         for (kind, mutex) in kinds(&client, name) {
             if name == "text" && kind.starts_with("plain") {
@@ -103,7 +103,7 @@ async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Serve
         ("late", &["HSET", "late", field, "1", "mail", "a@b.c"]),
     ];
     for (name, write) in hashes {
-        let _: u64 = ask(&mut raw, write).await;
+        let _: u64 = query(&mut raw, write).await;
         let before = dump(&mut raw, name).await;
         let mutex = client.mutex(name);
         for error in [
@@ -129,7 +129,7 @@ async fn kn_03_a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Serve
         matches!(adopted, Err(Error::Lost(_) | Error::Protocol(_))),
         "{adopted:?}"
     );
-    assert_eq!(ask::<i64>(&mut raw, &["PTTL", "odd"]).await, -1);
+    assert_eq!(query::<i64>(&mut raw, &["PTTL", "odd"]).await, -1);
 }
 
 /// Covers Redisson's read-write lock in both modes, and the two mutex formats against each other.
@@ -140,8 +140,8 @@ async fn kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(ser
     let writer = format!("{owner}:write");
     for (name, mode, field) in [("r", "read", owner), ("w", "write", writer.as_str())] {
         let write = ["HSET", name, "mode", mode, field, "1"];
-        let _: u64 = ask(&mut raw, &write).await;
-        let _: u64 = ask(&mut raw, &["PEXPIRE", name, "600000"]).await;
+        let _: u64 = query(&mut raw, &write).await;
+        let _: u64 = query(&mut raw, &["PEXPIRE", name, "600000"]).await;
         for (kind, mutex) in kinds(&client, name) {
             match mutex.try_lock().await {
                 Ok(None) | Err(Error::Protocol(_)) => {}
@@ -156,9 +156,9 @@ async fn kn_04_a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(ser
                 assert!(refused, "{kind} on a {mode} lock: {error:?}");
             }
         }
-        let fields: Vec<String> = ask(&mut raw, &["HKEYS", name]).await;
+        let fields: Vec<String> = query(&mut raw, &["HKEYS", name]).await;
         assert_eq!(fields, ["mode", field]);
-        let left: i64 = ask(&mut raw, &["PTTL", name]).await;
+        let left: i64 = query(&mut raw, &["PTTL", name]).await;
         assert!(left > 500_000, "{left}");
     }
     for (ours, theirs) in [(0, 3), (3, 0)] {

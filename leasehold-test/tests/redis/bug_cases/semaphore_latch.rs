@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, Refusal, testing};
-use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{
     Backend, HANG, Server, WAIT, eventually, long_timeouts, step, waiters_parked,
 };
@@ -105,10 +105,10 @@ async fn lt_02_a_latch_wait_completes_without_a_subscription(server: Server) {
     let b = long_timeouts().connect(&proxy.url()).await.unwrap();
     let a = Client::connect(&server.url()).await.unwrap();
     a.latch("l").try_set(1).await.unwrap();
-    let mute = proxy.plan(
-        Aim::command("SUBSCRIBE"),
+    let mute = proxy.inject(
+        Trigger::command("SUBSCRIBE"),
         Point::BeforeExecution,
-        Then::Mute,
+        Action::Stall,
     );
     let open = step("the timeout", b.latch("l").try_wait_for(WAIT)).await;
     assert!(!open.unwrap(), "the latch is still closed");

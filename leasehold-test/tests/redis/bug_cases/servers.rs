@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState, Mutex, Refusal, testing};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{
     DURABLE, HANG, PAST_TTL, Server, TTL, assert_lost_at_renewal, eventually, within,
 };
@@ -66,7 +66,7 @@ async fn sc_01_operations_succeed_during_repeated_script_flushes(server: Server)
     }
     let mut raw = server.connection().await;
     while !work.is_empty() {
-        ask::<()>(&mut raw, &["SCRIPT", "FLUSH"]).await;
+        query::<()>(&mut raw, &["SCRIPT", "FLUSH"]).await;
         sleep(Duration::from_millis(2)).await;
         while let Some(result) = work.try_join_next() {
             result.unwrap();
@@ -114,7 +114,7 @@ async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: S
             held.push(("reentered", mutex.lock().await.unwrap()));
         }
     }
-    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "1"]).await;
+    query::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "1"]).await;
     for (kind, mutex) in kinds(&other, "more") {
         let refused = mutex.try_lock().await;
         let full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
@@ -128,7 +128,7 @@ async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: S
     }
     assert_idle(&client, "a release");
     assert_eq!(other.list("*").await.unwrap(), []);
-    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
+    query::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
     other
         .mutex("more")
         .lock()
@@ -142,7 +142,7 @@ async fn om_01_every_mutex_kind_renews_and_releases_when_out_of_memory(server: S
 async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
     let client = client(&server).await;
     let mut raw = server.connection().await;
-    ask::<()>(
+    query::<()>(
         &mut raw,
         &["CONFIG", "SET", "maxmemory-policy", "allkeys-random"],
     )
@@ -155,26 +155,26 @@ async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
     let fenced = client.mutex("fenced").fenced();
     let token = fenced.lock().await.unwrap().token();
 
-    let info: String = ask(&mut raw, &["INFO", "memory"]).await;
+    let info: String = query(&mut raw, &["INFO", "memory"]).await;
     let used = info
         .lines()
         .find_map(|line| line.strip_prefix("used_memory:"));
     let full = used.unwrap().parse::<u64>().unwrap() + (1 << 20);
-    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", &full.to_string()]).await;
+    query::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", &full.to_string()]).await;
     let filler = "x".repeat(64 << 10);
     let mut number = 0;
     loop {
         number += 1;
         assert!(number < 10_000, "nothing is evicted");
-        ask::<()>(&mut raw, &["SET", &format!("filler{number}"), &filler]).await;
+        query::<()>(&mut raw, &["SET", &format!("filler{number}"), &filler]).await;
         let mut exists = vec!["EXISTS"];
         exists.extend(held.iter().map(|(_, name)| name.as_str()));
-        let left: usize = ask(&mut raw, &exists).await;
+        let left: usize = query(&mut raw, &exists).await;
         if held.len() - left >= 5 {
             break;
         }
     }
-    ask::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
+    query::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
 
     // Any command can evict more keys, so count them only after the limit is lifted.
     let keys = server.keys().await;
@@ -187,13 +187,13 @@ async fn om_02_every_evicted_lock_is_reported_as_lost(server: Server) {
     };
     eventually("every loss is reported", async || lost(&held) == evicted).await;
     for (guard, name) in held {
-        let there = ask::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
+        let there = query::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
         assert_eq!(guard.is_held(), there, "{name}");
         if !there {
             assert_lost_at_renewal(guard.release().await);
         }
     }
-    ask::<u64>(&mut raw, &["DEL", "redisson_lock_token:{fenced}", "fenced"]).await;
+    query::<u64>(&mut raw, &["DEL", "redisson_lock_token:{fenced}", "fenced"]).await;
     assert!(fenced.lock().await.unwrap().token() > token);
 }
 

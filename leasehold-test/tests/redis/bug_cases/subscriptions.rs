@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Mutex, MutexGuard, Wire, testing};
-use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{
     HANG, Kind, Random, Server, WAIT, assert_timed_out, eventually, flush_retries, long_timeouts,
     step, waiters_parked, within,
@@ -59,10 +59,10 @@ async fn channels(server: &Server) -> usize {
 async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
     let pair = Pair::start().await;
     let held = pair.hold("x").await;
-    let subscribe = Aim::command("SUBSCRIBE");
+    let subscribe = Trigger::command("SUBSCRIBE");
     let fault = pair
         .proxy
-        .plan(subscribe, Point::BeforeExecution, Then::Mute);
+        .inject(subscribe, Point::BeforeExecution, Action::Stall);
     let waiter = pair.wait(LEASE);
     fault.fired().await;
     held.release().await.unwrap();
@@ -75,10 +75,10 @@ async fn ps_01_a_release_during_a_delayed_subscribe_is_not_missed() {
 async fn ps_04_try_lock_completes_while_subscribe_hangs() {
     let pair = Pair::start().await;
     let _held = pair.hold("x").await;
-    let subscribe = Aim::command("SUBSCRIBE");
+    let subscribe = Trigger::command("SUBSCRIBE");
     let fault = pair
         .proxy
-        .plan(subscribe, Point::BeforeExecution, Then::Mute);
+        .inject(subscribe, Point::BeforeExecution, Action::Stall);
     for _ in 0..20 {
         assert!(pair.waiter.mutex("x").try_lock().await.unwrap().is_none());
         assert!(pair.wait(Duration::ZERO).await.unwrap().is_none());
@@ -96,12 +96,12 @@ async fn ps_07_a_timeout_during_subscribe_does_not_affect_other_waiters() {
     for refused in [false, true] {
         let pair = Pair::start().await;
         let held = pair.hold("x").await;
-        let subscribe = Aim::command("SUBSCRIBE");
+        let subscribe = Trigger::command("SUBSCRIBE");
         let fault = match refused {
-            true => pair.proxy.refuse(subscribe, "ERR not now"),
+            true => pair.proxy.reject(subscribe, "ERR not now"),
             false => pair
                 .proxy
-                .plan(subscribe, Point::BeforeExecution, Then::Mute),
+                .inject(subscribe, Point::BeforeExecution, Action::Stall),
         };
         let (begun, limit) = (Instant::now(), WAIT);
         let first = pair.wait(limit);
@@ -131,7 +131,7 @@ async fn ps_15_a_waiter_polls_when_pub_sub_is_unavailable() {
     let pair = Pair::start().await;
     for _ in 0..20 {
         pair.proxy
-            .refuse(Aim::command("SUBSCRIBE"), "ERR unknown command");
+            .reject(Trigger::command("SUBSCRIBE"), "ERR unknown command");
     }
     let held = pair.hold("x").await;
     let before = pair.server.calls("evalsha").await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use leasehold::{Client, testing};
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use leasehold_test::{Server, long_timeouts};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, Value};
@@ -77,7 +77,7 @@ impl Harness {
     }
 
     pub(super) async fn snapshot(&mut self) -> BTreeMap<String, String> {
-        ask(
+        query(
             &mut self.connection,
             &["EVAL", include_str!("snapshot.lua"), "0"],
         )
@@ -97,7 +97,7 @@ impl Harness {
                 self.reset::<()>(&[], &command("SLOWLOG RESET")).await;
                 send_call(&self.client, call).await.unwrap();
                 let log: Vec<Vec<Value>> =
-                    ask(&mut self.connection, &["SLOWLOG", "GET", "128"]).await;
+                    query(&mut self.connection, &["SLOWLOG", "GET", "128"]).await;
                 let sent = log
                     .iter()
                     .map(|entry| Command::from_redis_value(entry[3].clone()).unwrap())
@@ -111,7 +111,7 @@ impl Harness {
         let tracer = include_str!("trace.lua")
             .replace("MAX_WORK", &MAX_WORK.to_string())
             .replace("SCRIPT", source(script));
-        let hash: String = ask(&mut self.connection, &["SCRIPT", "LOAD", &tracer]).await;
+        let hash: String = query(&mut self.connection, &["SCRIPT", "LOAD", &tracer]).await;
         let mut words = args
             .iter()
             .map(|arg| String::from_utf8_lossy(arg).into_owned());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::testing::{self, Call};
 use leasehold::{Client, HoldId};
 use leasehold_test::Server;
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use redis::FromRedisValue;
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
@@ -78,7 +78,7 @@ impl Fixture {
     }
 
     async fn query<T: FromRedisValue>(&self, command: &[&str]) -> T {
-        ask(&mut self.connection.clone(), command).await
+        query(&mut self.connection.clone(), command).await
     }
 
     async fn call(&self, call: Call) -> (String, Option<Duration>) {

@@ -44,7 +44,7 @@ async fn leasehold_waiters_queue_in_order_without_shifting_scores() {
     }
     let mut first = fixture
         .server
-        .listen(&format!("redisson_lock__channel:{{foo}}:{b}"))
+        .subscribe(&format!("redisson_lock__channel:{{foo}}:{b}"))
         .await;
     assert_eq!(fixture.release(&a).await, "Freed { announced: true }");
     assert_eq!(first.next().await, "0");

@@ -42,7 +42,7 @@ async fn call(client: &Client, count: Count) -> String {
 #[tokio::test]
 async fn a_semaphore_is_an_integer_and_publishes_its_available_permits() {
     let (server, client) = start().await;
-    let mut messages = server.listen("redisson_sc:{s}").await;
+    let mut messages = server.subscribe("redisson_sc:{s}").await;
     let semaphore = client.semaphore("s");
     semaphore.release_many(3).await.unwrap();
     assert_eq!(value(&server, "s").await.unwrap(), "3");
@@ -70,7 +70,9 @@ async fn a_semaphore_is_an_integer_and_publishes_its_available_permits() {
 #[tokio::test]
 async fn a_latch_is_an_integer_that_is_deleted_at_zero() {
     let (server, client) = start().await;
-    let mut messages = server.listen("redisson_countdownlatch__channel__{l}").await;
+    let mut messages = server
+        .subscribe("redisson_countdownlatch__channel__{l}")
+        .await;
     let latch = client.latch("l");
     latch.try_set(2).await.unwrap();
     assert_eq!(value(&server, "l").await.unwrap(), "2");

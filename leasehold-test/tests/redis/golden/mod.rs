@@ -174,7 +174,7 @@ async fn a_busy_reply_carries_the_remaining_ttl() {
 #[tokio::test]
 async fn a_release_by_a_non_holder_changes_nothing() {
     let fixture = Fixture::new().await;
-    let mut messages = fixture.server.listen(CHANNEL).await;
+    let mut messages = fixture.server.subscribe(CHANNEL).await;
     assert_eq!(fixture.acquire(A, 1, 30_000).await, held());
     assert_eq!(fixture.release(B, 0, 30_000).await, "Gone");
     fixture.assert_held(A, "1", 30_000).await;
@@ -199,7 +199,7 @@ async fn a_partial_release_is_idempotent_and_leaves_no_latch() {
 #[tokio::test]
 async fn the_last_release_deletes_the_key_and_publishes_once() {
     let fixture = Fixture::new().await;
-    let mut messages = fixture.server.listen(CHANNEL).await;
+    let mut messages = fixture.server.subscribe(CHANNEL).await;
     fixture.acquire(A, 1, 30_000).await;
     let freed = "Freed { announced: true }";
     assert_eq!(fixture.release(A, 0, 30_000).await, freed);
@@ -216,7 +216,7 @@ async fn the_last_release_deletes_the_key_and_publishes_once() {
 #[tokio::test]
 async fn force_unlock_deletes_the_key_and_publishes_once() {
     let fixture = Fixture::new().await;
-    let mut messages = fixture.server.listen(CHANNEL).await;
+    let mut messages = fixture.server.subscribe(CHANNEL).await;
     fixture.acquire(A, 1, 30_000).await;
     fixture.acquire(A, 2, 30_000).await;
     assert_eq!(fixture.force_unlock().await, "true");
@@ -268,7 +268,7 @@ async fn a_count_change_from_an_unexpected_count_has_no_effect() {
 #[tokio::test]
 async fn the_mutex_api_writes_the_same_hash() {
     let fixture = Fixture::new().await;
-    let mut messages = fixture.server.listen(CHANNEL).await;
+    let mut messages = fixture.server.subscribe(CHANNEL).await;
     let guard = fixture.client.mutex("foo").lock().await.unwrap();
     fixture
         .assert_held(guard.hold_id().as_str(), "1", 30_000)
@@ -482,7 +482,7 @@ async fn force_unlock_publishes_the_message_that_each_kind_expects() {
             }
             _ => {}
         }
-        let mut messages = server.listen(channel).await;
+        let mut messages = server.subscribe(channel).await;
         server.query::<redis::Value>(state).await;
         assert!(
             fixture.client.force_unlock("foo").await.unwrap(),

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use leasehold_test::Server;
-use leasehold_test::server::ask;
+use leasehold_test::server::query;
 use redis::aio::MultiplexedConnection;
 use redis::{PushInfo, PushKind, Value};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -127,7 +127,7 @@ impl Example {
 
     /// Returns the payloads and channels published since the last step.
     async fn published(&mut self) -> Vec<String> {
-        let _: u64 = ask(&mut self.connection, &["PUBLISH", END_OF_STEP, ""]).await;
+        let _: u64 = query(&mut self.connection, &["PUBLISH", END_OF_STEP, ""]).await;
         let mut published = vec![];
         loop {
             let push = self.messages.recv().await.unwrap();

@@ -114,7 +114,7 @@ async fn check_contention(section: &Section) {
     assert!(lock.release(A).await);
     let guard = fixture.join_notified(first).await;
     let channel = format!("redisson_lock__channel:{{m}}:{B}");
-    let mut messages = fixture.server.listen(&channel).await;
+    let mut messages = fixture.server.subscribe(&channel).await;
     assert!(lock.acquire(B, "60000").await.is_some());
     guard.release().await.unwrap();
     assert_eq!(messages.next().await, "0");

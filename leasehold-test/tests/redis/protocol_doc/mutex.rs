@@ -120,7 +120,7 @@ async fn check_wakeups(section: &Section) {
     fixture.wait_until_subscribed().await;
     assert_eq!(lock.release(A, "0").await, 1);
     let guard = fixture.join_notified(waiter).await;
-    let mut messages = fixture.server.listen("redisson_lock__channel:{m}").await;
+    let mut messages = fixture.server.subscribe("redisson_lock__channel:{m}").await;
     assert!(lock.acquire(A, "1", "30000").await.is_some());
     guard.release().await.unwrap();
     assert_eq!(messages.next().await, "0");

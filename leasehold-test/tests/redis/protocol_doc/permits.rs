@@ -76,7 +76,10 @@ async fn check_contention(section: &Section) {
     let permit = ours.try_acquire().await.unwrap().unwrap();
     assert!(ours.try_acquire().await.unwrap().is_none());
     assert_near(20_000, pool.acquire(two, "30000").await.unwrap());
-    let (other, mut messages) = (ours.clone(), fixture.server.listen("redisson_sc:{s}").await);
+    let (other, mut messages) = (
+        ours.clone(),
+        fixture.server.subscribe("redisson_sc:{s}").await,
+    );
     let waiter = tokio::spawn(async move { other.acquire().await.unwrap() });
     fixture.wait_until_subscribed().await;
     assert!(pool.release(one).await);

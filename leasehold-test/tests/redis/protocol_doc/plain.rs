@@ -45,7 +45,7 @@ pub(crate) async fn run(section: &Section) {
     let guard = within("the waiter", waiter).await.unwrap();
     assert!(!acquire(foreign, "m", A).await);
     assert!(!release(section, foreign, "m", A).await);
-    let mut messages = fixture.server.listen("leasehold_plain:{m}").await;
+    let mut messages = fixture.server.subscribe("leasehold_plain:{m}").await;
     guard.release().await.unwrap();
     assert_eq!(messages.next().await, "0");
     assert!(acquire(foreign, "m", A).await);

@@ -134,7 +134,7 @@ async fn check_exclusive_writes(section: &Section) {
     assert!(lock.release(&writes).await);
     fixture.join_notified(waiter).await.release().await.unwrap();
     let guard = ours.write().await.unwrap();
-    let mut messages = fixture.server.listen("redisson_rwlock:{m}").await;
+    let mut messages = fixture.server.subscribe("redisson_rwlock:{m}").await;
     assert_near(30_000, lock.read(A, "1", "30000", "").await.unwrap());
     guard.release().await.unwrap();
     assert_eq!(messages.next().await, "1");

@@ -47,7 +47,7 @@ pub(crate) async fn run_semaphore(section: &Section) {
     fixture.wait_until_subscribed().await;
     release(foreign, "s").await;
     fixture.join_notified(waiter).await;
-    let mut messages = fixture.server.listen("redisson_sc:{s}").await;
+    let mut messages = fixture.server.subscribe("redisson_sc:{s}").await;
     ours.release_many(2).await.unwrap();
     assert_eq!(messages.next().await, "2");
     assert!(acquire(foreign, "s", "2").await);
@@ -96,7 +96,7 @@ pub(crate) async fn run_latch(section: &Section) {
     assert!(ours.try_set(1).await.unwrap());
     let mut messages = fixture
         .server
-        .listen("redisson_countdownlatch__channel__{l}")
+        .subscribe("redisson_countdownlatch__channel__{l}")
         .await;
     ours.count_down().await.unwrap();
     assert_eq!(messages.next().await, "0");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, Error, LeaseState};
-use leasehold_test::proxy::{Aim, Point, Proxy, Then};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{HANG, LONG, Server, eventually, step, waiters_parked};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisResult};
@@ -504,12 +504,12 @@ async fn a_lost_hold_is_not_renewed() {
     let client = Client::connect(&proxy.url()).await.unwrap();
     let mutex = client.mutex("x").ttl(MILLI * 3000);
     let guard = mutex.lock().await.unwrap();
-    let renewal = || Aim::script("renew");
-    proxy.plan(renewal(), Point::AfterExecution, Then::Cut);
-    let handshake = Aim::command("ROLE");
-    let handshake = proxy.plan(handshake, Point::BeforeExecution, Then::Mute);
+    let renewal = || Trigger::script("renew");
+    proxy.inject(renewal(), Point::AfterExecution, Action::Disconnect);
+    let handshake = Trigger::command("ROLE");
+    let handshake = proxy.inject(handshake, Point::BeforeExecution, Action::Stall);
     handshake.fired().await;
-    let renewed = proxy.plan(renewal(), Point::BeforeExecution, Then::Delay(MILLI));
+    let renewed = proxy.inject(renewal(), Point::BeforeExecution, Action::Delay(MILLI));
     guard.lost().await;
     handshake.resume();
     let other = Client::connect(&server.url()).await.unwrap();

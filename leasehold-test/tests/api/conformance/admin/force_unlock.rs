@@ -78,7 +78,7 @@ pub(super) async fn force_unlock_leaves_non_lock_keys_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     let mut names = write_non_lock_keys(&store).await;
-    store.plant("number", "7").await;
+    store.set_string("number", "7").await;
     names.push("number");
     for name in names {
         // The second call would succeed if the first had deleted the key.
@@ -95,7 +95,7 @@ pub(super) async fn force_unlock_leaves_non_lock_keys_unchanged(kind: Kind) {
 pub(super) async fn force_unlock_reclaims_the_permits_of_a_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    store.plant("x", "3").await;
+    store.set_string("x", "3").await;
     let permits = [
         "ZADD",
         "{x}:timeout",

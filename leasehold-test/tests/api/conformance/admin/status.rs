@@ -118,7 +118,7 @@ pub(super) async fn status_detects_the_kind_from_the_stored_keys(kind: Kind) {
         ("part", "2.5"),
         ("plain", A),
     ] {
-        store.plant(key, text).await;
+        store.set_string(key, text).await;
     }
     let hold = |mode: &str, hold: &str, count: u64| format!("{mode} {hold} {count}");
     for (name, found, held) in [
@@ -180,8 +180,8 @@ pub(super) async fn write_non_lock_keys(store: &Backend) -> Vec<&'static str> {
     ] {
         store.write(command).await;
     }
-    store.plant("text", "foreign value").await;
-    store.plant("token", "f0VMRgIBAQAAAAAAAAAAAA==").await;
+    store.set_string("text", "foreign value").await;
+    store.set_string("token", "f0VMRgIBAQAAAAAAAAAAAA==").await;
     let hashes = ["field", "count", "two", "mode", "dark", "bare"];
     [&hashes[..], &["list", "sorted", "text", "token"]].concat()
 }
@@ -238,9 +238,9 @@ pub(super) async fn list_includes_every_kind_of_held_lock(kind: Kind) {
         store.write(command).await;
     }
     for name in ["a:permits", "a:{b}:permits", "a:number"] {
-        store.plant(name, "1").await;
+        store.set_string(name, "1").await;
     }
-    store.plant("a:plain", A).await;
+    store.set_string("a:plain", A).await;
     let names = async |pattern: &str| {
         let found = client.list(pattern).await.unwrap();
         let names = found.into_iter().map(|status| status.name);

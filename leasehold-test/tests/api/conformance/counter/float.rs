@@ -109,7 +109,7 @@ pub(super) async fn a_non_float_value_is_rejected_and_left_unchanged(kind: Kind)
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
     for text in ["abc", "inf", "nan", " 7", "", "0x10", "1e"] {
-        store.plant("f", text).await;
+        store.set_string("f", text).await;
         let calls = [
             counter.load().await,
             counter.fetch_add(1.0).await,
@@ -127,7 +127,7 @@ pub(super) async fn a_non_float_value_is_rejected_and_left_unchanged(kind: Kind)
 pub(super) async fn scientific_notation_from_other_clients_is_parsed(kind: Kind) {
     let store = Backend::start(kind).await;
     let counter = store.client().await.float_counter("f");
-    store.plant("f", "1.0E10").await;
+    store.set_string("f", "1.0E10").await;
     assert_eq!(counter.load().await.unwrap(), 1e10);
     assert_eq!(counter.fetch_add(0.5).await.unwrap(), 1e10);
     assert_eq!(counter.load().await.unwrap(), 1e10 + 0.5);

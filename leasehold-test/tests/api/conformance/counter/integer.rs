@@ -142,7 +142,7 @@ pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kin
     let store = Backend::start(kind).await;
     let counter = store.client().await.counter("n");
     for text in ["abc", "1.5", " 7", "", "0x10", "007", "9223372036854775808"] {
-        store.plant("n", text).await;
+        store.set_string("n", text).await;
         let calls = [
             counter.load().await,
             counter.fetch_add(1).await,

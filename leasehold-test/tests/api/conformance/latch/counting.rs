@@ -86,7 +86,7 @@ pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kin
     let store = Backend::start(kind).await;
     let latch = store.client().await.latch("l");
     for text in ["abc", "1.5", " 7", "", "01", "9223372036854775808"] {
-        store.plant("l", text).await;
+        store.set_string("l", text).await;
         let calls = [
             latch.wait().await,
             latch.count_down().await,

@@ -68,7 +68,7 @@ pub(super) async fn list_returns_the_names_that_match_the_pattern(kind: Kind) {
 pub(super) async fn a_key_of_another_type_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    store.plant("m", "foreign value").await;
+    store.set_string("m", "foreign value").await;
     let mutex = client.mutex("m");
     let protocol = |error: Option<Error>| assert!(matches!(error, Some(Error::Protocol(_))));
     protocol(mutex.lock().await.err());
@@ -95,7 +95,7 @@ async fn assert_unchanged(store: &Backend, client: &Client) {
 pub(super) async fn list_skips_non_lock_keys(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    store.plant("a", "text").await;
+    store.set_string("a", "text").await;
     let guard = client.mutex("b").lock().await.unwrap();
     let found = client.list("*").await.unwrap();
     assert_eq!(found.len(), 1);
@@ -108,7 +108,7 @@ pub(super) async fn a_key_overwritten_with_another_type_is_a_loss(kind: Kind) {
     let client = store.client().await;
     let overwritten = client.mutex("odd").ttl(TTL).lock().await.unwrap();
     let intact = client.mutex("sound").ttl(TTL).lock().await.unwrap();
-    store.plant("odd", "text").await;
+    store.set_string("odd", "text").await;
     let lost = tokio::time::timeout(limit(kind, TTL / 3), overwritten.lost()).await;
     lost.expect("the next renewal detects the loss");
     tokio::time::sleep(PAST_TTL).await;

@@ -186,7 +186,7 @@ pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kin
     let client = store.client().await;
     let semaphore = client.semaphore("s");
     for text in ["abc", "1.5", " 7", "", "007", "9223372036854775808"] {
-        store.plant("s", text).await;
+        store.set_string("s", text).await;
         let calls = [
             semaphore.acquire().await.map(|()| 0),
             semaphore.release().await.map(|()| 0),
@@ -205,7 +205,7 @@ pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kin
         ("9007199254740993", 9_007_199_254_740_992),
         ("9223372036854775807", i64::MAX - 1),
     ] {
-        store.plant("s", large).await;
+        store.set_string("s", large).await;
         semaphore.acquire().await.unwrap();
         assert_eq!(free(&semaphore).await, less);
         semaphore.release().await.unwrap();
