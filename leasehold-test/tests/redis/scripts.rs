@@ -199,7 +199,7 @@ async fn a_replica_rejects_every_script_in_every_state() {
     let locks = testing::scripts().filter(|(name, _)| !name.starts_with("permit_"));
     for (name, text) in locks {
         // A deduplicated script takes the idempotency key as its second key, and no hold ID.
-        let deduplicates = text.contains("what came of");
+        let deduplicates = text.contains("the idempotency key");
         for (key, count) in [("free", "1"), ("free", "0"), ("mine", "1"), ("mine", "0")]
             .into_iter()
             .chain([("busy", "1"), ("busy", "2"), ("busy", "0")])
@@ -301,15 +301,11 @@ fn no_script_writes_after_publishing() {
         // Fair lock scripts start with the mutex script, which is checked separately.
         let own = text.split_once("-- The queue of a fair lock");
         let (_, body) = parts(own.map_or(text, |(_, own)| own));
-        let Some((before, after)) = body.split_once("redis.pcall(ARGV[") else {
+        let Some((before, after)) = body.split_once("(publish_command, ") else {
             continue;
         };
         assert!(before.contains("KEYS[1]"), "{name}");
-        let reads = [
-            "get'",
-            "zrangebyscore'",
-            "zrem', KEYS[2], 'leasehold:probe'",
-        ];
+        let reads = ["get'", "zrangebyscore'"];
         for call in after.split("call('").skip(1) {
             assert!(reads.iter().any(|read| call.starts_with(read)), "{name}");
         }

@@ -3,12 +3,12 @@
 //! A fault applies to a whole process, so this binary runs itself once per fault, with the fault's
 //! name in the environment.
 
-#[path = "../../model/interleavings/hub.rs"]
-mod hub;
 mod local;
 mod memory;
 mod redlock;
 mod server;
+#[path = "../../model/interleavings/subscriptions.rs"]
+mod subscriptions;
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -54,7 +54,9 @@ fn test_name(fault: Fault) -> &'static str {
         Fault::PublishBeforeDelete => "memory::a_woken_waiter_finds_the_lock_free",
         Fault::NoSecondLook => "memory::a_release_before_the_subscription_is_not_missed",
         Fault::TurnLeavesToo => "memory::a_canceled_waiter_does_not_block_the_next",
-        Fault::NoTurnstile => "hub::a_listener_that_comes_while_the_last_one_goes_hears_all",
+        Fault::NoTurnstile => {
+            "subscriptions::a_subscribe_that_races_with_the_last_unsubscribe_gets_notifications"
+        }
         Fault::TokenIsNotKept => "memory::a_duplicate_acquire_returns_the_same_token",
         Fault::TokensBeginAnew => "memory::tokens_increase_after_the_store_loses_its_data",
         Fault::ReplicasAreNotAwaited => "server::an_unreplicated_acquire_fails",
