@@ -334,3 +334,18 @@ async fn releasing_a_lock_deleted_on_a_majority_reports_the_loss() {
     }
     assert_no_locks(&servers, &clients).await;
 }
+
+/// There are more guards than a task has cooperative budget, which must not postpone a release.
+#[tokio::test]
+async fn the_release_of_a_dropped_guard_precedes_the_next_acquire() {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    for wire in WIRES {
+        let mutex = |number| client.mutex(&format!("x{number}")).wire(wire);
+        let mutexes: Vec<_> = (0..300).map(mutex).collect();
+        for _ in 0..2 {
+            let guards = join_all(mutexes.iter().map(|mutex| mutex.try_lock())).await;
+            assert!(guards.iter().all(|guard| matches!(guard, Ok(Some(_)))));
+        }
+    }
+}

@@ -301,8 +301,7 @@ impl MultiHolds {
     }
 
     async fn release_except(self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
-        // In reverse order, so that a waiter for the first lock finds the others free.
-        let (kept, others): (Vec<_>, Vec<_>) = take(&self.holds).into_iter().rev().partition(keep);
+        let (kept, others): (Vec<_>, Vec<_>) = take(&self.holds).into_iter().partition(keep);
         let results = join_all(others.into_iter().map(OwnedHold::release)).await;
         if let Some(reason) = self.leases.loss() {
             return Err(reason.into());
@@ -329,7 +328,8 @@ impl Drop for MultiHolds {
     }
 }
 
-/// Takes the holds out, so that they are released after the mutex is unlocked.
+/// Takes the holds out, so that they are released after the mutex is unlocked. They are in reverse
+/// name order, so that a waiter for the first lock finds the others free.
 fn take(holds: &Mutex<Vec<OwnedHold>>) -> Vec<OwnedHold> {
-    std::mem::take(&mut holds.lock())
+    holds.lock().drain(..).rev().collect()
 }

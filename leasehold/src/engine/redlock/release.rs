@@ -32,10 +32,10 @@ pub(crate) async fn release(lock: &QuorumHold) -> Result<()> {
             Err(Error::Lost(_)) => lost += 1,
             Err(error) => last_error = Some(error),
         }
-        if freed == quorum || total - lost < quorum {
-            break;
-        }
-        if total - freed - lost <= minority {
+        if freed >= quorum || total - lost < quorum {
+            // Stop waiting, but still poll the other releases so that their requests are sent.
+            deadline = started;
+        } else if total - freed - lost <= minority {
             deadline = deadline.min(clock.now().after(STRAGGLER_TIMEOUT));
         }
     }

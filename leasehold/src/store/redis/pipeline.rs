@@ -125,3 +125,36 @@ async fn yield_while_queue_grows(backlog: &Backlog) {
         yield_now().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+
+    /// Returns how often the task must be polled before the driver writes a new request, while
+    /// `others` requests are outstanding.
+    fn polls_until_write(others: usize) -> usize {
+        let (backlog, is_written) = (Arc::<Backlog>::default(), std::cell::Cell::new(false));
+        let driver = poll_fn(|_| {
+            is_written.set(true);
+            Poll::Pending
+        });
+        let mut task = pin!(drive(driver, Arc::clone(&backlog)));
+        backlog.unwritten.store(1, Ordering::Relaxed);
+        backlog.outstanding.store(1 + others, Ordering::Relaxed);
+        let mut context = Context::from_waker(Waker::noop());
+        let poll = |_: &usize| task.as_mut().poll(&mut context).is_pending() && is_written.get();
+        (1..10).find(poll).unwrap()
+    }
+
+    #[test]
+    fn a_lone_request_is_written_at_once() {
+        assert_eq!(polls_until_write(0), 1);
+    }
+
+    #[test]
+    fn a_request_waits_one_turn_for_concurrent_callers() {
+        assert_eq!(polls_until_write(1), 2);
+    }
+}
