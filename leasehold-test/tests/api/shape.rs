@@ -1,4 +1,4 @@
-//! The auto traits of everything public: users spawn it, share it and move it.
+//! Checks the trait implementations, `Debug` output and future sizes of the public API.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn cloned<T: Clone>() {}
 fn send<T: Send>(_: &T) {}
 
 #[test]
-fn every_public_type_can_be_sent_shared_and_kept() {
+fn public_types_are_send_sync_unpin_and_static() {
     whole::<Client>();
     whole::<ClientBuilder>();
     whole::<CloseReport>();
@@ -61,7 +61,7 @@ fn every_public_type_can_be_sent_shared_and_kept() {
 }
 
 #[test]
-fn every_public_type_prints_for_debugging() {
+fn public_types_implement_debug() {
     debug::<Client>();
     debug::<ClientBuilder>();
     debug::<Mutex>();
@@ -93,9 +93,9 @@ fn every_public_type_prints_for_debugging() {
     debug::<blocking::Interrupt>();
 }
 
-/// A traced function records what it is given.
+/// `#[tracing::instrument]` records the `Debug` output of every argument.
 #[tokio::test(start_paused = true)]
-async fn a_client_with_many_holds_prints_itself_in_short() {
+async fn debug_output_stays_short_with_many_holds() {
     let client = Client::memory();
     let mut guards = vec![];
     for number in 0..100 {
@@ -126,7 +126,7 @@ async fn a_client_with_many_holds_prints_itself_in_short() {
 }
 
 #[test]
-fn a_client_without_a_runtime_panics_where_it_was_to_be_made() {
+fn creating_a_client_without_a_runtime_panics_at_the_call_site() {
     isolated(|| {
         let (place, seen) = std::sync::mpsc::channel();
         std::panic::set_hook(Box::new(move |panic| {
@@ -141,7 +141,7 @@ fn a_client_without_a_runtime_panics_where_it_was_to_be_made() {
 }
 
 #[test]
-fn handles_are_cloned_cheaply() {
+fn handles_implement_clone() {
     cloned::<Client>();
     cloned::<Mutex>();
     cloned::<Lease>();
@@ -152,7 +152,7 @@ fn handles_are_cloned_cheaply() {
 }
 
 #[test]
-fn an_error_is_an_error() {
+fn errors_implement_std_error() {
     fn error<T: std::error::Error + Send + Sync + 'static>() {}
     error::<Error>();
     error::<Refusal>();
@@ -161,7 +161,7 @@ fn an_error_is_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_public_future_can_be_sent() {
+async fn client_and_lock_futures_are_send() {
     let client = Client::memory();
     let mutex = client.mutex("m");
     let wait = Duration::from_millis(1);
@@ -205,7 +205,7 @@ async fn every_public_future_can_be_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_future_of_a_count_can_be_sent() {
+async fn semaphore_latch_and_counter_futures_are_send() {
     let client = Client::memory();
     let wait = Duration::from_millis(1);
     let semaphore = client.semaphore("s");
@@ -231,7 +231,7 @@ async fn every_future_of_a_count_can_be_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn guards_leases_and_whole_sections_can_be_spawned() {
+async fn guards_leases_and_critical_sections_can_move_to_spawned_tasks() {
     let client = Client::memory();
     let mutex = client.mutex("m");
     let handle = mutex.clone();
@@ -251,7 +251,7 @@ async fn guards_leases_and_whole_sections_can_be_spawned() {
 }
 
 #[test]
-fn what_is_printed_names_the_lock() {
+fn debug_output_includes_the_lock_name_and_hold_id() {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.unwrap().block_on(async {
         let client = Client::memory();
@@ -265,7 +265,7 @@ fn what_is_printed_names_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_waits_for_a_lock_is_small() {
+async fn acquire_and_wait_futures_are_small() {
     let mutex = Client::memory().mutex("shape");
     let waiting = size_of_val(&mutex.lock());
     assert!(waiting <= 4_096, "{waiting} bytes");
