@@ -2,8 +2,9 @@
 //!
 //! Sources are read as text. `source::clean` blanks comments and strings, so that they cannot
 //! trigger a rule. Each rule in `rules` maps a text to its violations, and has a test in `proof`
-//! that shows that it detects one.
+//! that shows that it detects one. `cycles` has to resolve names, so it parses the sources instead.
 
+mod cycles;
 mod proof;
 mod rules;
 mod source;
@@ -18,8 +19,8 @@ use rules::{
 };
 use source::{blank, clean, each, files, read, repository};
 
-/// The file that spawns the blocking client's thread.
-const BLOCKING_DRIVER: &str = "blocking/driver.rs";
+/// The files that spawn the blocking client's thread and define how the engine spawns tasks.
+const OTHER_SPAWNERS: [&str; 2] = ["blocking/driver.rs", "sync.rs"];
 /// Files in which `redis::` refers to a module instead of the crate.
 const REDIS_IS_A_MODULE: [&str; 1] = ["store/mod.rs"];
 
@@ -75,10 +76,10 @@ fn the_redis_crate_is_used_under_store_redis_only() {
 }
 
 #[test]
-fn tasks_are_spawned_under_engine_store_and_client_only() {
+fn tasks_are_spawned_under_engine_and_store_only() {
     each("leasehold/src", "rs", |path, text| {
         let top = module_path(path).first().cloned().unwrap_or_default();
-        if ["engine", "store", "client"].contains(&top.as_str()) || path == BLOCKING_DRIVER {
+        if ["engine", "store"].contains(&top.as_str()) || OTHER_SPAWNERS.contains(&path) {
             return vec![];
         }
         found(
@@ -229,9 +230,15 @@ fn public_signatures_name_no_foreign_type() {
 
 /// Returns the public methods of a type in the blocking or the async API.
 fn methods(of: &str, blocking: bool) -> BTreeSet<String> {
-    let files = files("leasehold/src", "rs").into_iter();
-    let here = files.filter(|(path, _)| path.starts_with("blocking/") == blocking);
-    here.flat_map(|(_, text)| public_methods(&clean(&text), of))
+    let files = files("leasehold/src", "rs");
+    let with_macros = files
+        .iter()
+        .filter(|(_, text)| text.contains("macro_rules!"));
+    let macros: String = with_macros.map(|(_, text)| clean(text)).collect();
+    let here = files
+        .iter()
+        .filter(|(path, _)| path.starts_with("blocking/") == blocking);
+    here.flat_map(|(_, text)| public_methods(&clean(text), of, &macros))
         .collect()
 }
 

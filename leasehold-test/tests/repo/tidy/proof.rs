@@ -1,9 +1,9 @@
 //! Shows that each rule detects a violation.
 
 use super::rules::{
-    dependencies, forbidden_words, foreign_types, functions, guards, included_scripts, is_case,
-    links, may_use, named_tests, other_locks, public_methods, roots, script_header,
-    tests_of_suites, too_long, too_wide, used_modules,
+    LAYERS, UNLAYERED, dependencies, forbidden_words, foreign_types, functions, guards,
+    included_scripts, is_case, links, may_use, named_tests, other_locks, public_methods, roots,
+    script_header, tests_of_suites, too_long, too_wide, used_modules,
 };
 use super::source::{clean, code_lines};
 
@@ -25,6 +25,7 @@ fn cleaning_drops_test_modules() {
         clean("fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() { x.unwrap() }\n}\nfn c() {}\n");
     assert!(code.contains("fn a()") && code.contains("fn c()"));
     assert!(!code.contains("fn b()"));
+    assert!(clean("#[cfg(test)]\nmod tests;\nfn a() {}\n").contains("fn a()"));
 }
 
 #[test]
@@ -44,6 +45,27 @@ fn detects_an_upward_dependency() {
     assert!(may_use("model", "error") && !may_use("error", "model"));
     assert!(may_use("client", "lock") && !may_use("engine", "client"));
     assert!(may_use("testing", "client") && !may_use("client", "testing"));
+}
+
+#[test]
+fn detects_a_forbidden_dependency_on_a_lower_layer() {
+    assert!(may_use("lock", "engine") && !may_use("lock", "store") && !may_use("lock", "sync"));
+    assert!(!may_use("error", "planted"));
+}
+
+#[test]
+fn restricts_the_dependencies_and_users_of_telemetry() {
+    let others = LAYERS
+        .into_iter()
+        .chain(UNLAYERED)
+        .filter(|name| *name != "telemetry");
+    let used: Vec<_> = others
+        .clone()
+        .filter(|to| may_use("telemetry", to))
+        .collect();
+    assert_eq!(used, ["model", "error"]);
+    let users: Vec<_> = others.filter(|from| may_use(from, "telemetry")).collect();
+    assert_eq!(users, ["client", "engine", "store", "testing"]);
 }
 
 #[test]
@@ -106,8 +128,19 @@ fn extracts_public_methods() {
                 fn d() {}\n    pub const fn e() {}\n}\nimpl Debug for M {\n    pub fn f() {}\n}\n\
                 impl M {\n    pub fn g(self) {}\n}\nimpl N {\n    pub fn h() {}\n}\n";
     assert_eq!(
-        public_methods(code, "M"),
+        public_methods(code, "M", ""),
         ["a", "e", "g"].map(str::to_owned).into()
+    );
+}
+
+#[test]
+fn extracts_public_methods_that_a_macro_generates() {
+    let macros = "macro_rules! setters {\n () => {\n pub fn ttl() {}\n };\n}\n\
+                  macro_rules! other {\n () => {\n pub fn b() {}\n };\n}\n";
+    let code = "impl M {\n    crate::setters!();\n    pub fn a() {}\n}\n";
+    assert_eq!(
+        public_methods(code, "M", macros),
+        ["a", "ttl"].map(str::to_owned).into()
     );
 }
 

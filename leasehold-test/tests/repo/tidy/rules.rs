@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::source::{block_end, code_lines, is_start_of_word, line_at, word};
 
-/// The layers of the library, from the top. A layer may use any layer below it.
+/// The layers of the library, from the top. A layer may use any layer below it, except that
+/// `lock` reaches `store` only through `engine`.
 pub(crate) const LAYERS: [&str; 7] = [
     "blocking", "lock", "client", "engine", "store", "op", "model",
 ];
@@ -17,8 +18,15 @@ pub(crate) const UPWARD_DEPENDENCIES: [(&str, &str, &str); 1] = [(
 )];
 
 /// Modules outside the layers. [`may_use`] defines their permitted dependencies.
-pub(crate) const UNLAYERED: [&str; 6] =
-    ["error", "manual", "planted", "platform", "sync", "testing"];
+pub(crate) const UNLAYERED: [&str; 7] = [
+    "error",
+    "manual",
+    "planted",
+    "platform",
+    "sync",
+    "telemetry",
+    "testing",
+];
 
 const MAX_FILE_LINES: usize = 700;
 const MAX_COLUMNS: usize = 100;
@@ -32,12 +40,15 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
     };
     match (from, to) {
         _ if from == to => true,
+        ("error", _) | ("lock", "store") => false,
+        ("telemetry", _) => matches!(to, "model" | "error"),
+        (_, "telemetry") => matches!(from, "client" | "engine" | "store" | "testing"),
         (_, "error" | "planted") => true,
         ("testing", _) => true,
         ("engine" | "store", "sync") => true,
         ("store", "platform") => true,
         (_, "testing" | "manual" | "platform" | "sync") => false,
-        ("error" | "manual" | "planted" | "platform" | "sync", _) => false,
+        ("manual" | "planted" | "platform" | "sync", _) => false,
         _ => level(from) < level(to) || listed(),
     }
 }
@@ -275,8 +286,9 @@ pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// Returns the public methods in all inherent `impl` blocks of a type.
-pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
+/// Returns the public methods in all inherent `impl` blocks of a type, including those generated
+/// by a macro that such a block invokes and `macros` defines.
+pub(crate) fn public_methods(code: &str, of: &str, macros: &str) -> BTreeSet<String> {
     let mut methods = BTreeSet::new();
     for (at, _) in code.match_indices("impl") {
         let head = code[at..].find('{').map(|open| &code[at + 4..at + open]);
@@ -290,7 +302,8 @@ pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
             continue;
         }
         let body = &code[at..block_end(code, at + 4 + head.len())];
-        for line in body.lines().map(str::trim) {
+        let generated = body.lines().filter_map(|line| invoked_macro(line, macros));
+        for line in generated.chain([body]).flat_map(str::lines).map(str::trim) {
             let Some(rest) = line.strip_prefix("pub ") else {
                 continue;
             };
@@ -300,7 +313,17 @@ pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
             methods.extend(rest.strip_prefix("fn ").map(|name| word(name).to_owned()));
         }
     }
+    // A macro's `pub fn $name` has no literal name.
+    methods.remove("");
     methods
+}
+
+/// Returns the definition of the macro that `line` starts by invoking.
+fn invoked_macro<'a>(line: &str, macros: &'a str) -> Option<&'a str> {
+    let (path, _) = line.trim().split_once('!')?;
+    let name = path.rsplit("::").next()?;
+    let at = macros.find(&format!("macro_rules! {name} {{"))?;
+    Some(&macros[at..block_end(macros, at)])
 }
 
 /// Finds issue references, machine paths and markers of unfinished work.

@@ -13,9 +13,12 @@ pub(crate) fn clean(text: &str) -> String {
         if !code[from..].trim_start().starts_with("mod ") {
             continue;
         }
-        let Some(open) = code[from..].find('{') else {
+        let Some(open) = code[from..].find(['{', ';']) else {
             break;
         };
+        if code[from + open..].starts_with(';') {
+            continue;
+        }
         let end = block_end(&code, from + open);
         let removed: String = code[at..end].chars().filter(|c| *c == '\n').collect();
         code.replace_range(at..end, &removed);
