@@ -447,7 +447,7 @@ impl ClientBuilder {
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn ca_certificate(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.trust.set_authority(pem.into());
+        self.trust.set_ca_certificate(pem.into());
         self
     }
 
@@ -602,7 +602,7 @@ impl ClientBuilder {
             }
             Target::Local(path) => {
                 let store = LocalStore::open(path.as_deref(), events)?;
-                store.introduce(&config.client_info).await;
+                store.write_client_info(&config.client_info).await;
                 Store::Local(Arc::new(store))
             }
             _ => {

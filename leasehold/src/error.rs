@@ -196,7 +196,7 @@ impl Error {
 
     /// Marks the error of a retry as having an unknown outcome, because an earlier attempt may have
     /// been executed.
-    pub(crate) fn after_silence(self) -> Self {
+    pub(crate) fn with_unknown_outcome(self) -> Self {
         match self {
             Self::Unavailable {
                 message, source, ..
@@ -242,11 +242,11 @@ mod tests {
         for transient in [Error::unavailable("gone"), Error::Refused(read_only)] {
             assert!(!transient.outcome_is_unknown());
             let message = transient.to_string();
-            let error = transient.after_silence();
+            let error = transient.with_unknown_outcome();
             assert!(error.outcome_is_unknown() && error.is_retryable());
             assert!(error.to_string().contains(&message), "{error}");
         }
-        let auth = Error::Refused(Refusal::Auth("no".to_owned())).after_silence();
+        let auth = Error::Refused(Refusal::Auth("no".to_owned())).with_unknown_outcome();
         assert!(matches!(auth, Error::Refused(Refusal::Auth(_))));
     }
 }

@@ -29,7 +29,7 @@ use super::subscriptions::Subscription;
 use super::wait_queue::{HeadGuard, QueueKey};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Backoff, HoldId, Name, Timestamp, Token};
-use crate::op::mutex::Acquired;
+use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::Outcome;
 use crate::telemetry::{AcquireOutcome, WakeCause};
@@ -307,7 +307,7 @@ impl<'a> Acquisition<'a> {
                 let remaining = remaining.map_or(NO_TTL_POLL_INTERVAL, |ttl| ttl + TTL_RESOLUTION);
                 return Ok(NextStep::Wait(now.after(remaining)));
             }
-            Outcome::Done(Acquired::Elsewhere(position)) => {
+            Outcome::Done(Acquired::OtherBusy(position)) => {
                 drop(attempt);
                 return Ok(self.on_other_lock_busy(position));
             }

@@ -13,7 +13,7 @@ use crate::store::{Outcome, RequestOptions, Store, glob};
 
 /// Reads a lock whose kind is not known.
 pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
-    engine.execute(any::Inspect::at(name)).await
+    engine.execute(any::Inspect::new(name)).await
 }
 
 pub(crate) async fn mutex_holder(
@@ -42,7 +42,7 @@ pub(crate) async fn client_record(engine: &Engine, client: ClientId) -> Result<R
 pub(crate) async fn names(engine: &Engine, pattern: &str) -> Result<Vec<String>> {
     let (shared, prefix) = (&engine.shared, engine.prefix()?);
     let prefixed = format!("{prefix}{pattern}");
-    let scan = pin!(shared.store.names(&prefixed, shared.call_deadline()));
+    let scan = pin!(shared.store.scan_keys(&prefixed, shared.call_deadline()));
     let keys = shared.shutdown.while_open(scan).await?;
     // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
     let mut names: Vec<_> = keys
@@ -92,7 +92,7 @@ pub(crate) async fn force_unlock_any(engine: &Engine, name: &Name) -> Result<boo
 /// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit
 /// makes the call end even if other clients keep acquiring permits.
 async fn release_permits(engine: &Engine, name: &Name, semaphore: any::Inspected) -> Result<()> {
-    let (mut remaining, mut page) = (semaphore.holding, semaphore.holds);
+    let (mut remaining, mut page) = (semaphore.holder_count, semaphore.holds);
     while remaining > 0 && !page.is_empty() {
         if let Some(foreign) = page.iter().find(|holder| holder.id.permits().is_none()) {
             return Err(Error::protocol(format!(

@@ -15,7 +15,7 @@ use super::state::Engine;
 use crate::error::Result;
 use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
-use crate::op::mutex::Acquired;
+use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::Outcome;
 
@@ -68,7 +68,7 @@ impl<'a> Attempt<'a> {
             let mut spec = HoldSpec::new(request.kind, name, id, request.term);
             spec.fenced = request.fenced;
             if request.kind.has_lease() {
-                spec.file = engine.shared.store.bind(&spec.id, request.term)?;
+                spec.file = engine.shared.store.register_hold(&spec.id, request.term)?;
             }
             Ok(spec)
         };

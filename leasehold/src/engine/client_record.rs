@@ -32,7 +32,7 @@ pub(crate) fn client_info(id: ClientId, label: &str) -> Arc<SharedClientInfo> {
 }
 
 fn record_ttl(wanted: Duration) -> Ttl {
-    Ttl::fixed(wanted.clamp(MIN_TTL, Ttl::LONGEST)).unwrap_or(Ttl::DEFAULT)
+    Ttl::fixed(wanted.clamp(MIN_TTL, Ttl::MAX)).unwrap_or(Ttl::DEFAULT)
 }
 
 /// A period throughout which the client has had at least one hold.

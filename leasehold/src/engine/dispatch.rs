@@ -8,9 +8,9 @@ use super::kind::Kind;
 use super::spec::HoldSpec;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::IdempotencyKey;
-use crate::op::mutex::{self, Acquired, Released};
 use crate::op::renew::{self, Renewal};
-use crate::op::{fair, latch, multi, permit, permit_count, plain, queue, rw, rw_whole, semaphore};
+use crate::op::reply::{Acquired, Released};
+use crate::op::{fair, latch, multi, mutex, permit, plain, queue, rw, semaphore};
 use crate::store::{RequestOptions, Response, Store};
 
 /// The arguments of an acquire request that are not part of the hold's identity.
@@ -54,7 +54,7 @@ pub(super) fn acquire(
             let op = fair::Acquire {
                 keys: queue::Keys::new(&name),
                 mutex: exclusive(name, hold),
-                place: args.enqueue.map(WaiterTtl::as_duration),
+                waiter_ttl: args.enqueue.map(WaiterTtl::as_duration),
             };
             store.submit(op, options)
         }
@@ -69,7 +69,7 @@ pub(super) fn acquire(
         }
         Kind::Semaphore(permits) => {
             let op = semaphore::Acquire {
-                once: IdempotencyKey::new(&name, &hold),
+                idempotency_key: IdempotencyKey::new(&name, &hold),
                 name,
                 permits,
             };
@@ -91,8 +91,8 @@ pub(super) fn acquire_all<'a>(
         debug_assert_eq!(spec.kind, Kind::Mutex);
         (spec.name.clone(), spec.id.clone())
     };
-    let wanted = specs.map(lock).collect();
-    store.submit(multi::Acquire { wanted, ttl }, options)
+    let locks = specs.map(lock).collect();
+    store.submit(multi::Acquire { locks, ttl }, options)
 }
 
 /// Releases the hold, whatever its count, and removes it from a fair lock's queue.
@@ -116,7 +116,7 @@ pub(super) fn release_to(
     let exclusive = |name, hold| mutex::Release {
         name,
         hold,
-        leave: count,
+        target: count,
         ttl,
     };
     match spec.kind {
@@ -133,8 +133,14 @@ pub(super) fn release_to(
             store.submit(permit::Release { keys, hold }, options)
         }
         Kind::Semaphore(_) => {
-            let once = IdempotencyKey::new(&name, &hold);
-            store.submit(semaphore::Undo { name, once }, options)
+            let idempotency_key = IdempotencyKey::new(&name, &hold);
+            store.submit(
+                semaphore::Undo {
+                    name,
+                    idempotency_key,
+                },
+                options,
+            )
         }
         Kind::Latch => Response::ready(Released::Gone),
     }
@@ -193,7 +199,7 @@ pub(super) fn inspect_hold(
             .and_then(move |lock| stored(lock.is_held_by(&id).into(), lock.remaining())),
         Kind::Read | Kind::Write => {
             store
-                .submit(rw_whole::Inspect { name }, options)
+                .submit(rw::Inspect { name }, options)
                 .and_then(move |lock| match lock.find(&id, kind == Kind::Write) {
                     Some(hold) => stored(hold.count, hold.remaining),
                     None => stored(0, None),
@@ -202,7 +208,7 @@ pub(super) fn inspect_hold(
         Kind::Permits(_) => {
             let (keys, hold) = (permit::Keys::new(name), Some(id));
             store
-                .submit(permit_count::Inspect { keys, hold }, options)
+                .submit(permit::Inspect { keys, hold }, options)
                 .and_then(move |permit| stored(permit.is_held().into(), permit.remaining()))
         }
         Kind::Semaphore(_) | Kind::Latch => Response::ready(StoredHold::default()),
@@ -255,7 +261,7 @@ pub(super) fn force_unlock(
             let keys = queue::Keys::new(&name);
             store.submit(fair::ForceUnlock { keys }, options)
         }
-        Kind::Read | Kind::Write => store.submit(rw_whole::ForceUnlock { name }, options),
+        Kind::Read | Kind::Write => store.submit(rw::ForceUnlock { name }, options),
         // These have no single key to delete. `admin` releases leased permits one by one.
         Kind::Permits(_) | Kind::Semaphore(_) | Kind::Latch => Response::ready(false),
     }

@@ -157,7 +157,7 @@ impl Heartbeats {
             let op = fair::Heartbeat {
                 keys: queue::Keys::new(&name),
                 holds: batch.to_vec(),
-                place: waiter_ttl,
+                waiter_ttl,
             };
             let options = RequestOptions::new(deadline);
             match self.shared.store.submit(op, options).await {

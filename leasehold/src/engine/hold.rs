@@ -157,7 +157,7 @@ impl Hold {
 
     /// Returns a TTL that neither shortens nor noticeably extends the lease.
     pub(super) fn remaining_ttl(&self) -> Ttl {
-        Ttl::left(self.remaining())
+        Ttl::from_remaining(self.remaining())
     }
 
     pub(crate) fn deadline(&self) -> Timestamp {

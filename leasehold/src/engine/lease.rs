@@ -70,7 +70,7 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
             });
             let stored = stored.await?;
             // A lock without a TTL is relied on for as long as the caller requested.
-            let ttl = stored.remaining.map_or(requested, Ttl::left);
+            let ttl = stored.remaining.map_or(requested, Ttl::from_remaining);
             (stored.count > 0).then_some(LeaseTerm::Fixed(ttl))
         }
     };

@@ -9,7 +9,7 @@ use tokio::sync::futures::Notified;
 
 use super::hold::Hold;
 use crate::model::lease::{End, LeaseState, LossReason};
-use crate::model::quorum::{may_join, reached};
+use crate::model::quorum::{may_join, nth_largest};
 use crate::sync::Mutex;
 
 /// A set of holds of which `required` must be valid.
@@ -84,7 +84,7 @@ impl LeaseSet {
     /// Returns the highest value that the required number of holds reach.
     fn quorum_value<T: Ord>(&self, value: impl Fn(&Hold) -> T) -> Option<T> {
         let holds = self.holds.lock();
-        reached(self.required, holds.iter().map(|hold| value(hold)))
+        nth_largest(self.required, holds.iter().map(|hold| value(hold)))
     }
 
     pub(crate) fn state(&self) -> LeaseState {

@@ -132,7 +132,7 @@ impl OwnedHold {
     /// is none, or if the hold is lost.
     pub(crate) fn transfer(&self) -> bool {
         let file = self.hold.spec.file.as_ref();
-        let inherited = self.hold.loss().is_none() && file.is_some_and(|f| f.yield_to_others());
+        let inherited = self.hold.loss().is_none() && file.is_some_and(|f| f.transfer());
         if inherited {
             self.detach();
         }
@@ -148,7 +148,7 @@ impl OwnedHold {
     /// Returns a descriptor of the hold file, if the store is local.
     pub(crate) fn hold_file(&self) -> Result<Option<File>> {
         let file = self.hold.spec.file.as_ref();
-        file.map(|file| file.share()).transpose()
+        file.map(|file| file.inheritable_fd()).transpose()
     }
 }
 

@@ -18,7 +18,7 @@ use super::shared::Shared;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
-use crate::op::mutex::{Acquired, Released};
+use crate::op::reply::{Acquired, Released};
 use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome};
 use crate::sync::Mutex;

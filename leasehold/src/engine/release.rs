@@ -19,7 +19,7 @@ use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Ttl};
-use crate::op::mutex::Released;
+use crate::op::reply::Released;
 use crate::planted::{Fault, planted};
 use crate::store::{Outcome, ReplyUse, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy};

@@ -41,7 +41,7 @@ impl Retry {
         let next_attempt = clock.now().after(Backoff::RETRY.delay(self.failures));
         if next_attempt >= deadline {
             return Err(if self.may_have_executed {
-                error.after_silence()
+                error.with_unknown_outcome()
             } else {
                 error
             });

@@ -8,7 +8,7 @@ use super::handle::Handle;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::op::count::Read;
-use crate::op::counter::{Add, Replace, read_whole};
+use crate::op::counter::{Add, Replace, read_integer};
 
 /// An atomic `i64` shared across processes and hosts.
 ///
@@ -80,7 +80,7 @@ impl Counter {
     #[doc(alias = "get")]
     pub async fn load(&self) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(
+        read_integer(
             self.handle
                 .engine
                 .execute(Read { name, float: false })
@@ -105,7 +105,7 @@ impl Counter {
     /// See the [type documentation](Self#errors).
     #[doc(alias = "getAndSet")]
     pub async fn swap(&self, number: i64) -> Result<i64> {
-        read_whole(self.replace(.., Some(number)).await?)
+        read_integer(self.replace(.., Some(number)).await?)
     }
 
     /// Adds `number` and returns the previous value.
@@ -118,7 +118,7 @@ impl Counter {
     #[doc(alias("incrementAndGet", "increment"))]
     pub async fn fetch_add(&self, number: i64) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(self.handle.engine.execute(Add { name, number }).await?)
+        read_integer(self.handle.engine.execute(Add { name, number }).await?)
     }
 
     /// Subtracts `number` and returns the previous value.
@@ -142,7 +142,7 @@ impl Counter {
     ///
     /// See the [type documentation](Self#errors).
     pub async fn fetch_max(&self, number: i64) -> Result<i64> {
-        read_whole(self.replace(..number, Some(number)).await?)
+        read_integer(self.replace(..number, Some(number)).await?)
     }
 
     /// Stores the minimum of the current value and `number`, and returns the previous value.
@@ -152,7 +152,7 @@ impl Counter {
     /// See the [type documentation](Self#errors).
     pub async fn fetch_min(&self, number: i64) -> Result<i64> {
         let greater = (Bound::Excluded(number), Bound::Unbounded);
-        read_whole(self.replace(greater, Some(number)).await?)
+        read_integer(self.replace(greater, Some(number)).await?)
     }
 
     /// Sets the value to `new` if it equals `current`.
@@ -164,7 +164,7 @@ impl Counter {
     /// See the [type documentation](Self#errors).
     #[doc(alias("compareAndSet", "compare_and_swap"))]
     pub async fn compare_exchange(&self, current: i64, new: i64) -> Result<Result<i64, i64>> {
-        let before = read_whole(self.replace(current..=current, Some(new)).await?)?;
+        let before = read_integer(self.replace(current..=current, Some(new)).await?)?;
         Ok(if (current..=current).contains(&before) {
             Ok(before)
         } else {
@@ -179,9 +179,9 @@ impl Counter {
     /// See the [type documentation](Self#errors).
     #[doc(alias("setIfLess", "setIfGreater"))]
     pub async fn store_if(&self, range: impl RangeBounds<i64>, new: i64) -> Result<bool> {
-        let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
-        let before = read_whole(self.replace((least, greatest), Some(new)).await?)?;
-        Ok((least, greatest).contains(&before))
+        let (min, max) = (range.start_bound().cloned(), range.end_bound().cloned());
+        let before = read_integer(self.replace((min, max), Some(new)).await?)?;
+        Ok((min, max).contains(&before))
     }
 
     /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
@@ -191,7 +191,7 @@ impl Counter {
     /// See the [type documentation](Self#errors).
     #[doc(alias = "getAndDelete")]
     pub async fn take(&self) -> Result<i64> {
-        read_whole(self.replace(.., None).await?)
+        read_integer(self.replace(.., None).await?)
     }
 
     /// Deletes the counter if it exists and its value is in `range`.
@@ -203,9 +203,9 @@ impl Counter {
     /// See the [type documentation](Self#errors).
     #[doc(alias = "compareAndDelete")]
     pub async fn delete_if(&self, range: impl RangeBounds<i64>) -> Result<bool> {
-        let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
-        let before = self.replace((least, greatest), None).await?;
-        Ok(before.is_some() && (least, greatest).contains(&read_whole(before)?))
+        let (min, max) = (range.start_bound().cloned(), range.end_bound().cloned());
+        let before = self.replace((min, max), None).await?;
+        Ok(before.is_some() && (min, max).contains(&read_integer(before)?))
     }
 
     /// Puts another number, or none, in the place of one that lies within `range`.
@@ -214,23 +214,23 @@ impl Counter {
         range: impl RangeBounds<i64>,
         number: Option<i64>,
     ) -> Result<Option<String>> {
-        let least = match range.start_bound() {
-            Bound::Included(&least) => Some(least),
+        let min = match range.start_bound() {
+            Bound::Included(&min) => Some(min),
             Bound::Excluded(below) => below.checked_add(1),
             Bound::Unbounded => Some(i64::MIN),
         };
-        let greatest = match range.end_bound() {
-            Bound::Included(&greatest) => Some(greatest),
+        let max = match range.end_bound() {
+            Bound::Included(&max) => Some(max),
             Bound::Excluded(above) => above.checked_sub(1),
             Bound::Unbounded => Some(i64::MAX),
         };
         // No number lies beyond the last one.
-        let (least, greatest) = least.zip(greatest).unwrap_or((1, 0));
+        let (min, max) = min.zip(max).unwrap_or((1, 0));
         let op = Replace {
             name: self.handle.key()?,
             number: number.map(|number| number.to_string()),
-            least: least.to_string(),
-            greatest: greatest.to_string(),
+            min: min.to_string(),
+            max: max.to_string(),
             float: false,
         };
         self.handle.engine.execute(op).await

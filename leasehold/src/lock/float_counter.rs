@@ -171,9 +171,9 @@ impl FloatCounter {
     /// See the [type documentation](Self#errors).
     #[doc(alias("setIfLess", "setIfGreater"))]
     pub async fn store_if(&self, range: impl RangeBounds<f64>, new: f64) -> Result<bool> {
-        let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
-        let before = read_float(self.replace((least, greatest), Some(new)).await?)?;
-        Ok((least, greatest).contains(&before))
+        let (min, max) = (range.start_bound().cloned(), range.end_bound().cloned());
+        let before = read_float(self.replace((min, max), Some(new)).await?)?;
+        Ok((min, max).contains(&before))
     }
 
     /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
@@ -195,9 +195,9 @@ impl FloatCounter {
     /// See the [type documentation](Self#errors).
     #[doc(alias = "compareAndDelete")]
     pub async fn delete_if(&self, range: impl RangeBounds<f64>) -> Result<bool> {
-        let (least, greatest) = (range.start_bound().cloned(), range.end_bound().cloned());
-        let before = self.replace((least, greatest), None).await?;
-        Ok(before.is_some() && (least, greatest).contains(&read_float(before)?))
+        let (min, max) = (range.start_bound().cloned(), range.end_bound().cloned());
+        let before = self.replace((min, max), None).await?;
+        Ok(before.is_some() && (min, max).contains(&read_float(before)?))
     }
 
     /// Puts another number, or none, in the place of one that lies within `range`.
@@ -206,20 +206,20 @@ impl FloatCounter {
         range: impl RangeBounds<f64>,
         number: Option<f64>,
     ) -> Result<Option<String>> {
-        let least = match range.start_bound() {
-            Bound::Included(&least) => least,
+        let min = match range.start_bound() {
+            Bound::Included(&min) => min,
             Bound::Excluded(below) => below.next_up(),
             Bound::Unbounded => f64::MIN,
         };
-        let greatest = match range.end_bound() {
-            Bound::Included(&greatest) => greatest,
+        let max = match range.end_bound() {
+            Bound::Included(&max) => max,
             Bound::Excluded(above) => above.next_down(),
             Bound::Unbounded => f64::MAX,
         };
         // What lies beyond all numbers is no number's range.
-        let (least, greatest) = match least > f64::MAX || greatest < f64::MIN {
+        let (min, max) = match min > f64::MAX || max < f64::MIN {
             true => (f64::MAX, f64::MIN),
-            false => (least, greatest),
+            false => (min, max),
         };
         // With an exponent, as nobody else reads it: the neighbour of 0 has 324 decimals.
         let bound =
@@ -227,8 +227,8 @@ impl FloatCounter {
         let op = Replace {
             name: self.handle.key()?,
             number: number.map(finite).transpose()?.map(write_float),
-            least: bound(least)?,
-            greatest: bound(greatest)?,
+            min: bound(min)?,
+            max: bound(max)?,
             float: true,
         };
         self.handle.engine.execute(op).await

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::engine::{self, AcquireRequest, Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
-use crate::model::Who;
+use crate::model::IdentityRef;
 use crate::model::{Backoff, HoldId, Identity, LeaseTerm, Name, Owner, Ttl, WaiterTtl};
-use crate::op::count::REMEMBERED;
+use crate::op::count::IDEMPOTENCY_TTL;
 
 /// A client, a name, and how the lock is to be taken.
 #[derive(Clone)]
@@ -55,7 +55,7 @@ impl Handle {
     /// For what has no lease: asked for under an id that the store remembers for this long.
     pub(super) fn without_lease(engine: Arc<Engine>, name: &str) -> Self {
         Self {
-            lease: Length::Fixed(REMEMBERED),
+            lease: Length::Fixed(IDEMPOTENCY_TTL),
             ..Self::new(engine, name)
         }
     }
@@ -91,9 +91,9 @@ impl Handle {
     /// Returns the ID of the hold that `identity` refers to, if it has one.
     pub(super) fn hold_id(&self, kind: Kind, identity: &impl Identity) -> Result<Option<HoldId>> {
         let name = self.key()?;
-        match identity.who() {
-            Who::Hold(hold) => Ok(Some(hold.clone())),
-            Who::Owner(owner) => {
+        match identity.as_identity() {
+            IdentityRef::Hold(hold) => Ok(Some(hold.clone())),
+            IdentityRef::Owner(owner) => {
                 self.check_owner(owner)?;
                 Ok(self.engine.owner_hold_id(owner, kind, &name))
             }
@@ -177,7 +177,7 @@ impl Handle {
 
     fn waiter_ttl(&self) -> Result<WaiterTtl> {
         let ttl = WaiterTtl::new(self.place)?;
-        let max_delay = self.polling.as_ref().map(Backoff::longest);
+        let max_delay = self.polling.as_ref().map(Backoff::max_delay);
         match max_delay.filter(|&delay| delay > ttl.as_duration() / 3) {
             Some(delay) => Err(Error::config(format!(
                 "the maximum poll interval ({delay:?}) must not exceed one third of `keep_place` \

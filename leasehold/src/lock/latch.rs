@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::handle::Handle;
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
-use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
-use crate::op::counter::read_whole;
+use crate::op::count::{Change, IdempotencyKey, Put, Read};
+use crate::op::counter::read_integer;
 use crate::op::latch::{CHANGED, CountDown};
 
 /// A countdown latch shared across processes and hosts.
@@ -117,7 +117,7 @@ impl Latch {
     #[doc(alias = "getCount")]
     pub async fn count(&self) -> Result<u64> {
         let name = self.handle.key()?;
-        let count = read_whole(
+        let count = read_integer(
             self.handle
                 .engine
                 .execute(Read { name, float: false })
@@ -147,7 +147,7 @@ impl Latch {
                 "latch count must be between 1 and 2^63 - 1, got {count}"
             ))
         })?;
-        let before = self.put(Wanted::New(count, None)).await?;
+        let before = self.put(Change::Create(count, None)).await?;
         Ok(before.is_none())
     }
 
@@ -172,9 +172,12 @@ impl Latch {
     #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
         let (engine, name) = (&self.handle.engine, self.handle.key()?);
-        let once = IdempotencyKey::new(&name, &engine.new_request_id());
+        let idempotency_key = IdempotencyKey::new(&name, &engine.new_request_id());
         engine
-            .execute_detached(CountDown { name, once })
+            .execute_detached(CountDown {
+                name,
+                idempotency_key,
+            })
             .await
             .map(drop)
     }
@@ -192,7 +195,7 @@ impl Latch {
     /// Once the future has been polled, the update completes in the background even if the future
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     pub async fn delete(&self) -> Result<bool> {
-        let before = self.put(Wanted::Deleted).await?;
+        let before = self.put(Change::Delete).await?;
         Ok(before.is_some())
     }
 
@@ -201,14 +204,14 @@ impl Latch {
         Ok(self.handle.acquire(&request, limit).await?.is_some())
     }
 
-    async fn put(&self, wanted: Wanted) -> Result<Option<i64>> {
+    async fn put(&self, change: Change) -> Result<Option<i64>> {
         let (engine, name) = (&self.handle.engine, self.handle.key()?);
         let op = Put {
-            once: IdempotencyKey::new(&name, &engine.new_request_id()),
+            idempotency_key: IdempotencyKey::new(&name, &engine.new_request_id()),
             channel: name.latch_channel(),
             payload: Some(CHANGED.to_owned()),
             name,
-            wanted,
+            change,
         };
         engine.execute_detached(op).await
     }

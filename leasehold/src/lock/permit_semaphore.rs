@@ -8,11 +8,11 @@ use super::handle::{Handle, Length};
 use super::{Holder, Lease, Permit, survey};
 use crate::engine::{self, Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
-use crate::model::hold::MOST_PERMITS;
+use crate::model::hold::MAX_PERMITS;
 use crate::model::{HoldId, LockKind, Wait};
 use crate::op::Operation;
 use crate::op::permit::Keys;
-use crate::op::permit_count::{Add, Delete, Inspect, Inspected, SetAll, SetNew};
+use crate::op::permit::{Add, Delete, Inspect, Inspected, SetAll, SetNew};
 
 /// Counts are less than this, so that no store rounds them.
 const MOST: u64 = 1 << 53;
@@ -312,7 +312,7 @@ impl PermitSemaphore {
                 hold.to_string()
             )));
         };
-        let count = u16::try_from(permits.count()).unwrap_or(MOST_PERMITS);
+        let count = u16::try_from(permits.count()).unwrap_or(MAX_PERMITS);
         let request = self.handle.request(Kind::Permits(count))?;
         engine::adopt(&self.handle.engine, &request, hold)
             .await
@@ -458,9 +458,9 @@ impl PermitSemaphore {
     }
 
     async fn take(&self, permits: u16, limit: WaitLimit) -> Result<Option<Permit>> {
-        if !(1..=MOST_PERMITS).contains(&permits) {
+        if !(1..=MAX_PERMITS).contains(&permits) {
             return Err(Error::config(format!(
-                "number of permits to acquire must be between 1 and {MOST_PERMITS}, got {permits}"
+                "number of permits to acquire must be between 1 and {MAX_PERMITS}, got {permits}"
             )));
         }
         let request = self.handle.request(Kind::Permits(permits))?;

@@ -10,7 +10,7 @@ use super::{Holder, Lease, ReadGuard, Status, WriteGuard};
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Identity, Owner, Wait};
-use crate::op::rw_whole;
+use crate::op::rw;
 
 /// A distributed lock that allows many readers or one writer, across processes and hosts.
 ///
@@ -418,9 +418,9 @@ impl RwLock {
         Ok(status.map_or_else(Vec::new, |status| status.holders))
     }
 
-    async fn inspect(&self) -> Result<rw_whole::Inspected> {
+    async fn inspect(&self) -> Result<rw::Inspected> {
         let name = self.handle.key()?;
-        self.handle.engine.execute(rw_whole::Inspect { name }).await
+        self.handle.engine.execute(rw::Inspect { name }).await
     }
 
     async fn count(&self, side: Kind, who: &impl Identity) -> Result<u64> {

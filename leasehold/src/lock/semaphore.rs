@@ -8,8 +8,8 @@ use super::handle::Handle;
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
-use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
-use crate::op::counter::read_whole;
+use crate::op::count::{Change, IdempotencyKey, Put, Read};
+use crate::op::counter::read_integer;
 use crate::op::semaphore::Add;
 
 /// A distributed counting semaphore whose permits do not expire.
@@ -291,7 +291,7 @@ impl Semaphore {
     /// even if it is dropped.
     #[doc(alias = "drainPermits")]
     pub async fn drain_permits(&self) -> Result<i64> {
-        let before = self.put(Wanted::Changed(0), None).await?;
+        let before = self.put(Change::Set(0), None).await?;
         Ok(before.unwrap_or(0))
     }
 
@@ -303,7 +303,7 @@ impl Semaphore {
     #[doc(alias = "availablePermits")]
     pub async fn available_permits(&self) -> Result<i64> {
         let name = self.handle.key()?;
-        read_whole(
+        read_integer(
             self.handle
                 .engine
                 .execute(Read { name, float: false })
@@ -325,7 +325,7 @@ impl Semaphore {
     ///
     /// See [`release`](Self::release).
     pub async fn delete(&self) -> Result<bool> {
-        let before = self.put(Wanted::Deleted, None).await?;
+        let before = self.put(Change::Delete, None).await?;
         Ok(before.is_some())
     }
 
@@ -338,10 +338,10 @@ impl Semaphore {
 
     async fn add(&self, permits: i64, if_exists: bool) -> Result<bool> {
         let (engine, name) = (&self.handle.engine, self.handle.key()?);
-        let once = IdempotencyKey::new(&name, &engine.new_request_id());
+        let idempotency_key = IdempotencyKey::new(&name, &engine.new_request_id());
         let op = Add {
             name,
-            once,
+            idempotency_key,
             permits,
             if_exists,
         };
@@ -350,18 +350,20 @@ impl Semaphore {
 
     async fn set(&self, permits: u32, ttl: Option<Ttl>) -> Result<bool> {
         let permits = within_range(permits)?;
-        let before = self.put(Wanted::New(permits, ttl), Some(permits)).await?;
+        let before = self
+            .put(Change::Create(permits, ttl), Some(permits))
+            .await?;
         Ok(before.is_none())
     }
 
-    async fn put(&self, wanted: Wanted, said: Option<i64>) -> Result<Option<i64>> {
+    async fn put(&self, change: Change, said: Option<i64>) -> Result<Option<i64>> {
         let (engine, name) = (&self.handle.engine, self.handle.key()?);
         let op = Put {
-            once: IdempotencyKey::new(&name, &engine.new_request_id()),
+            idempotency_key: IdempotencyKey::new(&name, &engine.new_request_id()),
             channel: name.semaphore_channel(),
             payload: said.map(|permits| permits.to_string()),
             name,
-            wanted,
+            change,
         };
         engine.execute_detached(op).await
     }

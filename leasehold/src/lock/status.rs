@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Holder;
 use crate::engine::MutexHolder;
 use crate::model::{HoldId, LockKind};
-use crate::op::{any, rw_whole};
+use crate::op::{any, rw};
 
 /// A snapshot of a lock's holders and waiters, or of the value of a semaphore, latch or counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +53,8 @@ impl Status {
     }
 
     /// None for a lock that is free. The writer comes first.
-    pub(crate) fn read_rw(name: &str, seen: rw_whole::Inspected) -> Option<Self> {
-        let holder = |seen: rw_whole::Seen| Holder {
+    pub(crate) fn read_rw(name: &str, seen: rw::Inspected) -> Option<Self> {
+        let holder = |seen: rw::HoldState| Holder {
             exclusive: seen.writes,
             // A writer's is that of the lock.
             remaining: seen.remaining.filter(|_| !seen.writes),
@@ -72,7 +72,7 @@ impl Status {
 
     pub(crate) fn read_any(name: &str, seen: any::Inspected) -> Self {
         let waiter = |hold: HoldId| Holder::unknown(hold, 0);
-        let holder = |held: any::Held| Holder {
+        let holder = |held: any::HolderEntry| Holder {
             exclusive: held.exclusive,
             remaining: held.remaining,
             ..Holder::unknown(held.id, held.count)
@@ -81,10 +81,10 @@ impl Status {
             name: name.to_owned(),
             kind: seen.kind,
             holders: seen.holds.into_iter().map(holder).collect(),
-            holding: seen.holding,
+            holding: seen.holder_count,
             remaining: seen.remaining,
-            waiters: seen.line.into_iter().map(waiter).collect(),
-            waiting: seen.waiting,
+            waiters: seen.waiters.into_iter().map(waiter).collect(),
+            waiting: seen.waiter_count,
             number: seen.number,
         }
     }

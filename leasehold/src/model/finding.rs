@@ -171,7 +171,7 @@ impl Finding {
     }
 
     /// Sets the suggested fix.
-    pub(crate) fn cured_by(self, cure: impl Into<String>) -> Self {
+    pub(crate) fn with_fix(self, cure: impl Into<String>) -> Self {
         let cure = Some(cure.into());
         Self { cure, ..self }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 
 /// The prefix of the keys of client records.
-pub(crate) const RECORDS: &str = "leasehold:client:";
+pub(crate) const RECORD_PREFIX: &str = "leasehold:client:";
 /// The length of a formatted client ID.
 const CLIENT_ID_LEN: usize = uuid::fmt::Hyphenated::LENGTH;
 /// The number of digits in `u64::MAX`.
@@ -61,18 +61,18 @@ impl ClientId {
 
     /// Returns the key of this client's record.
     pub(crate) fn record(self) -> String {
-        format!("{RECORDS}{}", self.0)
+        format!("{RECORD_PREFIX}{}", self.0)
     }
 
     /// Returns `true` if `key` is the key of a client record.
     pub(crate) fn is_record(key: &str) -> bool {
-        let client = key.strip_prefix(RECORDS);
+        let client = key.strip_prefix(RECORD_PREFIX);
         client.is_some_and(|client| uuid::Uuid::try_parse(client).is_ok())
     }
 }
 
 /// The most permits in one hold. Each is a separate entry in the store.
-pub(crate) const MOST_PERMITS: u16 = 1000;
+pub(crate) const MAX_PERMITS: u16 = 1000;
 
 /// The unique ID of a hold, which is one acquisition of a lock.
 ///
@@ -111,7 +111,7 @@ impl HoldId {
         let count = count
             .parse()
             .ok()
-            .filter(|n| (1..=MOST_PERMITS).contains(n))?;
+            .filter(|n| (1..=MAX_PERMITS).contains(n))?;
         let first = u128::from_str_radix(first, 16).ok()?;
         let end = first.checked_add(count.into())?;
         (Self::of_permits(first, count) == *self).then_some(first..end)
@@ -187,7 +187,7 @@ mod tests {
         let one = client.permits(7, 1);
         assert_eq!(one.as_str().len(), 32);
         assert_eq!(one.permits().unwrap().count(), 1);
-        let many = client.permits(9, MOST_PERMITS);
+        let many = client.permits(9, MAX_PERMITS);
         assert_eq!(many.permits().unwrap().count(), 1000);
         assert_eq!(many.as_str().parse::<HoldId>().unwrap(), many);
         assert_eq!(ClientId::random().hold(7).permits(), None);

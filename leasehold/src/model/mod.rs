@@ -19,7 +19,7 @@ pub(crate) use hold::{ClientId, HoldId};
 pub(crate) use kind::LockKind;
 pub(crate) use lease::LeaseTerm;
 pub(crate) use name::Name;
-pub(crate) use owner::{Identity, Owner, Who};
+pub(crate) use owner::{Identity, IdentityRef, Owner};
 pub(crate) use quorum::{ServerEpoch, Tally, majority, tally};
 pub(crate) use time::{Now, Timestamp};
 pub(crate) use token::Token;

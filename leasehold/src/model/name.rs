@@ -85,7 +85,7 @@ impl Name {
     }
 
     /// Returns the key of a fair lock's queue.
-    pub(crate) fn line_key(&self) -> String {
+    pub(crate) fn queue_key(&self) -> String {
         self.prefixed("redisson_lock_queue")
     }
 
@@ -124,7 +124,7 @@ impl Name {
 
     /// Returns the prefix of the lease keys of read holds: `{name}:`, or `name:` if the name has a
     /// hash tag.
-    pub(crate) fn read_holds(&self) -> String {
+    pub(crate) fn lease_key_prefix(&self) -> String {
         self.suffixed("")
     }
 
@@ -134,7 +134,7 @@ impl Name {
     }
 
     /// Returns [`token_key`](Self::token_key) as the name of a counter.
-    pub(crate) fn of_tokens(&self) -> Self {
+    pub(crate) fn token_counter(&self) -> Self {
         Self(self.token_key().into())
     }
 }
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(plain.permits_key(), "{foo}:timeout");
         assert_eq!(plain.semaphore_channel(), "redisson_sc:{foo}");
         assert_eq!(plain.rw_channel(), "redisson_rwlock:{foo}");
-        assert_eq!(plain.read_holds(), "{foo}:");
+        assert_eq!(plain.lease_key_prefix(), "{foo}:");
         assert_eq!(plain.tag(), "foo");
         let tagged = Name::new("app:{u1}:lock").unwrap();
         assert_eq!(
@@ -180,7 +180,7 @@ mod tests {
         assert!(!Name::is_cross_slot(&tagged.mutex_channel()));
         assert!(!Name::is_cross_slot(&plain.latch_channel()));
         assert_eq!(tagged.permits_key(), "app:{u1}:lock:timeout");
-        assert_eq!(tagged.read_holds(), "app:{u1}:lock:");
+        assert_eq!(tagged.lease_key_prefix(), "app:{u1}:lock:");
         assert_eq!(tagged.tag(), "u1");
     }
 

@@ -48,33 +48,33 @@ pub trait Identity: Named {}
 impl Identity for HoldId {}
 impl Identity for Owner {}
 
+pub(crate) use sealed::IdentityRef;
 use sealed::Named;
-pub(crate) use sealed::Who;
 
 #[expect(unnameable_types, reason = "that is what seals the trait")]
 mod sealed {
     use super::{HoldId, Owner};
 
     pub trait Named {
-        fn who(&self) -> Who<'_>;
+        fn as_identity(&self) -> IdentityRef<'_>;
     }
 
     /// An identity as the engine sees it.
     #[derive(Debug)]
-    pub enum Who<'a> {
+    pub enum IdentityRef<'a> {
         Hold(&'a HoldId),
         Owner(&'a Owner),
     }
 
     impl Named for HoldId {
-        fn who(&self) -> Who<'_> {
-            Who::Hold(self)
+        fn as_identity(&self) -> IdentityRef<'_> {
+            IdentityRef::Hold(self)
         }
     }
 
     impl Named for Owner {
-        fn who(&self) -> Who<'_> {
-            Who::Owner(self)
+        fn as_identity(&self) -> IdentityRef<'_> {
+            IdentityRef::Owner(self)
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn tally(size: usize, votes: usize, against: usize) -> Tally {
 }
 
 /// Returns the largest value that `need` of the values reach, or `None` if there are too few.
-pub(crate) fn reached<T: Ord>(need: usize, values: impl Iterator<Item = T>) -> Option<T> {
+pub(crate) fn nth_largest<T: Ord>(need: usize, values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<_> = values.collect();
     values.sort_by(|one, two| two.cmp(one));
     values.into_iter().nth(need.checked_sub(1)?)
@@ -58,10 +58,10 @@ pub(crate) struct ServerEpoch {
 
 impl ServerEpoch {
     /// Returns how much longer a hold that the server has lost may still be valid, given that no
-    /// lease exceeds `longest`.
-    pub(crate) fn doubtful(&self, now: Timestamp, longest: Duration) -> Duration {
+    /// lease exceeds `max_ttl`.
+    pub(crate) fn quarantine_remaining(&self, now: Timestamp, max_ttl: Duration) -> Duration {
         let since = self.since.filter(|_| !planted(Fault::ForgetfulVote));
-        since.map_or(Duration::ZERO, |since| since.after(longest).since(now))
+        since.map_or(Duration::ZERO, |since| since.after(max_ttl).since(now))
     }
 }
 
@@ -101,10 +101,10 @@ mod tests {
 
     #[test]
     fn reached_returns_the_nth_largest_value() {
-        assert_eq!(reached(3, [4, 1, 9, 7, 2].into_iter()), Some(4));
-        assert_eq!(reached(1, [4, 9].into_iter()), Some(9));
-        assert_eq!(reached(3, [4, 9].into_iter()), None);
-        assert_eq!(reached(0, [4, 9].into_iter()), None);
+        assert_eq!(nth_largest(3, [4, 1, 9, 7, 2].into_iter()), Some(4));
+        assert_eq!(nth_largest(1, [4, 9].into_iter()), Some(9));
+        assert_eq!(nth_largest(3, [4, 9].into_iter()), None);
+        assert_eq!(nth_largest(0, [4, 9].into_iter()), None);
     }
 
     #[test]
@@ -113,10 +113,16 @@ mod tests {
         let at = |seconds| Timestamp::from_origin(second * seconds);
         let since = Some(at(100));
         let restarted = ServerEpoch { since, store: None };
-        assert_eq!(restarted.doubtful(at(110), second * 30), second * 20);
-        assert_eq!(restarted.doubtful(at(130), second * 30), Duration::ZERO);
         assert_eq!(
-            ServerEpoch::default().doubtful(at(0), second * 30),
+            restarted.quarantine_remaining(at(110), second * 30),
+            second * 20
+        );
+        assert_eq!(
+            restarted.quarantine_remaining(at(130), second * 30),
+            Duration::ZERO
+        );
+        assert_eq!(
+            ServerEpoch::default().quarantine_remaining(at(0), second * 30),
             Duration::ZERO
         );
     }

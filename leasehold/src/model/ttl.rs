@@ -12,24 +12,24 @@ impl Ttl {
     /// The default lease, which is the same as Redisson's watchdog timeout.
     pub(crate) const DEFAULT: Self = Self(30_000);
     /// A shorter lease would be used up by the safety margin and one round trip.
-    pub(crate) const SHORTEST: Duration = Duration::from_millis(10);
+    pub(crate) const MIN: Duration = Duration::from_millis(10);
     /// Renewals are sent every third of the TTL, and would arrive too late below this.
-    pub(crate) const SHORTEST_RENEWED: Duration = Duration::from_millis(150);
+    pub(crate) const MIN_RENEWED: Duration = Duration::from_millis(150);
     /// 100 years, which is within every server's limit.
-    pub(crate) const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+    pub(crate) const MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
     /// Validates the TTL of a lease that is not renewed.
     pub(crate) fn fixed(duration: Duration) -> Result<Self> {
-        Self::within("a fixed lease or expiry", duration, Self::SHORTEST)
+        Self::within("a fixed lease or expiry", duration, Self::MIN)
     }
 
     /// Validates the TTL of a lease that the watchdog renews.
     pub(crate) fn renewed(duration: Duration) -> Result<Self> {
-        Self::within("`ttl`", duration, Self::SHORTEST_RENEWED)
+        Self::within("`ttl`", duration, Self::MIN_RENEWED)
     }
 
     fn within(what: &str, duration: Duration, shortest: Duration) -> Result<Self> {
-        if !(shortest..=Self::LONGEST).contains(&duration) {
+        if !(shortest..=Self::MAX).contains(&duration) {
             return Err(Error::config(format!(
                 "{what} must be between {shortest:?} and 100 years, got {duration:?}"
             )));
@@ -39,8 +39,8 @@ impl Ttl {
     }
 
     /// Converts the remainder of an earlier lease, raising it to 1 ms if necessary.
-    pub(crate) fn left(duration: Duration) -> Self {
-        let longest = duration.min(Self::LONGEST).as_millis();
+    pub(crate) fn from_remaining(duration: Duration) -> Self {
+        let longest = duration.min(Self::MAX).as_millis();
         Self(u64::try_from(longest).unwrap_or(u64::MAX).max(1))
     }
 
@@ -78,8 +78,8 @@ mod tests {
         let ttl = Ttl::fixed(Duration::from_secs(30)).unwrap();
         assert_eq!(ttl.validity(), Duration::from_millis(30_000 - 300 - 2));
         assert_eq!(ttl.period(), Duration::from_secs(10));
-        assert!(Ttl::fixed(Ttl::SHORTEST).unwrap().validity() > Duration::ZERO);
-        assert!(Ttl::fixed(Ttl::LONGEST).unwrap().validity() < Ttl::LONGEST);
+        assert!(Ttl::fixed(Ttl::MIN).unwrap().validity() > Duration::ZERO);
+        assert!(Ttl::fixed(Ttl::MAX).unwrap().validity() < Ttl::MAX);
     }
 
     #[test]

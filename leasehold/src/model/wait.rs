@@ -85,7 +85,7 @@ impl Backoff {
     }
 
     /// Returns the maximum delay.
-    pub(crate) const fn longest(&self) -> Duration {
+    pub(crate) const fn max_delay(&self) -> Duration {
         self.most
     }
 

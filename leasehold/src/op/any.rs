@@ -28,10 +28,10 @@ pub(crate) struct Inspect {
 }
 
 impl Inspect {
-    pub(crate) fn at(name: &Name) -> Self {
+    pub(crate) fn new(name: &Name) -> Self {
         Self {
             name: name.clone(),
-            queue: name.line_key(),
+            queue: name.queue_key(),
             permits: name.permits_key(),
         }
     }
@@ -44,20 +44,20 @@ pub(crate) struct Inspected {
     /// The remaining TTL that all holds share, if there is one.
     pub(crate) remaining: Option<Duration>,
     /// The first [`MAX_ENTRIES`] holds.
-    pub(crate) holds: Vec<Held>,
+    pub(crate) holds: Vec<HolderEntry>,
     /// The total number of holds.
-    pub(crate) holding: u64,
+    pub(crate) holder_count: u64,
     /// The first [`MAX_ENTRIES`] waiters of a fair lock.
-    pub(crate) line: Vec<HoldId>,
+    pub(crate) waiters: Vec<HoldId>,
     /// The total number of waiters.
-    pub(crate) waiting: u64,
+    pub(crate) waiter_count: u64,
     /// The value of a number, as a string so that no digit is lost.
     pub(crate) number: Option<String>,
 }
 
 /// One hold of a lock of any kind.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Held {
+pub(crate) struct HolderEntry {
     pub(crate) id: HoldId,
     pub(crate) count: u64,
     /// Whether the hold excludes all others.
@@ -100,7 +100,7 @@ impl Snapshot {
             return Ok(None);
         }
         let mut number = None;
-        let (kind, holding, holds) = match (&self.text, self.mode.as_deref()) {
+        let (kind, holder_count, holds) = match (&self.text, self.mode.as_deref()) {
             (Some(text), _) if is_number(text) => {
                 let free = text
                     .parse()
@@ -110,16 +110,16 @@ impl Snapshot {
                     0 => LockKind::Number,
                     _ => LockKind::Permits,
                 };
-                (kind, self.acquired, Held::permits(&self.permits))
+                (kind, self.acquired, HolderEntry::permits(&self.permits))
             }
             (Some(text), _) => (
                 LockKind::Plain,
                 1,
-                vec![Held::exclusive(text, "1").ok_or_else(not_a_lock)?],
+                vec![HolderEntry::exclusive(text, "1").ok_or_else(not_a_lock)?],
             ),
             (None, Some("read" | "write")) => {
                 let holds = self.fields.iter().filter(|(field, _)| field != "mode");
-                let holds = holds.map(|(field, count)| Held::read_or_write(field, count));
+                let holds = holds.map(|(field, count)| HolderEntry::read_or_write(field, count));
                 let mut holds = holds.collect::<Option<Vec<_>>>().ok_or_else(not_a_lock)?;
                 // Stores return fields in different orders.
                 holds.sort_by(|one, two| (&one.id, one.exclusive).cmp(&(&two.id, two.exclusive)));
@@ -131,7 +131,7 @@ impl Snapshot {
                     _ => LockKind::Fair,
                 };
                 let holds = self.fields.iter();
-                let holds = holds.map(|(field, count)| Held::exclusive(field, count));
+                let holds = holds.map(|(field, count)| HolderEntry::exclusive(field, count));
                 (
                     kind,
                     self.size,
@@ -144,15 +144,15 @@ impl Snapshot {
             kind,
             remaining: remaining(self.pttl),
             holds,
-            holding,
-            line: self.line.iter().map(|hold| HoldId::found(hold)).collect(),
-            waiting: self.waiting,
+            holder_count,
+            waiters: self.line.iter().map(|hold| HoldId::found(hold)).collect(),
+            waiter_count: self.waiting,
             number,
         }))
     }
 }
 
-impl Held {
+impl HolderEntry {
     /// Parses an exclusive hold.
     fn exclusive(field: &str, count: &str) -> Option<Self> {
         let count = check::hold_count(count).filter(|_| HoldId::is_lock_hold(field))?;
@@ -254,7 +254,7 @@ impl Operation for Inspect {
             ..Snapshot::default()
         };
         match state.value(key) {
-            Some(Value::Text(text)) => {
+            Some(Value::String(text)) => {
                 found.text = Some(text.clone());
                 // Unlike on a server, these scores are on the store's monotonic clock.
                 let now = i64::try_from(now.mono_ms).unwrap_or(i64::MAX);

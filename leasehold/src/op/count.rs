@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
 /// The TTL of an idempotency key.
-pub(crate) const REMEMBERED: Duration = Duration::from_secs(60);
+pub(crate) const IDEMPOTENCY_TTL: Duration = Duration::from_secs(60);
 /// How often a waiter polls even without a notification, since there is no lease to wait for.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -41,14 +41,14 @@ impl IdempotencyKey {
     }
 
     pub(super) fn store_result(&self, state: &mut Keyspace, reply: &str, now: Now) {
-        state.put_text(&self.0, reply);
+        state.set_string(&self.0, reply);
         state.extend_ttl(&self.0, result_ttl_ms(), now.mono_ms);
     }
 }
 
 /// Returns the TTL of an idempotency key in ms.
 pub(super) fn result_ttl_ms() -> u64 {
-    u64::try_from(REMEMBERED.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(IDEMPOTENCY_TTL.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Parses the stored result of a request that replies with the previous count, if there was one.
@@ -99,8 +99,8 @@ impl Operation for Read {
 #[derive(Clone, Debug)]
 pub(crate) struct Put {
     pub(crate) name: Name,
-    pub(crate) once: IdempotencyKey,
-    pub(crate) wanted: Wanted,
+    pub(crate) idempotency_key: IdempotencyKey,
+    pub(crate) change: Change,
     pub(crate) channel: String,
     /// The payload to publish after a change, if any.
     pub(crate) payload: Option<String>,
@@ -108,12 +108,12 @@ pub(crate) struct Put {
 
 /// The change to make to a count.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wanted {
+pub(crate) enum Change {
     /// Creates the count if it is missing.
-    New(i64, Option<Ttl>),
+    Create(i64, Option<Ttl>),
     /// Sets the count if it exists.
-    Changed(i64),
-    Deleted,
+    Set(i64),
+    Delete,
 }
 
 impl Operation for Put {
@@ -122,14 +122,14 @@ impl Operation for Put {
     type Reply = Option<i64>;
 
     fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.once.key()]
+        vec![self.name.as_str(), self.idempotency_key.key()]
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        let (new, count, ttl) = match self.wanted {
-            Wanted::New(count, ttl) => (1, count.to_string(), ttl.map_or(0, Ttl::as_millis)),
-            Wanted::Changed(count) => (0, count.to_string(), 0),
-            Wanted::Deleted => (0, String::new(), 0),
+        let (new, count, ttl) = match self.change {
+            Change::Create(count, ttl) => (1, count.to_string(), ttl.map_or(0, Ttl::as_millis)),
+            Change::Set(count) => (0, count.to_string(), 0),
+            Change::Delete => (0, String::new(), 0),
         };
         out.number(new)
             .text(count)
@@ -146,28 +146,28 @@ impl Operation for Put {
 
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         // Draining a semaphore acquires its permits.
-        matches!(self.wanted, Wanted::Changed(_))
+        matches!(self.change, Change::Set(_))
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
-        if let Some(stored) = self.once.result(state, previous_count)? {
+        if let Some(stored) = self.idempotency_key.result(state, previous_count)? {
             return Ok(stored);
         }
         let key = self.name.as_str();
         let previous = stored_integer(state, key)?;
         let result = previous.map_or_else(String::new, |previous| previous.to_string());
-        self.once.store_result(state, &result, now);
-        match (self.wanted, previous) {
-            (Wanted::New(count, ttl), None) => {
-                state.put_text(key, &count.to_string());
+        self.idempotency_key.store_result(state, &result, now);
+        match (self.change, previous) {
+            (Change::Create(count, ttl), None) => {
+                state.set_string(key, &count.to_string());
                 if let Some(ttl) = ttl {
                     state.extend_ttl(key, ttl.as_millis(), now.mono_ms);
                 }
             }
-            (Wanted::Changed(count), Some(_)) => {
-                state.change(key, Value::Text(count.to_string()));
+            (Change::Set(count), Some(_)) => {
+                state.replace(key, Value::String(count.to_string()));
             }
-            (Wanted::Deleted, Some(_)) => drop(state.remove(key)),
+            (Change::Delete, Some(_)) => drop(state.remove(key)),
             _ => return Ok(previous),
         }
         if let Some(payload) = &self.payload {

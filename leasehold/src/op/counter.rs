@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::model::{Name, Now};
 
 /// Parses an integer. A missing value counts as 0.
-pub(crate) fn read_whole(text: Option<String>) -> Result<i64> {
+pub(crate) fn read_integer(text: Option<String>) -> Result<i64> {
     text.map_or(Ok(0), |text| parse_integer(&text))
 }
 
@@ -58,7 +58,7 @@ impl Operation for Add {
         let previous = stored_integer(state, key)?;
         let sum = previous.unwrap_or(0).checked_add(self.number);
         let sum = sum.ok_or_else(|| overflow(key))?;
-        state.change(key, Value::Text(sum.to_string()));
+        state.replace(key, Value::String(sum.to_string()));
         Ok(previous.map(|previous| previous.to_string()))
     }
 }
@@ -95,7 +95,7 @@ impl Operation for AddFloat {
         if !sum.is_finite() {
             return Err(overflow(key));
         }
-        state.change(key, Value::Text(write_float(sum)));
+        state.replace(key, Value::String(write_float(sum)));
         Ok(previous)
     }
 }
@@ -106,21 +106,21 @@ pub(crate) struct Replace {
     pub(crate) name: Name,
     /// The new value, or `None` to delete the counter.
     pub(crate) number: Option<String>,
-    pub(crate) least: String,
-    pub(crate) greatest: String,
+    pub(crate) min: String,
+    pub(crate) max: String,
     /// Whether the counter is a float.
     pub(crate) float: bool,
 }
 
 impl Replace {
     fn is_in_range(&self, previous: Option<String>) -> Result<bool> {
-        let (least, greatest) = (Some(self.least.clone()), Some(self.greatest.clone()));
+        let (min, max) = (Some(self.min.clone()), Some(self.max.clone()));
         if self.float {
-            let range = read_float(least)?..=read_float(greatest)?;
+            let range = read_float(min)?..=read_float(max)?;
             return Ok(range.contains(&read_float(previous)?));
         }
-        let range = read_whole(least)?..=read_whole(greatest)?;
-        Ok(range.contains(&read_whole(previous)?))
+        let range = read_integer(min)?..=read_integer(max)?;
+        Ok(range.contains(&read_integer(previous)?))
     }
 }
 
@@ -136,7 +136,7 @@ impl Operation for Replace {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.number.as_deref().unwrap_or_default());
-        out.text(&self.least).text(&self.greatest);
+        out.text(&self.min).text(&self.max);
         out.number((!self.float).into());
     }
 
@@ -149,7 +149,7 @@ impl Operation for Replace {
         let previous = stored_number(state, key, self.float)?;
         if self.is_in_range(previous.clone())? {
             match &self.number {
-                Some(number) => state.put_text(key, number),
+                Some(number) => state.set_string(key, number),
                 None => drop(state.remove(key)),
             }
         }

@@ -34,7 +34,7 @@ pub(crate) struct Acquire {
     /// The operation on the lock itself.
     pub(crate) mutex: mutex::Acquire,
     /// The waiter TTL, or `None` to not join the queue.
-    pub(crate) place: Option<Duration>,
+    pub(crate) waiter_ttl: Option<Duration>,
 }
 
 impl Operation for Acquire {
@@ -49,7 +49,7 @@ impl Operation for Acquire {
 
     fn args(&self, out: &mut Args<'_>) {
         self.mutex.args(out);
-        out.number(self.place.map_or(0, millis));
+        out.number(self.waiter_ttl.map_or(0, millis));
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -66,7 +66,7 @@ impl Operation for Acquire {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let hold = &self.mutex.hold;
         let mut queue = Queue::take(state, &self.keys, now)?;
-        let first = queue.first();
+        let first = queue.prune_head();
         let is_first = first.as_deref() == Some(hold.as_str());
         let is_behind = first.is_some() && !is_first;
         let is_free = state.value(self.keys.lock.as_str()).is_none();
@@ -75,19 +75,19 @@ impl Operation for Acquire {
         } else {
             self.mutex.apply(state, now)
         };
-        match (&reply, self.place) {
+        match (&reply, self.waiter_ttl) {
             (Ok(Acquired::Held(_)), _) if is_first => {
                 queue.dequeue_head(self.mutex.ttl.as_millis());
             }
-            (Ok(Acquired::Busy(_)), Some(place)) => {
-                queue.stand(hold, millis(place));
+            (Ok(Acquired::Busy(_)), Some(waiter_ttl)) => {
+                queue.enqueue(hold, millis(waiter_ttl));
                 if queue.waiters().next() != Some(hold.as_str()) {
                     reply = Ok(Acquired::Busy(Some(NOT_FIRST_WAIT)));
                 }
             }
             _ => {}
         }
-        queue.keep(state);
+        queue.put_back(state);
         reply
     }
 }
@@ -124,17 +124,17 @@ impl Operation for Release {
         // Check the type first, so that an error leaves the queue unchanged.
         state.hash(lock)?;
         let mut queue = Queue::take(state, &self.keys, now)?;
-        if self.mutex.leave > 0 {
-            queue.keep(state);
+        if self.mutex.target > 0 {
+            queue.put_back(state);
             return self.mutex.apply(state, now);
         }
         queue.leave(&self.mutex.hold);
         let first = if planted(Fault::LastIsWoken) {
             queue.waiters().last().map(str::to_owned)
         } else {
-            queue.first()
+            queue.prune_head()
         };
-        queue.keep(state);
+        queue.put_back(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
         let released = self.mutex.apply_on(state, now, channel.clone())?;
         if released == Released::Gone && first.is_some() && state.value(lock).is_none() {
@@ -173,8 +173,8 @@ impl Operation for ForceUnlock {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         state.hash(self.keys.lock.as_str())?;
         let mut queue = Queue::take(state, &self.keys, now)?;
-        let first = queue.first();
-        queue.keep(state);
+        let first = queue.prune_head();
+        queue.put_back(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
         let name = self.keys.lock.clone();
         mutex::ForceUnlock { name }.apply_on(state, channel)
@@ -187,7 +187,7 @@ pub(crate) struct Heartbeat {
     pub(crate) keys: Keys,
     pub(crate) holds: Vec<HoldId>,
     /// The waiter TTL.
-    pub(crate) place: Duration,
+    pub(crate) waiter_ttl: Duration,
 }
 
 impl Operation for Heartbeat {
@@ -199,7 +199,7 @@ impl Operation for Heartbeat {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(millis(self.place));
+        out.number(millis(self.waiter_ttl));
         out.text(self.keys.lock.mutex_channel()).publish();
         for hold in &self.holds {
             out.text(hold.as_str());
@@ -214,9 +214,9 @@ impl Operation for Heartbeat {
         let lock = &self.keys.lock;
         let is_free = state.hash(lock.as_str())?.is_empty();
         let mut queue = Queue::take(state, &self.keys, now)?;
-        let turn = queue.first().filter(|_| is_free);
-        let queued = queue.refresh(&self.holds, millis(self.place), turn.as_deref());
-        queue.keep(state);
+        let turn = queue.prune_head().filter(|_| is_free);
+        let queued = queue.refresh(&self.holds, millis(self.waiter_ttl), turn.as_deref());
+        queue.put_back(state);
         if let Some(turn) = turn {
             state.publish(channel(lock, &turn), UNLOCKED);
         }

@@ -42,7 +42,7 @@ pub(crate) fn token(
     };
     let minted = u64::try_from(next).unwrap_or(0).max(floor);
     if !planted(Fault::TokenIsNotKept) {
-        state.put_text(key, &minted.to_string());
+        state.set_string(key, &minted.to_string());
     }
     Ok(Some(Token::new(minted)))
 }
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn minting_fails_at_the_largest_integer() {
         let mut state = Keyspace::default();
-        state.put_text("token", &(i64::MAX - 1).to_string());
+        state.set_string("token", &(i64::MAX - 1).to_string());
         assert_eq!(mint(&mut state, 0), i64::MAX.unsigned_abs());
         let now = Now {
             mono_ms: 0,

@@ -54,14 +54,14 @@ struct Entry {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Value {
     #[serde(rename = "text")]
-    Text(String),
+    String(String),
     #[serde(rename = "hash")]
     Hash(BTreeMap<String, String>),
     #[serde(rename = "list")]
     List(VecDeque<String>),
     /// A sorted set: the score of each member. Leasehold's scores are all times in ms.
     #[serde(rename = "sorted")]
-    Sorted(BTreeMap<String, i64>),
+    SortedSet(BTreeMap<String, i64>),
 }
 
 impl Keyspace {
@@ -110,7 +110,7 @@ impl Keyspace {
     pub(crate) fn sorted(&self, key: &str) -> Result<BTreeMap<String, i64>> {
         match self.value(key) {
             None => Ok(BTreeMap::new()),
-            Some(Value::Sorted(members)) => Ok(members.clone()),
+            Some(Value::SortedSet(members)) => Ok(members.clone()),
             Some(_) => Err(wrong_type(key)),
         }
     }
@@ -128,7 +128,7 @@ impl Keyspace {
     pub(crate) fn text(&self, key: &str) -> Result<Option<&str>> {
         match self.value(key) {
             None => Ok(None),
-            Some(Value::Text(text)) => Ok(Some(text)),
+            Some(Value::String(text)) => Ok(Some(text)),
             Some(_) => Err(wrong_type(key)),
         }
     }
@@ -160,20 +160,20 @@ impl Keyspace {
     }
 
     /// Moves a value out to avoid copying it. The key keeps a placeholder until
-    /// [`change`](Self::change) puts the value back.
+    /// [`replace`](Self::replace) puts the value back.
     pub(crate) fn take(&mut self, key: &str) -> Option<Value> {
         let entry = self.keys.get_mut(key)?;
-        let placeholder = Value::Text(String::new());
+        let placeholder = Value::String(String::new());
         Some(std::mem::replace(&mut entry.value, placeholder))
     }
 
     /// Replaces a value and keeps the TTL. As in Redis, an empty collection deletes the key.
-    pub(crate) fn change(&mut self, key: &str, value: Value) {
+    pub(crate) fn replace(&mut self, key: &str, value: Value) {
         let empty = match &value {
-            Value::Text(_) => false,
+            Value::String(_) => false,
             Value::Hash(fields) => fields.is_empty(),
             Value::List(items) => items.is_empty(),
-            Value::Sorted(members) => members.is_empty(),
+            Value::SortedSet(members) => members.is_empty(),
         };
         if empty {
             self.remove(key);
@@ -185,8 +185,8 @@ impl Keyspace {
     }
 
     /// Sets `key` to a string without a TTL.
-    pub(crate) fn put_text(&mut self, key: &str, text: &str) {
-        self.put(key, Value::Text(text.to_owned()));
+    pub(crate) fn set_string(&mut self, key: &str, text: &str) {
+        self.put(key, Value::String(text.to_owned()));
     }
 
     /// Sets `key` to a value without a TTL.
@@ -244,7 +244,7 @@ impl Keyspace {
     pub(crate) fn age(&mut self, delta_ms: u64) {
         for entry in self.keys.values_mut() {
             entry.expires = entry.expires.map(|at| at.saturating_sub(delta_ms));
-            if let Value::Sorted(members) = &mut entry.value {
+            if let Value::SortedSet(members) = &mut entry.value {
                 let delta = i64::try_from(delta_ms).unwrap_or(i64::MAX);
                 members.values_mut().for_each(|at| *at -= delta);
             }

@@ -52,7 +52,7 @@ impl Operation for Check {
 #[derive(Clone, Debug)]
 pub(crate) struct CountDown {
     pub(crate) name: Name,
-    pub(crate) once: IdempotencyKey,
+    pub(crate) idempotency_key: IdempotencyKey,
 }
 
 impl Operation for CountDown {
@@ -61,7 +61,7 @@ impl Operation for CountDown {
     type Reply = Option<i64>;
 
     fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.once.key()]
+        vec![self.name.as_str(), self.idempotency_key.key()]
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -75,15 +75,15 @@ impl Operation for CountDown {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Option<i64>> {
-        if let Some(stored) = self.once.result(state, previous_count)? {
+        if let Some(stored) = self.idempotency_key.result(state, previous_count)? {
             return Ok(stored);
         }
         let key = self.name.as_str();
         let previous = stored_integer(state, key)?;
         let result = previous.map_or_else(String::new, |previous| previous.to_string());
-        self.once.store_result(state, &result, now);
+        self.idempotency_key.store_result(state, &result, now);
         match previous {
-            Some(count @ 2..) => state.change(key, Value::Text((count - 1).to_string())),
+            Some(count @ 2..) => state.replace(key, Value::String((count - 1).to_string())),
             Some(_) => drop(state.remove(key)),
             None => {}
         }

@@ -30,7 +30,5 @@ pub(crate) mod semaphore;
 pub(crate) use check::wrong_type;
 pub(crate) use keyspace::Keyspace;
 pub(crate) use operation::{Args, Operation};
-pub(crate) use permit as permit_count;
 pub(crate) use reply::Raw;
-pub(crate) use rw as rw_whole;
 pub(crate) use scripts::{SCRIPTS, Script};

@@ -11,7 +11,7 @@ use crate::planted::{Fault, planted};
 /// Acquires every lock under its own hold ID, or reports the first one that is busy.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
-    pub(crate) wanted: Vec<(Name, HoldId)>,
+    pub(crate) locks: Vec<(Name, HoldId)>,
     pub(crate) ttl: Ttl,
 }
 
@@ -21,11 +21,11 @@ impl Operation for Acquire {
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
-        self.wanted.iter().map(|(name, _)| name.as_str()).collect()
+        self.locks.iter().map(|(name, _)| name.as_str()).collect()
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        for (_, hold) in &self.wanted {
+        for (_, hold) in &self.locks {
             out.text(hold.as_str());
         }
         out.number(self.ttl.as_millis());
@@ -53,24 +53,24 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let (mut held, mut first) = (0, None);
-        for (index, (name, hold)) in self.wanted.iter().enumerate() {
+        for (index, (name, hold)) in self.locks.iter().enumerate() {
             match state.count(name.as_str(), hold.as_str())? {
                 1.. => held += 1,
                 0 if state.value(name.as_str()).is_none() => {}
                 0 => first = first.or(Some(index)),
             }
         }
-        if held > 0 && held < self.wanted.len() {
+        if held > 0 && held < self.locks.len() {
             return Ok(Acquired::Gone);
         }
         if let Some(index) = first.filter(|_| !planted(Fault::OneFreeIsAll)) {
-            let key = self.wanted[index].0.as_str();
+            let key = self.locks[index].0.as_str();
             if !is_mutex(&state.hash(key)?) {
                 return Err(Expected::Mutex.at(key));
             }
             return Ok(busy(index, state.pttl(key, now.mono_ms)));
         }
-        for (name, hold) in &self.wanted {
+        for (name, hold) in &self.locks {
             state.set_field(name.as_str(), hold.as_str(), 1)?;
             state.extend_ttl(name.as_str(), self.ttl.as_millis(), now.mono_ms);
         }
@@ -81,6 +81,6 @@ impl Operation for Acquire {
 fn busy(index: usize, pttl: i64) -> Acquired {
     match index {
         0 => Acquired::Busy(remaining(pttl)),
-        _ => Acquired::Elsewhere(index),
+        _ => Acquired::OtherBusy(index),
     }
 }

@@ -5,13 +5,11 @@ use std::time::Duration;
 use super::check::{self, Expected};
 use super::fence::{parse, token};
 use super::number::parse_integer;
-use super::reply::{GONE, remaining};
+use super::reply::{Acquired, GONE, Released, remaining};
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
-
-pub(crate) use super::reply::{Acquired, Released};
 
 /// The payload that is published when a lock is released.
 pub(super) const UNLOCKED: &str = "0";
@@ -81,12 +79,12 @@ impl Operation for Acquire {
     }
 }
 
-/// Lowers the hold count to `leave`. A count of 0 releases the lock and notifies the waiters.
+/// Lowers the hold count to `target`. A count of 0 releases the lock and notifies the waiters.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) name: Name,
     pub(crate) hold: HoldId,
-    pub(crate) leave: u64,
+    pub(crate) target: u64,
     pub(crate) ttl: Ttl,
 }
 
@@ -100,7 +98,7 @@ impl Operation for Release {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.hold.as_str())
-            .number(self.leave)
+            .number(self.target)
             .number(self.ttl.as_millis());
         out.text(self.name.mutex_channel()).publish();
     }
@@ -132,15 +130,15 @@ impl Release {
         let key = self.name.as_str();
         let stored = state.count(key, self.hold.as_str())?;
         let stored = if planted(Fault::ReleaseWithoutOwner) {
-            self.leave + 1
+            self.target + 1
         } else {
             stored
         };
-        if stored == 0 || (self.leave > 0 && stored != self.leave && stored != self.leave + 1) {
+        if stored == 0 || (self.target > 0 && stored != self.target && stored != self.target + 1) {
             return Ok(Released::Gone);
         }
-        if self.leave > 0 {
-            state.set_field(key, self.hold.as_str(), self.leave)?;
+        if self.target > 0 {
+            state.set_field(key, self.hold.as_str(), self.target)?;
             state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
             return Ok(Released::StillHeld);
         }

@@ -60,9 +60,9 @@ impl Pool {
 
     fn write(self, state: &mut Keyspace, keys: &Keys) {
         if let Some(available) = self.available {
-            state.change(keys.name.as_str(), Value::Text(available.to_string()));
+            state.replace(keys.name.as_str(), Value::String(available.to_string()));
         }
-        state.change(&keys.permits_key, Value::Sorted(self.acquired));
+        state.replace(&keys.permits_key, Value::SortedSet(self.acquired));
     }
 
     /// Counts the expired permits.
@@ -154,7 +154,13 @@ pub(super) fn return_all(state: &mut Keyspace, key: &str) {
 }
 
 /// Extends the permits of a live holder to `ttl_ms`, once at most two thirds of that remain.
-pub(crate) fn keep(state: &mut Keyspace, name: Name, hold: &HoldId, ttl_ms: u64, now: Now) {
+pub(crate) fn extend_if_due(
+    state: &mut Keyspace,
+    name: Name,
+    hold: &HoldId,
+    ttl_ms: u64,
+    now: Now,
+) {
     let keys = Keys::new(name);
     let Ok(mut pool) = Pool::read(state, &keys) else {
         return;

@@ -58,7 +58,7 @@ impl Operation for Acquire {
         }
         let token = token(state, self.token_key.as_deref(), is_held, now)?;
         if !is_held {
-            state.put_text(key, self.hold.as_str());
+            state.set_string(key, self.hold.as_str());
         }
         state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
         Ok(Acquired::Held(token))

@@ -33,7 +33,7 @@ impl Keys {
     pub(crate) fn new(lock: &Name) -> Self {
         Self {
             lock: lock.clone(),
-            waiters: lock.line_key(),
+            waiters: lock.queue_key(),
             scores: lock.prefixed("redisson_lock_timeout"),
             heartbeats: lock.prefixed("leasehold_waiting"),
         }
@@ -65,9 +65,12 @@ pub(crate) struct Queue<'a> {
 }
 
 impl<'a> Queue<'a> {
-    /// Moves the queue out of `state`. The caller must put it back with [`keep`](Self::keep).
+    /// Moves the queue out of `state`. The caller must call [`put_back`](Self::put_back).
     pub(crate) fn take(state: &mut Keyspace, keys: &'a Keys, now: Now) -> Result<Self> {
-        let (list, sorted) = (Value::List(VecDeque::new()), Value::Sorted(BTreeMap::new()));
+        let (list, sorted) = (
+            Value::List(VecDeque::new()),
+            Value::SortedSet(BTreeMap::new()),
+        );
         let types = [
             (&keys.waiters, &list),
             (&keys.scores, &sorted),
@@ -86,7 +89,7 @@ impl<'a> Queue<'a> {
         };
         let [scores, heartbeats] =
             [&keys.scores, &keys.heartbeats].map(|key| match state.take(key) {
-                Some(Value::Sorted(members)) => members,
+                Some(Value::SortedSet(members)) => members,
                 _ => BTreeMap::new(),
             });
         Ok(Self {
@@ -99,10 +102,10 @@ impl<'a> Queue<'a> {
         })
     }
 
-    pub(crate) fn keep(self, state: &mut Keyspace) {
-        state.change(&self.keys.waiters, Value::List(self.waiters));
-        state.change(&self.keys.scores, Value::Sorted(self.scores));
-        state.change(&self.keys.heartbeats, Value::Sorted(self.heartbeats));
+    pub(crate) fn put_back(self, state: &mut Keyspace) {
+        state.replace(&self.keys.waiters, Value::List(self.waiters));
+        state.replace(&self.keys.scores, Value::SortedSet(self.scores));
+        state.replace(&self.keys.heartbeats, Value::SortedSet(self.heartbeats));
     }
 
     pub(crate) fn waiters(&self) -> impl Iterator<Item = &str> {
@@ -126,7 +129,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Evicts expired waiters from the head of the queue and returns the first live one.
-    pub(crate) fn first(&mut self) -> Option<String> {
+    pub(crate) fn prune_head(&mut self) -> Option<String> {
         while let Some(waiter) = self.waiters.front().cloned() {
             let expiry = self
                 .heartbeats
@@ -151,7 +154,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Refreshes a waiter's heartbeat, and appends the waiter if it is not queued.
-    pub(crate) fn stand(&mut self, hold: &HoldId, waiter_ttl_ms: u64) {
+    pub(crate) fn enqueue(&mut self, hold: &HoldId, waiter_ttl_ms: u64) {
         let (hold, waiter_ttl) = (hold.as_str(), millis(waiter_ttl_ms));
         let expiry = self.now + waiter_ttl;
         let heartbeat = self.heartbeats.get(hold);

@@ -11,10 +11,10 @@ impl Keyspace {
     pub(crate) fn holds(&self, key: &str) -> Vec<HoldId> {
         match self.value(key) {
             None => vec![],
-            Some(Value::Text(text)) if text.parse::<i64>().is_ok() => permit::holds(self, key),
-            Some(Value::Text(text)) => text.parse().into_iter().collect(),
+            Some(Value::String(text)) if text.parse::<i64>().is_ok() => permit::holds(self, key),
+            Some(Value::String(text)) => text.parse().into_iter().collect(),
             Some(Value::Hash(fields)) => fields.keys().filter_map(|field| hold_of(field)).collect(),
-            Some(Value::List(_) | Value::Sorted(_)) => vec![],
+            Some(Value::List(_) | Value::SortedSet(_)) => vec![],
         }
     }
 
@@ -22,21 +22,21 @@ impl Keyspace {
     pub(crate) fn may_be_free(&self, key: &str) -> bool {
         match self.value(key) {
             None => true,
-            Some(Value::Text(text)) => text.parse().is_ok_and(|number: i64| number > 0),
+            Some(Value::String(text)) => text.parse().is_ok_and(|number: i64| number > 0),
             Some(Value::Hash(fields)) => fields.get("mode").is_some_and(|mode| mode == "read"),
-            Some(Value::List(_) | Value::Sorted(_)) => false,
+            Some(Value::List(_) | Value::SortedSet(_)) => false,
         }
     }
 
     /// Returns what survives a reboot: numbers without a TTL, with all permits released.
-    pub(crate) fn outlive(mut self) -> Self {
+    pub(crate) fn after_reboot(mut self) -> Self {
         let keys: Vec<_> = self.names().map(str::to_owned).collect();
         for key in &keys {
             permit::return_all(&mut self, key);
         }
         for key in &keys {
             let is_number =
-                matches!(self.value(key), Some(Value::Text(text)) if parse_float(text).is_ok());
+                matches!(self.value(key), Some(Value::String(text)) if parse_float(text).is_ok());
             if !is_number || self.pttl(key, 0) != -1 {
                 self.remove(key);
             }

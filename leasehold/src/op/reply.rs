@@ -52,7 +52,7 @@ pub(crate) enum Acquired {
     /// Another holder has the lock. Contains the remaining TTL, if there is one.
     Busy(Option<Duration>),
     /// Of several locks, the first is free but the one at this index is busy.
-    Elsewhere(usize),
+    OtherBusy(usize),
     /// The hold that the caller tried to re-enter is lost.
     Gone,
 }

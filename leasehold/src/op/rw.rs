@@ -84,7 +84,7 @@ impl Operation for Read {
             .number(self.count)
             .number(self.ttl.as_millis())
             .text(self.write_hold.as_ref().map_or("", HoldId::as_str))
-            .text(self.name.read_holds());
+            .text(self.name.lease_key_prefix());
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -115,7 +115,7 @@ impl Operation for Read {
             }
             state.set_field(lock, self.hold.as_str(), self.count)?;
             if state.value(this).is_none() {
-                state.put_text(this, "1");
+                state.set_string(this, "1");
             }
             for key in [lock, first, this] {
                 state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
@@ -181,11 +181,11 @@ fn busy(state: &Keyspace, lock: &str, fields: &Fields, now: Now) -> Result<Acqui
     Ok(Acquired::Busy(remaining(state.pttl(lock, now.mono_ms))))
 }
 
-/// Lowers the count of a read or write hold to `leave`. A count of 0 releases the hold.
+/// Lowers the count of a read or write hold to `target`. A count of 0 releases the hold.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
     pub(crate) name: Name,
-    pub(crate) leave: u64,
+    pub(crate) target: u64,
     /// The hold's field in the hash.
     field: HoldId,
     /// The first lease key, for a read hold.
@@ -193,22 +193,22 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    pub(crate) fn reader(name: Name, hold: HoldId, leave: u64) -> Self {
+    pub(crate) fn reader(name: Name, hold: HoldId, target: u64) -> Self {
         let first = Some(lease_key(&name, hold.as_str(), 1));
         let field = hold;
         Self {
             name,
-            leave,
+            target,
             field,
             first,
         }
     }
 
-    pub(crate) fn writer(name: Name, hold: &HoldId, leave: u64) -> Self {
+    pub(crate) fn writer(name: Name, hold: &HoldId, target: u64) -> Self {
         let (field, first) = (write_field(hold), None);
         Self {
             name,
-            leave,
+            target,
             field,
             first,
         }
@@ -239,7 +239,7 @@ impl Release {
                 lease => longest = longest.max(lease),
             }
         }
-        state.change(lock, Value::Hash(fields));
+        state.replace(lock, Value::Hash(fields));
         Ok(longest)
     }
 }
@@ -255,8 +255,8 @@ impl Operation for Release {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.field.as_str())
-            .number(self.leave)
-            .text(self.name.read_holds())
+            .number(self.target)
+            .text(self.name.lease_key_prefix())
             .text(self.name.rw_channel())
             .publish()
             .text(self.payload());
@@ -274,18 +274,18 @@ impl Operation for Release {
         let (lock, field) = (self.name.as_str(), self.field.as_str());
         let mut fields = state.hash(lock)?;
         let stored = state.count(lock, field)?;
-        if stored == 0 || (self.leave > 0 && stored != self.leave && stored != self.leave + 1) {
+        if stored == 0 || (self.target > 0 && stored != self.target && stored != self.target + 1) {
             return Ok(Released::Gone);
         }
         let is_reader = self.first.is_some();
         let own_lease = leases::stored(state, &self.name, (field, &stored.to_string()), now);
         let is_expired = is_reader && own_lease == EXPIRED;
-        if self.leave > 0 {
+        if self.target > 0 {
             if is_expired {
                 return Ok(Released::Gone);
             }
-            state.set_field(lock, field, self.leave)?;
-            if stored > self.leave {
+            state.set_field(lock, field, self.target)?;
+            if stored > self.target {
                 state.remove(&lease_key(&self.name, field, stored));
             }
             return Ok(Released::StillHeld);
@@ -311,7 +311,7 @@ impl Operation for Release {
         if !is_last && !is_reader {
             fields.insert(MODE.to_owned(), READING.to_owned());
         }
-        state.change(lock, Value::Hash(fields));
+        state.replace(lock, Value::Hash(fields));
         if !is_last && keeps_ttl {
             return Ok(reply);
         }
@@ -397,7 +397,7 @@ impl Operation for Batch {
             {
                 leases::record_clients(state, name, ttl.unwrap_or(0), now)?;
             }
-            let keys = read_keys(state, name, hold);
+            let keys = lease_keys(state, name, hold);
             let mut longest = -1;
             for key in &keys {
                 if let Some(ttl) = ttl {
@@ -421,14 +421,19 @@ impl Operation for Batch {
 }
 
 /// Returns the existing lease keys of a read hold.
-pub(crate) fn read_keys(state: &Keyspace, name: &Name, hold: &HoldId) -> Vec<String> {
+pub(crate) fn lease_keys(state: &Keyspace, name: &Name, hold: &HoldId) -> Vec<String> {
     let count = state.count(name.as_str(), hold.as_str()).unwrap_or(0);
     let keys = (1..=count.min(MAX_LEASES)).map(|count| lease_key(name, hold.as_str(), count));
     keys.filter(|key| state.value(key).is_some()).collect()
 }
 
 /// Releases a hold, whether it is a read or a write hold.
-pub(crate) fn free(state: &mut Keyspace, name: &Name, hold: &HoldId, now: Now) -> Result<Released> {
+pub(crate) fn release_hold(
+    state: &mut Keyspace,
+    name: &Name,
+    hold: &HoldId,
+    now: Now,
+) -> Result<Released> {
     let writer = Release::writer(name.clone(), hold, 0).apply(state, now)?;
     match writer {
         Released::Gone => Release::reader(name.clone(), hold.clone(), 0).apply(state, now),
@@ -485,7 +490,7 @@ impl Operation for ForceUnlock {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(self.name.read_holds())
+        out.text(self.name.lease_key_prefix())
             .text(self.name.rw_channel())
             .publish();
     }
@@ -501,7 +506,7 @@ impl Operation for ForceUnlock {
             return Ok(false);
         }
         for hold in fields.keys().filter_map(|field| field.parse().ok()) {
-            for key in read_keys(state, &self.name, &hold) {
+            for key in lease_keys(state, &self.name, &hold) {
                 state.remove(&key);
             }
         }
@@ -524,12 +529,12 @@ pub(crate) struct Inspected {
     /// The lock's remaining TTL, if it has one.
     pub(crate) remaining: Option<Duration>,
     /// In the order of their fields.
-    pub(crate) holds: Vec<Seen>,
+    pub(crate) holds: Vec<HoldState>,
 }
 
 /// One hold of a read-write lock.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct HoldState {
     pub(crate) hold: HoldId,
     pub(crate) writes: bool,
     pub(crate) count: u64,
@@ -541,8 +546,8 @@ pub(crate) struct Seen {
 
 impl Inspected {
     /// Returns a read or write hold, if its lease is known.
-    pub(crate) fn find(&self, hold: &HoldId, writes: bool) -> Option<&Seen> {
-        let this = |seen: &&Seen| seen.hold == *hold && seen.writes == writes;
+    pub(crate) fn find(&self, hold: &HoldId, writes: bool) -> Option<&HoldState> {
+        let this = |seen: &&HoldState| seen.hold == *hold && seen.writes == writes;
         self.holds.iter().find(this).filter(|seen| !seen.unverified)
     }
 
@@ -563,7 +568,7 @@ impl Inspected {
             } else {
                 lease
             };
-            (field != MODE && left != EXPIRED).then(|| Seen {
+            (field != MODE && left != EXPIRED).then(|| HoldState {
                 hold: HoldId::found(write.unwrap_or(&field)),
                 writes: write.is_some() || bare_writer,
                 unverified,
@@ -587,7 +592,7 @@ impl Operation for Inspect {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(self.name.read_holds());
+        out.text(self.name.lease_key_prefix());
     }
 
     fn parse(raw: Raw) -> Result<Inspected> {

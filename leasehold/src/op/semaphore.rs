@@ -16,7 +16,7 @@ const UNDONE: &str = "0";
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) name: Name,
-    pub(crate) once: IdempotencyKey,
+    pub(crate) idempotency_key: IdempotencyKey,
     pub(crate) permits: u32,
 }
 
@@ -25,7 +25,7 @@ impl Operation for Acquire {
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.once.key()]
+        vec![self.name.as_str(), self.idempotency_key.key()]
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -47,7 +47,7 @@ impl Operation for Acquire {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let key = self.name.as_str();
         let available = stored_integer(state, key)?.unwrap_or(0);
-        match self.once.result(state, acquired_permits)? {
+        match self.idempotency_key.result(state, acquired_permits)? {
             Some(0) => return Ok(Acquired::Gone),
             Some(_) => return Ok(Acquired::Held(None)),
             None => {}
@@ -56,8 +56,9 @@ impl Operation for Acquire {
         if available < permits {
             return Ok(Acquired::Busy(Some(POLL_INTERVAL)));
         }
-        state.change(key, Value::Text((available - permits).to_string()));
-        self.once.store_result(state, &permits.to_string(), now);
+        state.replace(key, Value::String((available - permits).to_string()));
+        self.idempotency_key
+            .store_result(state, &permits.to_string(), now);
         Ok(Acquired::Held(None))
     }
 }
@@ -67,7 +68,7 @@ impl Operation for Acquire {
 pub(crate) struct Undo {
     pub(crate) name: Name,
     /// The idempotency key of the acquire.
-    pub(crate) once: IdempotencyKey,
+    pub(crate) idempotency_key: IdempotencyKey,
 }
 
 impl Operation for Undo {
@@ -75,7 +76,7 @@ impl Operation for Undo {
     type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.once.key()]
+        vec![self.name.as_str(), self.idempotency_key.key()]
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -88,7 +89,10 @@ impl Operation for Undo {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
-        let permits = self.once.result(state, acquired_permits)?.unwrap_or(0);
+        let permits = self
+            .idempotency_key
+            .result(state, acquired_permits)?
+            .unwrap_or(0);
         let key = self.name.as_str();
         // Do not recreate a semaphore that was deleted.
         let available = if permits > 0 {
@@ -99,11 +103,11 @@ impl Operation for Undo {
         let sum =
             available.map(|available| available.checked_add(permits).ok_or_else(|| overflow(key)));
         let sum = sum.transpose()?;
-        self.once.store_result(state, UNDONE, now);
+        self.idempotency_key.store_result(state, UNDONE, now);
         let Some(sum) = sum else {
             return Ok(Released::Gone);
         };
-        state.change(key, Value::Text(sum.to_string()));
+        state.replace(key, Value::String(sum.to_string()));
         state.publish(self.name.semaphore_channel(), sum.to_string());
         Ok(Released::Freed { published: true })
     }
@@ -113,7 +117,7 @@ impl Operation for Undo {
 #[derive(Clone, Debug)]
 pub(crate) struct Add {
     pub(crate) name: Name,
-    pub(crate) once: IdempotencyKey,
+    pub(crate) idempotency_key: IdempotencyKey,
     /// A negative number may make the count negative.
     pub(crate) permits: i64,
     /// Whether to leave a missing semaphore uncreated.
@@ -126,7 +130,7 @@ impl Operation for Add {
     type Reply = bool;
 
     fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.once.key()]
+        vec![self.name.as_str(), self.idempotency_key.key()]
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -145,20 +149,20 @@ impl Operation for Add {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
         let added = |text: &str| matches!(text, "0" | "1").then_some(text == "1");
-        if let Some(stored) = self.once.result(state, added)? {
+        if let Some(stored) = self.idempotency_key.result(state, added)? {
             return Ok(stored);
         }
         let key = self.name.as_str();
         if self.if_exists && state.value(key).is_none() {
-            self.once.store_result(state, "0", now);
+            self.idempotency_key.store_result(state, "0", now);
             return Ok(false);
         }
         let sum = stored_integer(state, key)?
             .unwrap_or(0)
             .checked_add(self.permits);
         let sum = sum.ok_or_else(|| overflow(key))?.to_string();
-        self.once.store_result(state, "1", now);
-        state.change(key, Value::Text(sum.clone()));
+        self.idempotency_key.store_result(state, "1", now);
+        state.replace(key, Value::String(sum.clone()));
         state.publish(self.name.semaphore_channel(), sum);
         Ok(true)
     }

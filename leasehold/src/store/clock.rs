@@ -33,8 +33,8 @@ impl Clock {
     }
 
     /// Returns the current monotonic and wall-clock time.
-    pub(crate) fn present(self) -> Now {
-        Now::new(self.now(), time_of_day())
+    pub(crate) fn wall_and_monotonic(self) -> Now {
+        Now::new(self.now(), unix_time())
     }
 
     /// Returns `true` if `deadline` is in the future. Does not read the clock for
@@ -78,6 +78,6 @@ impl Clock {
 }
 
 /// Returns the time since the Unix epoch.
-pub(crate) fn time_of_day() -> Duration {
+pub(crate) fn unix_time() -> Duration {
     platform::unix_time()
 }

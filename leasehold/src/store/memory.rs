@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt};
 
-use super::clock::time_of_day;
+use super::clock::unix_time;
 use super::{Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, glob};
 use crate::model::Now;
 use crate::op::keyspace::Notification;
@@ -42,7 +42,7 @@ impl Memory {
         Self {
             inner: Arc::new(Inner {
                 clock: Clock::tokio(),
-                created_at: time_of_day(),
+                created_at: unix_time(),
                 keyspace: Mutex::default(),
                 subscribers: Mutex::default(),
             }),
@@ -181,7 +181,7 @@ impl MemoryStore {
         }
     }
 
-    pub(super) fn names(&self, pattern: &str) -> Vec<String> {
+    pub(super) fn scan_keys(&self, pattern: &str) -> Vec<String> {
         self.memory.with(|keyspace, _| {
             let names = keyspace.names().filter(|name| glob(pattern, name));
             names.map(str::to_owned).collect()

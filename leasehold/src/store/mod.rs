@@ -128,7 +128,7 @@ impl Store {
     pub(crate) async fn epoch(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
         let (since, store) = match self {
             Self::Memory(store) => (None, Some(store.id())),
-            Self::Local(store) => (None, Some(store.number())),
+            Self::Local(store) => (None, Some(store.directory_id())),
             Self::Redis(store) => match store.get() {
                 Ok(store) => return store.epoch(name, deadline).await,
                 Err(_) => (Some(Clock::Boot.now()), None),
@@ -146,11 +146,15 @@ impl Store {
     }
 
     /// Returns the keys that match the [`glob`] `pattern` and may be locks.
-    pub(crate) async fn names(&self, pattern: &str, deadline: Timestamp) -> Result<Vec<String>> {
+    pub(crate) async fn scan_keys(
+        &self,
+        pattern: &str,
+        deadline: Timestamp,
+    ) -> Result<Vec<String>> {
         match self {
-            Self::Memory(store) => Ok(store.names(pattern)),
-            Self::Local(store) => store.names(pattern).await,
-            Self::Redis(store) => store.get()?.names(pattern, deadline).await,
+            Self::Memory(store) => Ok(store.scan_keys(pattern)),
+            Self::Local(store) => store.scan_keys(pattern).await,
+            Self::Redis(store) => store.get()?.scan_keys(pattern, deadline).await,
         }
     }
 
@@ -175,7 +179,7 @@ impl Store {
             format!("{scope} only"),
             impact,
         )
-        .cured_by("use a redis:// URL to share locks through a server");
+        .with_fix("use a redis:// URL to share locks through a server");
         Ok(vec![Examined::new(
             scope.to_owned(),
             description,
@@ -192,10 +196,14 @@ impl Store {
     }
 
     /// Creates the file that ties a future hold to this process, if the store is local.
-    pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<Option<Arc<HoldFile>>> {
+    pub(crate) fn register_hold(
+        &self,
+        hold: &HoldId,
+        term: LeaseTerm,
+    ) -> Result<Option<Arc<HoldFile>>> {
         match self {
             Self::Memory(_) | Self::Redis(_) => Ok(None),
-            Self::Local(store) => store.bind(hold, term).map(Some),
+            Self::Local(store) => store.register_hold(hold, term).map(Some),
         }
     }
 }

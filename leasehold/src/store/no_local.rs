@@ -26,7 +26,7 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) fn number(&self) -> u64 {
+    pub(crate) fn directory_id(&self) -> u64 {
         match *self {}
     }
 
@@ -39,7 +39,7 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) async fn introduce(&self, _: &SharedClientInfo) {
+    pub(crate) async fn write_client_info(&self, _: &SharedClientInfo) {
         match *self {}
     }
 
@@ -55,11 +55,11 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) async fn names(&self, _: &str) -> Result<Vec<String>> {
+    pub(crate) async fn scan_keys(&self, _: &str) -> Result<Vec<String>> {
         match *self {}
     }
 
-    pub(crate) fn bind(&self, _: &HoldId, _: LeaseTerm) -> Result<Arc<HoldFile>> {
+    pub(crate) fn register_hold(&self, _: &HoldId, _: LeaseTerm) -> Result<Arc<HoldFile>> {
         match *self {}
     }
 }
@@ -68,11 +68,11 @@ impl LocalStore {
 pub(crate) enum HoldFile {}
 
 impl HoldFile {
-    pub(crate) fn share(&self) -> Result<File> {
+    pub(crate) fn inheritable_fd(&self) -> Result<File> {
         match *self {}
     }
 
-    pub(crate) fn yield_to_others(&self) -> bool {
+    pub(crate) fn transfer(&self) -> bool {
         match *self {}
     }
 

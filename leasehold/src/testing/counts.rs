@@ -4,7 +4,7 @@ use super::call::{Count, Reply, acquired, debug_reply, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
-use crate::op::count::{IdempotencyKey, Put, Read, Wanted};
+use crate::op::count::{Change, IdempotencyKey, Put, Read};
 use crate::op::counter::{Add, AddFloat, Replace};
 use crate::op::latch::{CHANGED, Check, CountDown};
 use crate::op::semaphore;
@@ -16,38 +16,58 @@ pub(super) async fn call(
     count: Count,
 ) -> Result<Reply> {
     let name = Name::new(name)?;
-    let once = IdempotencyKey::new(&name, request);
-    let wanted = match count {
-        Count::Make(count, ttl) => Wanted::New(count, ttl.map(Ttl::fixed).transpose()?),
-        Count::Change(count) => Wanted::Changed(count),
-        Count::Delete => Wanted::Deleted,
+    let idempotency_key = IdempotencyKey::new(&name, request);
+    let change = match count {
+        Count::Make(count, ttl) => Change::Create(count, ttl.map(Ttl::fixed).transpose()?),
+        Count::Change(count) => Change::Set(count),
+        Count::Delete => Change::Delete,
         Count::Acquire(permits) => {
             let op = semaphore::Acquire {
                 name,
-                once,
+                idempotency_key,
                 permits,
             };
             return run(client, &op, acquired).await;
         }
-        Count::Undo => return run(client, &semaphore::Undo { name, once }, released).await,
+        Count::Undo => {
+            return run(
+                client,
+                &semaphore::Undo {
+                    name,
+                    idempotency_key,
+                },
+                released,
+            )
+            .await;
+        }
         Count::Release(permits, if_exists) => {
             let op = semaphore::Add {
                 name,
-                once,
+                idempotency_key,
                 permits,
                 if_exists,
             };
             return run(client, &op, debug_reply).await;
         }
-        Count::CountDown => return run(client, &CountDown { name, once }, debug_reply).await,
+        Count::CountDown => {
+            return run(
+                client,
+                &CountDown {
+                    name,
+                    idempotency_key,
+                },
+                debug_reply,
+            )
+            .await;
+        }
         other => return number(client, name, other).await,
     };
     let op = Put {
         channel: name.latch_channel(),
         payload: Some(CHANGED.to_owned()),
         name,
-        once,
-        wanted,
+        idempotency_key,
+        change,
     };
     run(client, &op, debug_reply).await
 }
@@ -56,12 +76,12 @@ async fn number(client: &Client, name: Name, count: Count) -> Result<Reply> {
     match count {
         Count::Add(number) => run(client, &Add { name, number }, debug_reply).await,
         Count::AddFloat(number) => run(client, &AddFloat { name, number }, debug_reply).await,
-        Count::Replace(number, [least, greatest], float) => {
+        Count::Replace(number, [min, max], float) => {
             let op = Replace {
                 name,
                 number,
-                least,
-                greatest,
+                min,
+                max,
                 float,
             };
             run(client, &op, debug_reply).await

@@ -31,9 +31,9 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
         } => acquire(client, &name, hold, (count, ttl), true).await,
         Call::AcquireAll { wanted, ttl } => {
             let named = |(name, hold): (String, _)| Ok((Name::new(&name)?, hold));
-            let wanted = wanted.into_iter().map(named).collect::<Result<_>>()?;
+            let locks = wanted.into_iter().map(named).collect::<Result<_>>()?;
             let ttl = Ttl::fixed(ttl)?;
-            run(client, &multi::Acquire { wanted, ttl }, acquired).await
+            run(client, &multi::Acquire { locks, ttl }, acquired).await
         }
         Call::Release {
             name,
@@ -45,7 +45,7 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
             let op = mutex::Release {
                 name,
                 hold,
-                leave,
+                target: leave,
                 ttl,
             };
             run(client, &op, released).await
@@ -65,7 +65,7 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
         }
         Call::AnyInspect { name } => {
             let name = Name::new(&name)?;
-            run(client, &any::Inspect::at(&name), any_inspected).await
+            run(client, &any::Inspect::new(&name), any_inspected).await
         }
         Call::Permits(call) => permits::call(client, call).await,
         Call::Rw(call) => rw::call(client, call).await,

@@ -25,7 +25,16 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
                 ttl,
                 token_key,
             };
-            run(client, &fair::Acquire { keys, mutex, place }, acquired).await
+            run(
+                client,
+                &fair::Acquire {
+                    keys,
+                    mutex,
+                    waiter_ttl: place,
+                },
+                acquired,
+            )
+            .await
         }
         Call::FairRelease {
             name,
@@ -38,7 +47,7 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
             let mutex = mutex::Release {
                 name,
                 hold,
-                leave,
+                target: leave,
                 ttl,
             };
             run(client, &fair::Release { keys, mutex }, released).await
@@ -49,7 +58,16 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
         }
         Call::FairAttend { name, holds, place } => {
             let keys = Keys::new(&Name::new(&name)?);
-            run(client, &fair::Heartbeat { keys, holds, place }, debug_reply).await
+            run(
+                client,
+                &fair::Heartbeat {
+                    keys,
+                    holds,
+                    waiter_ttl: place,
+                },
+                debug_reply,
+            )
+            .await
         }
         _ => Err(Error::config(format!(
             "expected a fair lock operation, got {call:?}"

@@ -17,7 +17,7 @@ use crate::store::memory::{Memory, MemoryStore};
 ///
 /// Returns [`Error::Config`] if the client does not use the in-memory store.
 pub fn plant(client: &Client, key: &str, text: &str) -> Result<()> {
-    memory(client)?.with(|state, _| state.put(key, Value::Text(text.to_owned())));
+    memory(client)?.with(|state, _| state.put(key, Value::String(text.to_owned())));
     Ok(())
 }
 
@@ -50,7 +50,7 @@ pub fn write(client: &Client, command: &[&str]) -> Result<()> {
                     let member = if permits { digits() } else { member };
                     members.insert(member, score(end)?);
                 }
-                Value::Sorted(members)
+                Value::SortedSet(members)
             }
             "PEXPIRE" => {
                 let ttl = rest.first().and_then(|ttl| ttl.parse().ok());
@@ -59,7 +59,7 @@ pub fn write(client: &Client, command: &[&str]) -> Result<()> {
             }
             _ => return Err(malformed()),
         };
-        state.change(key, value);
+        state.replace(key, value);
         Ok(())
     })
 }
@@ -113,7 +113,7 @@ pub fn keys(client: &Client) -> Result<Vec<String>> {
 pub fn members(client: &Client, key: &str) -> Result<Vec<(String, i64)>> {
     Ok(memory(client)?.with(|state, _| match state.value(key) {
         Some(Value::List(items)) => items.iter().cloned().zip(0..).collect(),
-        Some(Value::Sorted(members)) => members.clone().into_iter().collect(),
+        Some(Value::SortedSet(members)) => members.clone().into_iter().collect(),
         _ => vec![],
     }))
 }
@@ -128,10 +128,10 @@ pub fn contents(client: &Client, key: &str) -> Result<Vec<String>> {
     Ok(
         match memory(client)?.with(|state, _| state.value(key).cloned()) {
             None => vec![],
-            Some(Value::Text(text)) => vec![text],
+            Some(Value::String(text)) => vec![text],
             Some(Value::Hash(fields)) => fields.into_iter().flat_map(<[_; 2]>::from).collect(),
             Some(Value::List(items)) => items.into(),
-            Some(Value::Sorted(members)) => members.into_iter().flat_map(scored).collect(),
+            Some(Value::SortedSet(members)) => members.into_iter().flat_map(scored).collect(),
         },
     )
 }
@@ -176,7 +176,7 @@ pub fn meanwhile(client: &Client, event: impl FnOnce() + Send + 'static) -> Resu
 pub fn free(client: &Client, name: &str) -> Result<bool> {
     let name = Name::new(name)?;
     memory(client)?.with(|state, now| match state.value(name.as_str()) {
-        Some(Value::Text(_)) => plain::ForceUnlock { name }.apply(state, now),
+        Some(Value::String(_)) => plain::ForceUnlock { name }.apply(state, now),
         _ => mutex::ForceUnlock { name }.apply(state, now),
     })
 }

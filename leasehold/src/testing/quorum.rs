@@ -15,7 +15,7 @@ pub fn majority(size: usize) -> usize {
 /// Returns the largest value that at least `need` of the leases reach, or `None` if there are fewer
 /// than `need` leases.
 pub fn reached<T: Ord>(need: usize, leases: impl Iterator<Item = T>) -> Option<T> {
-    quorum::reached(need, leases)
+    quorum::nth_largest(need, leases)
 }
 
 /// Returns `true` if a late grant may count toward a quorum of size `need` while `lasting` other
@@ -31,7 +31,7 @@ pub fn may_join(need: usize, lasting: usize) -> bool {
 pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
     let since = Some(Timestamp::from_origin(since));
     let epoch = ServerEpoch { since, store: None };
-    epoch.doubtful(Timestamp::from_origin(now), longest)
+    epoch.quarantine_remaining(Timestamp::from_origin(now), longest)
 }
 
 /// Returns the validity deadline of a lease that was requested at time `asked`.

@@ -136,7 +136,9 @@ impl Node {
         let epoch = shared
             .store
             .epoch(&self.request.name, shared.call_deadline());
-        let quarantine = epoch.await.doubtful(shared.clock.now(), self.max_ttl);
+        let quarantine = epoch
+            .await
+            .quarantine_remaining(shared.clock.now(), self.max_ttl);
         if quarantine.is_zero() {
             Answer::Given
         } else {
@@ -170,9 +172,9 @@ impl Node {
         deadline: Timestamp,
     ) -> impl Future<Output = bool> + Send + use<> {
         let op = Replace {
-            name: self.request.name.of_tokens(),
-            least: "0".to_owned(),
-            greatest: token.get().to_string(),
+            name: self.request.name.token_counter(),
+            min: "0".to_owned(),
+            max: token.get().to_string(),
             number: Some(token.get().to_string()),
             float: false,
         };

@@ -21,12 +21,12 @@ pub(super) const MAX_LEASES: u64 = 1024;
 
 /// Returns the lease key for one count of a read hold.
 pub(super) fn lease_key(name: &Name, field: &str, count: u64) -> String {
-    format!("{}{field}:rwlock_timeout:{count}", name.read_holds())
+    format!("{}{field}:rwlock_timeout:{count}", name.lease_key_prefix())
 }
 
 /// Returns the key of the hash that says which foreign clients maintain lease keys.
 pub(super) fn clients_key(name: &Name) -> String {
-    format!("{}leasehold_clients", name.read_holds())
+    format!("{}leasehold_clients", name.lease_key_prefix())
 }
 
 /// Returns the client id of a hold, or `None` for Leasehold's own ids, which end in ten zeros.

@@ -244,7 +244,7 @@ impl LockedFile {
             }
         } else {
             Record {
-                state: record.state.outlive(),
+                state: record.state.after_reboot(),
                 ..fresh()
             }
         })
@@ -368,9 +368,9 @@ mod tests {
         let path = dir.path().join("a-00000000");
         let locked = lock_now(&path);
         let mut record = sample_record(&locked, "boot");
-        let number = Value::Text("1901234567890123".to_owned());
+        let number = Value::String("1901234567890123".to_owned());
         record.state.put("token", number.clone());
-        record.state.put("plain", Value::Text("a:1".to_owned()));
+        record.state.put("plain", Value::String("a:1".to_owned()));
         record.state.put("leased", number.clone());
         record.state.extend_ttl("leased", 1_000, 0);
         locked.commit(&record).unwrap();
@@ -388,10 +388,10 @@ mod tests {
         let locked = lock_now(&path);
         let mut record = sample_record(&locked, "boot");
         let acquired = (1..=3).map(|id| (format!("{id:032x}"), 1_000));
-        record.state.put("s", Value::Text("2".to_owned()));
+        record.state.put("s", Value::String("2".to_owned()));
         record
             .state
-            .put("{s}:timeout", Value::Sorted(acquired.collect()));
+            .put("{s}:timeout", Value::SortedSet(acquired.collect()));
         locked.commit(&record).unwrap();
         let after = lock_now(&path).read_record("another").unwrap();
         assert_eq!(after.state.names().collect::<Vec<_>>(), ["s"]);

@@ -174,8 +174,8 @@ impl HoldFiles {
                     Liveness::Unbound => {}
                     Liveness::Alive(file_state) => {
                         let name = Name::new(&key);
-                        let read_keys = name.map(|name| rw::read_keys(state, &name, &hold));
-                        for key in read_keys.unwrap_or_default().iter().chain([&key]) {
+                        let lease_keys = name.map(|name| rw::lease_keys(state, &name, &hold));
+                        for key in lease_keys.unwrap_or_default().iter().chain([&key]) {
                             file_state.extend_ttl(state, key, &hold, now);
                         }
                     }
@@ -286,16 +286,18 @@ fn release_dead_hold(state: &mut Keyspace, key: &str, hold: &HoldId, now: Now) {
             let keys = permit::Keys::new(name);
             permit::Release { keys, hold }.apply(state, now)
         }
-        Some(Value::Text(_)) => plain::Release { name, hold }.apply(state, now),
-        Some(Value::Hash(fields)) if rw::has_mode(fields) => rw::free(state, &name, &hold, now),
+        Some(Value::String(_)) => plain::Release { name, hold }.apply(state, now),
+        Some(Value::Hash(fields)) if rw::has_mode(fields) => {
+            rw::release_hold(state, &name, &hold, now)
+        }
         _ => {
-            let (leave, ttl) = (0, Ttl::DEFAULT);
+            let (target, ttl) = (0, Ttl::DEFAULT);
             // The fair release notifies both queued and unqueued waiters, so it suits either mutex.
             let keys = Keys::new(&name);
             let mutex = mutex::Release {
                 name,
                 hold,
-                leave,
+                target,
                 ttl,
             };
             fair::Release { keys, mutex }.apply(state, now)
@@ -379,7 +381,7 @@ impl HoldFile {
     }
 
     /// Duplicates the descriptor for a child process to inherit.
-    pub(crate) fn share(&self) -> Result<File> {
+    pub(crate) fn inheritable_fd(&self) -> Result<File> {
         let mut phase = self.phase.lock();
         let Phase::Locked { file, shared, .. } = &mut *phase else {
             return Err(Error::unavailable(format!(
@@ -403,7 +405,7 @@ impl HoldFile {
     ///
     /// If this returns `false`, the caller should release the hold, which otherwise lasts until its
     /// TTL expires.
-    pub(crate) fn yield_to_others(&self) -> bool {
+    pub(crate) fn transfer(&self) -> bool {
         let mut phase = self.phase.lock();
         let Phase::Locked { file, .. } = &*phase else {
             return false;
@@ -521,7 +523,7 @@ impl HoldFileState {
         };
         if hold.permits().is_some() {
             if let Ok(name) = Name::new(key) {
-                permit::keep(state, name, hold, ttl, now);
+                permit::extend_if_due(state, name, hold, ttl, now);
             }
             return;
         }
@@ -607,7 +609,7 @@ mod tests {
     fn plain_lock_is_held_until_its_holder_dies() {
         let (_dir, holds) = temp_holds();
         let (mut state, hold, file) = foreign_hold(&holds, None);
-        state.put_text(KEY, hold.as_str());
+        state.set_string(KEY, hold.as_str());
         state.extend_ttl(KEY, TTL, 0);
         assert!(holds.reclaim(&mut state, at(TTL * 5)).unwrap().is_empty());
         assert_eq!(state.pttl(KEY, TTL * 5), 30_000);
@@ -708,7 +710,7 @@ mod tests {
         let (_dir, holds) = temp_holds();
         let path = holds.dir.join("file");
         let file = File::create(&path).unwrap();
-        for renewed_ttl_ms in [None, Some(150), Some(Ttl::LONGEST.as_secs() * 1000)] {
+        for renewed_ttl_ms in [None, Some(150), Some(Ttl::MAX.as_secs() * 1000)] {
             for transferring in [true, false] {
                 let file_state = HoldFileState {
                     renewed_ttl_ms,

@@ -76,7 +76,7 @@ impl LocalStore {
     }
 
     /// Returns an ID that is equal for stores with the same directory.
-    pub(crate) fn number(&self) -> u64 {
+    pub(crate) fn directory_id(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.shared.dir.path().hash(&mut hasher);
         hasher.finish()
@@ -110,7 +110,7 @@ impl LocalStore {
     }
 
     /// Writes the client record. Failures are only logged.
-    pub(crate) async fn introduce(&self, client_info: &SharedClientInfo) {
+    pub(crate) async fn write_client_info(&self, client_info: &SharedClientInfo) {
         let Some(record) = client_info.record() else {
             return;
         };
@@ -139,7 +139,7 @@ impl LocalStore {
     }
 
     /// Returns the keys that match the glob `pattern`, skipping unreadable files.
-    pub(crate) async fn names(&self, pattern: &str) -> Result<Vec<String>> {
+    pub(crate) async fn scan_keys(&self, pattern: &str) -> Result<Vec<String>> {
         let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
         let mut found = vec![];
         self.shared.restore_directory()?;
@@ -162,7 +162,7 @@ impl LocalStore {
                     continue;
                 }
             };
-            let now = Clock::Boot.present();
+            let now = Clock::Boot.wall_and_monotonic();
             self.shared.holds.reclaim(&mut state, now)?;
             let names = state.names().filter(|name| super::glob(pattern, name));
             found.extend(names.map(str::to_owned));
@@ -171,7 +171,7 @@ impl LocalStore {
     }
 
     /// Registers a hold before it is requested. Its file is created when it is granted.
-    pub(crate) fn bind(&self, hold: &HoldId, term: LeaseTerm) -> Result<Arc<HoldFile>> {
+    pub(crate) fn register_hold(&self, hold: &HoldId, term: LeaseTerm) -> Result<Arc<HoldFile>> {
         Ok(self.shared.holds.register(hold, term))
     }
 
@@ -182,7 +182,7 @@ impl LocalStore {
         op: &O,
         in_flight: &InFlight,
     ) -> Outcome<O::Reply> {
-        let now = Clock::Boot.present();
+        let now = Clock::Boot.wall_and_monotonic();
         let mut record = match locked.read_record(&self.shared.boot_id) {
             Ok(record) => record,
             Err(error) => return Outcome::NotExecuted(error),
@@ -254,8 +254,12 @@ mod tests {
             let record = WriteRecord::new(ClientId::random(), info, Ttl::fixed(ttl).unwrap());
             SharedClientInfo::new(record)
         };
-        store.introduce(&record(Duration::from_millis(10))).await;
-        store.introduce(&record(Duration::from_secs(60))).await;
+        store
+            .write_client_info(&record(Duration::from_millis(10)))
+            .await;
+        store
+            .write_client_info(&record(Duration::from_secs(60)))
+            .await;
         assert_eq!(store.shared.lock_files().unwrap().len(), 2);
         tokio::time::sleep(Duration::from_millis(20)).await;
         drop(open());

@@ -200,7 +200,7 @@ impl Shared {
     /// Releases dead holds, syncs the file's waiter list, and reports new subscriptions and missed
     /// notifications to the event handler.
     fn poll(&self, file: &str, locked: LockedFile, periodic: bool) {
-        let now = Clock::Boot.present();
+        let now = Clock::Boot.wall_and_monotonic();
         let read = locked.read_record(&self.boot_id).and_then(|mut record| {
             let dead = self.holds.reclaim(&mut record.state, now)?;
             Ok((record, dead))

@@ -215,7 +215,7 @@ impl Sweeper {
 
     /// Removes expired keys, dead holders and waiters, and surplus tokens from `record`.
     fn prune(&self, record: &mut Record, drop_tokens: bool) -> Result<Pruned> {
-        let now = Clock::Boot.present();
+        let now = Clock::Boot.wall_and_monotonic();
         let dead = self.shared.holds.reclaim(&mut record.state, now)?;
         record.remove_sockets(|socket| !self.shared.sender.socket_exists(socket));
         remove_abandoned_queues(&mut record.state, now);
@@ -239,7 +239,7 @@ impl Sweeper {
 fn remove_abandoned_queues(state: &mut Keyspace, now: Now) {
     let queue_keys = |key: &str| {
         let lock = Name::new(key.split_once(':')?.1).ok()?;
-        (lock.line_key() == key).then(|| Keys::new(&lock))
+        (lock.queue_key() == key).then(|| Keys::new(&lock))
     };
     let queues: Vec<_> = state.names().filter_map(queue_keys).collect();
     if queues.is_empty() {
@@ -248,8 +248,8 @@ fn remove_abandoned_queues(state: &mut Keyspace, now: Now) {
     let mut pruned = state.clone();
     for keys in &queues {
         if let Ok(mut queue) = Queue::take(&mut pruned, keys, now) {
-            queue.first();
-            queue.keep(&mut pruned);
+            queue.prune_head();
+            queue.put_back(&mut pruned);
         }
     }
     if pruned
@@ -270,7 +270,8 @@ fn shuffled(mut paths: Vec<PathBuf>) -> Vec<PathBuf> {
 mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
-    use crate::op::mutex::{Acquire, Acquired};
+    use crate::op::mutex::Acquire;
+    use crate::op::reply::Acquired;
     use crate::store::local::shared::NoopHandler;
 
     const TOKEN_KEY: &str = "redisson_lock_token:{x}";
@@ -292,7 +293,8 @@ mod tests {
 
     #[tokio::test]
     async fn token_increases_after_a_sweep_and_a_clock_rollback() {
-        let (_dir, sweeper, path) = sweeper_with(|record| record.state.put_text(TOKEN_KEY, "500"));
+        let (_dir, sweeper, path) =
+            sweeper_with(|record| record.state.set_string(TOKEN_KEY, "500"));
         assert_eq!(sweeper.visit(&path, false), Visit::Kept);
         assert_eq!(sweeper.visit(&path, true), Visit::Removed);
         sweeper.shared.floor.raise(400).unwrap();
@@ -316,12 +318,12 @@ mod tests {
         let cases: [fn(&mut Record); 4] = [
             |record| record.state.set_field("x", "holder", 1).unwrap(),
             |record| record.state.set_field("{x}", "holder", 1).unwrap(),
-            |record| record.state.put_text(TOKEN_KEY, &i64::MAX.to_string()),
+            |record| record.state.set_string(TOKEN_KEY, &i64::MAX.to_string()),
             |record| record.uses_floor = false,
         ];
         for case in cases {
             let (_dir, sweeper, path) = sweeper_with(|record| {
-                record.state.put_text(TOKEN_KEY, "500");
+                record.state.set_string(TOKEN_KEY, "500");
                 case(record);
             });
             let before = fs::read(&path).unwrap();
@@ -332,7 +334,8 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_a_token_if_the_floor_cannot_be_raised() {
-        let (_dir, sweeper, path) = sweeper_with(|record| record.state.put_text(TOKEN_KEY, "500"));
+        let (_dir, sweeper, path) =
+            sweeper_with(|record| record.state.set_string(TOKEN_KEY, "500"));
         let _busy = LockedFile::try_lock(&path.with_file_name("token.floor"), true).unwrap();
         assert_eq!(sweeper.visit(&path, true), Visit::Skipped);
         assert!(path.exists());
@@ -343,10 +346,10 @@ mod tests {
         for (waiter_ttl_ms, expected) in [(0, Visit::Removed), (600_000, Visit::Kept)] {
             let (_dir, sweeper, path) = sweeper_with(|record| {
                 let keys = Keys::new(&Name::new("x").unwrap());
-                let now = Clock::Boot.present();
+                let now = Clock::Boot.wall_and_monotonic();
                 let mut queue = Queue::take(&mut record.state, &keys, now).unwrap();
-                queue.stand(&ClientId::random().hold(1), waiter_ttl_ms);
-                queue.keep(&mut record.state);
+                queue.enqueue(&ClientId::random().hold(1), waiter_ttl_ms);
+                queue.put_back(&mut record.state);
             });
             assert_eq!(sweeper.visit(&path, false), expected);
         }

@@ -44,7 +44,7 @@ impl TokenFloor {
         };
         let floor = self.read()?;
         if let Some(floor) = floor {
-            state.put_text(key, &floor.to_string());
+            state.set_string(key, &floor.to_string());
         }
         let reply = op.apply(state, now)?;
         if floor.is_some() && read_integer(state, key) == floor {
@@ -60,7 +60,7 @@ impl TokenFloor {
         let floor = read_integer(&record.state, FLOOR_KEY)
             .unwrap_or(0)
             .max(token);
-        record.state.put_text(FLOOR_KEY, &floor.to_string());
+        record.state.set_string(FLOOR_KEY, &floor.to_string());
         locked
             .commit(&record)
             .map(drop)

@@ -44,7 +44,7 @@ impl AddressMap {
     }
 
     /// Returns the address to dial for `advertised`. A mapping with a port takes precedence.
-    pub(super) fn of(&self, advertised: &Address) -> Address {
+    pub(super) fn resolve(&self, advertised: &Address) -> Address {
         let find_mapping = |port: Option<u16>| {
             let is_match = |from: &HostPattern| {
                 from.port == port && from.host.eq_ignore_ascii_case(&advertised.host)
@@ -117,7 +117,7 @@ mod tests {
             ("fe80::2", 7, ("six", 7)),
         ] {
             let host = from.to_owned();
-            let found = map.of(&Address { host, port });
+            let found = map.resolve(&Address { host, port });
             assert_eq!((found.host.as_str(), found.port), to, "{from}:{port}");
         }
     }

@@ -18,7 +18,7 @@ use super::dial::Endpoint;
 use super::error::{self, Redirect};
 use super::node::Node;
 use super::pubsub::{PubSub, PubSubMode};
-use super::reply::text;
+use super::reply::string;
 use super::session::Session;
 use super::slots::{Slots, preferred_endpoints, slot_of};
 use crate::error::{Error, Result};
@@ -495,7 +495,7 @@ fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
             Err(error::classify(rejection, "").error)
         }
         [nodes, slots, ..] => Ok(Slots::parse(
-            &text(nodes),
+            &string(nodes),
             &preferred_endpoints(slots),
             source,
         )),

@@ -112,9 +112,9 @@ impl Endpoint {
 
     /// Returns an endpoint with the same settings for an address that a server has announced.
     pub(super) fn at(&self, address: &Address) -> Result<Self> {
-        let Address { host, port } = self.address_map.of(address);
+        let Address { host, port } = self.address_map.resolve(address);
         let tls = match &self.transport {
-            Transport::Tcp { tls: Some(tls), .. } => Some(tls.of(&host)?),
+            Transport::Tcp { tls: Some(tls), .. } => Some(tls.for_host(&host)?),
             Transport::Tcp { tls: None, .. } | Transport::Unix(_) => None,
         };
         Ok(Self {
@@ -193,7 +193,7 @@ impl Endpoint {
             return self.authenticate(stream, pushes).await;
         };
         in_tls_handshake.store(true, Ordering::Relaxed);
-        let stream = tls.wrap(stream, &self.to_string()).await?;
+        let stream = tls.connect(stream, &self.to_string()).await?;
         in_tls_handshake.store(false, Ordering::Relaxed);
         self.authenticate(stream, pushes).await
     }

@@ -12,7 +12,7 @@ use super::connection::Connection;
 use super::dial::{Endpoint, RawConnection};
 use super::peers::Peer;
 use super::pubsub::PubSubMode;
-use super::reply::{info_fields, text};
+use super::reply::{info_fields, string};
 use super::{error, script};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Timestamp};
@@ -181,7 +181,7 @@ fn is_replica(reply: &Value) -> bool {
 /// Rejects any server but a master: a replica may be missing locks that are held.
 fn check_role(reply: Option<&Value>) -> Result<()> {
     let role = match reply {
-        Some(Value::Array(items)) => items.first().map(text).unwrap_or_default(),
+        Some(Value::Array(items)) => items.first().map(string).unwrap_or_default(),
         Some(Value::ServerError(rejection)) => {
             // If `ROLE` is not permitted, a script's first write detects a replica instead.
             return match error::classify(rejection, "").error {
@@ -207,7 +207,7 @@ fn check_role(reply: Option<&Value>) -> Result<()> {
 
 /// Parses the reply to `CLIENT INFO`. Returns `None` if the server rejected the command.
 fn parse_peer(reply: &Value) -> Option<Peer> {
-    let info = text(reply);
+    let info = string(reply);
     let field = |name: &str| {
         let mut fields = info
             .split_whitespace()
@@ -302,7 +302,7 @@ async fn send_probe(dialled: &mut Dialled, pipeline: &Pipeline) -> Option<Vec<Va
 }
 
 fn reports_master(role: &Value) -> bool {
-    matches!(role, Value::Array(items) if items.first().is_some_and(|role| text(role) == "master"))
+    matches!(role, Value::Array(items) if items.first().map(string).as_deref() == Some("master"))
 }
 
 fn several_masters(masters: &[Master]) -> Error {

@@ -125,7 +125,11 @@ impl RedisStore {
         }
     }
 
-    pub(super) async fn names(&self, pattern: &str, deadline: Timestamp) -> Result<Vec<String>> {
+    pub(super) async fn scan_keys(
+        &self,
+        pattern: &str,
+        deadline: Timestamp,
+    ) -> Result<Vec<String>> {
         scan::names(&self.topology, pattern, deadline).await
     }
 

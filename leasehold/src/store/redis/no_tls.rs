@@ -34,11 +34,11 @@ impl Tls {
         ))
     }
 
-    pub(super) fn of(&self, _host: &str) -> Result<Self> {
+    pub(super) fn for_host(&self, _host: &str) -> Result<Self> {
         match *self {}
     }
 
-    pub(super) async fn wrap(&self, _stream: TcpStream, _server: &str) -> Result<TcpStream> {
+    pub(super) async fn connect(&self, _stream: TcpStream, _server: &str) -> Result<TcpStream> {
         match *self {}
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redis::Value;
 
 /// Returns a string reply, or an empty string for any other type.
-pub(super) fn text(reply: &Value) -> String {
+pub(super) fn string(reply: &Value) -> String {
     match reply {
         Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::SimpleString(text) | Value::VerbatimString { text, .. } => text.clone(),
@@ -17,12 +17,12 @@ pub(super) fn text(reply: &Value) -> String {
 pub(super) fn pairs(reply: &Value) -> BTreeMap<String, String> {
     match reply {
         Value::Map(pairs) => {
-            let pair = |(name, value): &(Value, Value)| (text(name), text(value));
+            let pair = |(name, value): &(Value, Value)| (string(name), string(value));
             pairs.iter().map(pair).collect()
         }
         Value::Array(items) => {
             let pairs = items.chunks_exact(2);
-            let pair = |pair: &[Value]| (text(&pair[0]), text(&pair[1]));
+            let pair = |pair: &[Value]| (string(&pair[0]), string(&pair[1]));
             pairs.map(pair).collect()
         }
         _ => BTreeMap::new(),
@@ -31,7 +31,7 @@ pub(super) fn pairs(reply: &Value) -> BTreeMap<String, String> {
 
 /// Parses the fields of an `INFO` reply, ignoring section headers.
 pub(super) fn info_fields(reply: &Value) -> BTreeMap<String, String> {
-    let text = text(reply);
+    let text = string(reply);
     let pairs = text.lines().filter_map(|line| line.split_once(':'));
     pairs
         .map(|(name, value)| (name.to_owned(), value.to_owned()))

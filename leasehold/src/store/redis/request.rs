@@ -244,7 +244,7 @@ impl Request {
             return Outcome::Unknown(error);
         }
         if let Err(error) = self.confirm_grant(session, is_asking).await {
-            return Outcome::Unknown(error.after_silence());
+            return Outcome::Unknown(error.with_unknown_outcome());
         }
         in_flight.completed(connection.id);
         Outcome::Done(())

@@ -84,7 +84,10 @@ fn parse_page(page: Value) -> Result<(String, Vec<String>)> {
         Value::BulkString(bytes) => String::from_utf8(bytes.clone()).ok(),
         _ => None,
     };
-    Ok((reply::text(cursor), keys.iter().filter_map(name).collect()))
+    Ok((
+        reply::string(cursor),
+        keys.iter().filter_map(name).collect(),
+    ))
 }
 
 #[cfg(test)]

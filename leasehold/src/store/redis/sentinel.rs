@@ -17,7 +17,7 @@ use super::address::Address;
 use super::backoff::ReconnectBackoff;
 use super::dial::Endpoint;
 use super::error;
-use super::reply::{pairs, text};
+use super::reply::{pairs, string};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -251,9 +251,9 @@ impl SentinelState {
 pub(super) fn parse_address(reply: &Value) -> Result<Address> {
     if let Value::Array(items) = reply
         && let [host, port] = items.as_slice()
-        && let Ok(port) = text(port).parse()
+        && let Ok(port) = string(port).parse()
     {
-        let host = text(host);
+        let host = string(host);
         return Ok(Address { host, port });
     }
     Err(Error::protocol(

@@ -6,7 +6,7 @@ use crc::{CRC_16_XMODEM, Crc};
 use redis::Value;
 
 use super::address::Address;
-use super::reply::text;
+use super::reply::string;
 
 /// The number of hash slots in a cluster.
 pub(super) const SLOTS: u16 = 16_384;
@@ -36,9 +36,9 @@ pub(super) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
         .flat_map(|range| items(&range).into_iter().skip(2));
     let node = |server: Value| match items(&server).as_slice() {
         [host, Value::Int(port), id, ..] => {
-            let (host, port) = (text(host), u16::try_from(*port).ok()?);
+            let (host, port) = (string(host), u16::try_from(*port).ok()?);
             // `?` means that the cluster prefers host names, but this node has none.
-            (host != "?").then(|| (text(id), Address { host, port }))
+            (host != "?").then(|| (string(id), Address { host, port }))
         }
         _ => None,
     };

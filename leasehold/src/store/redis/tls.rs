@@ -27,7 +27,7 @@ pub(crate) struct TlsConfig {
 }
 
 impl TlsConfig {
-    pub(crate) fn set_authority(&mut self, pem: Vec<u8>) {
+    pub(crate) fn set_ca_certificate(&mut self, pem: Vec<u8>) {
         self.ca_certificate = Some(pem);
     }
 
@@ -170,7 +170,7 @@ impl Tls {
     }
 
     /// Returns a connector with the same configuration for another host.
-    pub(super) fn of(&self, host: &str) -> Result<Self> {
+    pub(super) fn for_host(&self, host: &str) -> Result<Self> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| {
             Error::protocol(format!(
@@ -181,7 +181,7 @@ impl Tls {
         Ok(Self { name, connector })
     }
 
-    pub(super) async fn wrap(
+    pub(super) async fn connect(
         &self,
         stream: TcpStream,
         server: &str,

@@ -6,12 +6,12 @@ use redis::Value;
 
 use super::probe::{ProbeConnection, command};
 use crate::error::Result;
-use crate::model::hold::RECORDS;
+use crate::model::hold::RECORD_PREFIX;
 use crate::model::{Finding, Name, Severity, Topic};
 use crate::op::Operation;
 use crate::op::mutex::Inspect;
 use crate::store::redis::pubsub::PubSubMode;
-use crate::store::redis::reply::text;
+use crate::store::redis::reply::string;
 use crate::store::redis::{error, script};
 
 /// The parameters for probing one server.
@@ -47,7 +47,7 @@ impl Access {
         let key = probe.name.as_str();
         let user = connection.send(&command("ACL WHOAMI", key)).await?;
         let mut access = Self {
-            user: Some(text(&user)).filter(|user| !user.is_empty()),
+            user: Some(string(&user)).filter(|user| !user.is_empty()),
             ..Self::default()
         };
         // Check `DEL` first, so that no key is created that cannot be deleted.
@@ -191,7 +191,7 @@ impl Access {
                 let seen = format!("the server does not support {commands}");
                 let fix = "use Redis 6.2 or later, or Valkey, and remove any rename-command \
                            directive for these commands";
-                findings.push(Finding::new(severity, Topic::Commands, seen, impact).cured_by(fix));
+                findings.push(Finding::new(severity, Topic::Commands, seen, impact).with_fix(fix));
             }
         }
         findings
@@ -210,7 +210,7 @@ impl Access {
         if rules.iter().any(|rule| rule == "~*") {
             fix.push_str(", or set `prefix` to a key prefix that the user may access");
         }
-        Finding::new(severity, Topic::Rights, seen, impact).cured_by(fix)
+        Finding::new(severity, Topic::Rights, seen, impact).with_fix(fix)
     }
 }
 
@@ -330,7 +330,7 @@ const REQUIREMENTS: [Requirement; 12] = [
                    zrem, time",
         patterns: |name| {
             let keys = [
-                name.line_key(),
+                name.queue_key(),
                 name.prefixed("redisson_lock_timeout"),
                 name.prefixed("leasehold_waiting"),
             ];
@@ -341,7 +341,7 @@ const REQUIREMENTS: [Requirement; 12] = [
         severity: Severity::Warning,
         feature: "read locks",
         commands: "set",
-        patterns: |name| vec![format!("~{}*", name.read_holds())],
+        patterns: |name| vec![format!("~{}*", name.lease_key_prefix())],
     },
     Requirement {
         severity: Severity::Warning,
@@ -366,14 +366,14 @@ const REQUIREMENTS: [Requirement; 12] = [
         severity: Severity::Note,
         feature: "lock status and listing",
         commands: "scan, llen, lrange, getrange, hscan, zcard, zcount, zrangebyscore",
-        patterns: |name| vec![format!("~{}", name.line_key())],
+        patterns: |name| vec![format!("~{}", name.queue_key())],
     },
     Requirement {
         severity: Severity::Note,
         feature: "holder details, early detection of a demoted or unresponsive server, and closing \
                stale connections",
         commands: "role, ping, time, client|info, client|setname, client|kill",
-        patterns: |_| vec![format!("~{}*", RECORDS)],
+        patterns: |_| vec![format!("~{RECORD_PREFIX}*")],
     },
 ];
 

@@ -280,7 +280,7 @@ impl Diagnosis<'_> {
         );
         let failed = self.failed.iter().map(|(server, error, (severity, why))| {
             let finding = Finding::new(*severity, Topic::Reach, error.to_string(), *why);
-            let finding = finding.cured_by(connection_fix(error));
+            let finding = finding.with_fix(connection_fix(error));
             Examined::new(server.to_string(), "not checked", vec![finding])
         });
         probed.chain(failed)
@@ -309,7 +309,7 @@ fn skipped_checks(info: &ServerInfo) -> Option<Finding> {
     (!commands.is_empty()).then(|| {
         let seen = format!("the server rejected {commands}");
         let why = "some checks were skipped, so this report may be incomplete";
-        Finding::new(Severity::Note, Topic::Unseen, seen, why).cured_by(format!(
+        Finding::new(Severity::Note, Topic::Unseen, seen, why).with_fix(format!(
             "repeat the check as a user who may run {commands}; on managed Redis, review the \
              provider's eviction and persistence settings instead"
         ))
@@ -328,7 +328,7 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
                    yes, no lock can";
         let finding = Finding::new(Severity::Error, Topic::Slots, seen, why);
         let fix = "assign the slots with redis-cli --cluster fix or CLUSTER ADDSLOTS";
-        findings.push(finding.cured_by(fix));
+        findings.push(finding.with_fix(fix));
     }
     let masters = slots.servers().len();
     if masters < MIN_MASTERS {
@@ -338,14 +338,14 @@ fn check_cluster(slots: &Slots, kind: PubSubMode) -> Examined {
         );
         let why = "if a master fails, no majority of masters remains to promote a replica";
         let finding = Finding::new(Severity::Warning, Topic::Slots, seen, why);
-        findings.push(finding.cured_by("distribute the slots over at least three masters"));
+        findings.push(finding.with_fix("distribute the slots over at least three masters"));
     }
     if kind == PubSubMode::Global {
         let seen = "sharded pub/sub is unavailable: the cluster rejected PUBSUB SHARDNUMSUB";
         let why = "every release notification is broadcast to all nodes of the cluster";
         let finding = Finding::new(Severity::Note, Topic::Announcements, seen, why);
         let fix = "use Redis 7.0 or later, or Valkey, and grant the user +pubsub|shardnumsub";
-        findings.push(finding.cured_by(fix));
+        findings.push(finding.with_fix(fix));
     }
     let what = format!(
         "{}, {} with slots",

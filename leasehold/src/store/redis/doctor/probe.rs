@@ -10,11 +10,11 @@ use tokio::task::JoinSet;
 
 use crate::error::{Error, Result};
 use crate::store::Clock;
-use crate::store::clock::time_of_day;
+use crate::store::clock::unix_time;
 use crate::store::redis::address::Address;
 use crate::store::redis::dial::Endpoint;
 use crate::store::redis::error;
-use crate::store::redis::reply::{info_fields, pairs, text};
+use crate::store::redis::reply::{info_fields, pairs, string};
 
 /// The parameters to read with `CONFIG GET`.
 const SETTINGS: [&str; 5] = [
@@ -121,10 +121,10 @@ impl ServerInfo {
 fn parse_role(reply: Option<&Value>, info: &BTreeMap<String, String>) -> Role {
     let port = |value: &Value| match value {
         Value::Int(port) => u16::try_from(*port).ok(),
-        other => text(other).parse().ok(),
+        other => string(other).parse().ok(),
     };
     let address = |host: &Value, port_value: &Value| {
-        let (host, port) = (text(host), port(port_value)?);
+        let (host, port) = (string(host), port(port_value)?);
         Some(Address { host, port })
     };
     let Some(Value::Array(items)) = reply else {
@@ -152,13 +152,13 @@ fn parse_role(reply: Option<&Value>, info: &BTreeMap<String, String>) -> Role {
 async fn measure_clock(connection: &mut ProbeConnection) -> Result<Option<ClockOffset>> {
     let mut best: Option<ClockOffset> = None;
     for _ in 0..CLOCK_SAMPLES {
-        let (started, before) = (Clock::Boot.now(), time_of_day());
+        let (started, before) = (Clock::Boot.now(), unix_time());
         let reply = connection.send(&command("TIME", "")).await?;
         let round_trip = Clock::Boot.now().since(started);
         let Value::Array(parts) = &reply else {
             return Ok(None);
         };
-        let part = |index: usize| parts.get(index).and_then(|part| text(part).parse().ok());
+        let part = |index: usize| parts.get(index).and_then(|part| string(part).parse().ok());
         let (Some(seconds), Some(micros)) = (part(0), part(1)) else {
             return Ok(None);
         };

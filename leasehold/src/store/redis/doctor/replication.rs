@@ -36,7 +36,7 @@ pub(super) fn findings(
 /// Checks that the URL leads clients to exactly one master.
 fn check_role(server: &ServerInfo, all: &[&ServerInfo], discovery: Discovery) -> Option<Finding> {
     let error = |seen: &str, why: &str, fix: String| {
-        Some(Finding::new(Severity::Error, Topic::Role, seen, why).cured_by(fix))
+        Some(Finding::new(Severity::Error, Topic::Role, seen, why).with_fix(fix))
     };
     let masters = all.iter().filter(|other| other.is_master()).count();
     if discovery != Discovery::Listed {
@@ -94,7 +94,7 @@ fn check_master(
         let why = "failover is impossible, so its locks are unavailable whenever it is down";
         let finding = Finding::new(Severity::Warning, Topic::Replicas, seen, why);
         let fix = "add a replica by running REPLICAOF or CLUSTER REPLICATE on another server";
-        return vec![finding.cured_by(fix)];
+        return vec![finding.with_fix(fix)];
     }
     let min_replicas = server.setting("min-replicas-to-write");
     let connected = pluralize(replicas, "replica");
@@ -112,7 +112,7 @@ fn check_master(
             "a master that is partitioned from its replicas keeps granting locks while a promoted \
              replica grants the same ones; a failover also loses locks not yet replicated",
         )
-        .cured_by(config_set_fix("min-replicas-to-write 1")),
+        .with_fix(config_set_fix("min-replicas-to-write 1")),
         _ => Finding::new(
             Severity::Note,
             Topic::Failover,
@@ -120,7 +120,7 @@ fn check_master(
             "replication is asynchronous, so a failover can lose recently acquired locks unless \
              clients wait for every replica",
         )
-        .cured_by(format!(
+        .with_fix(format!(
             "set `replicas` to {replicas} if you accept that locks are \
              unavailable while any replica is down"
         )),
@@ -161,7 +161,7 @@ fn check_replica(server: &ServerInfo) -> Vec<Finding> {
 
 fn stale_replica(seen: String) -> Finding {
     let why = "a failover to this replica loses the locks acquired since it was last in sync";
-    Finding::new(Severity::Warning, Topic::Replicas, seen, why).cured_by(
+    Finding::new(Severity::Warning, Topic::Replicas, seen, why).with_fix(
         "wait for a running sync to finish, or check the replica's log and its link to the master",
     )
 }
@@ -199,7 +199,7 @@ fn check_clock(server: &ServerInfo, all: &[&ServerInfo]) -> Option<Finding> {
                replica; fencing tokens may decrease after data loss; and Redisson clients use \
                their own clocks for fair locks and permits";
     let finding = Finding::new(Severity::Warning, Topic::Clock, seen, why);
-    Some(finding.cured_by("synchronize all server and client clocks with NTP"))
+    Some(finding.with_fix("synchronize all server and client clocks with NTP"))
 }
 
 #[cfg(test)]

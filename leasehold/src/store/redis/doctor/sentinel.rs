@@ -59,7 +59,7 @@ pub(super) async fn check(group: &Group, timeout: Duration) -> Result<(Examined,
     findings.extend(failed.iter().map(|(name, error)| {
         let seen = format!("cannot query sentinel {name}: {error}");
         let why = "fewer sentinels remain to report the master and authorize a failover";
-        Finding::new(Severity::Warning, Topic::Sentinels, seen, why).cured_by(
+        Finding::new(Severity::Warning, Topic::Sentinels, seen, why).with_fix(
             "check that this sentinel is reachable, accepts the URL's credentials and monitors \
              the master, or remove it from the URL",
         )
@@ -135,7 +135,7 @@ fn findings(reports: &[SentinelReport], listed: usize) -> Vec<Finding> {
     let mut findings = vec![];
     let mut add = |severity, seen: String, why: &str, fix: &str| {
         let finding = Finding::new(severity, Topic::Sentinels, seen, why);
-        findings.push(finding.cured_by(fix));
+        findings.push(finding.with_fix(fix));
     };
     if reports
         .iter()

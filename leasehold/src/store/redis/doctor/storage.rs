@@ -32,7 +32,7 @@ fn writes(server: &ServerInfo, write_error: Option<&str>) -> Option<Finding> {
         Some("NOREPLICAS") => "reconnect the replicas, or lower min-replicas-to-write",
         _ => "check the server's log for the cause",
     };
-    Some(finding.cured_by(fix))
+    Some(finding.with_fix(fix))
 }
 
 /// Returns `maxmemory` in bytes, or `None` if it is unlimited or unknown.
@@ -62,7 +62,7 @@ fn eviction(server: &ServerInfo) -> Option<Finding> {
     };
     let why = "at maxmemory, the server can evict a held lock and grant it to a second client";
     let finding = Finding::new(severity, Topic::Eviction, seen, why);
-    Some(finding.cured_by(config_set_fix("maxmemory-policy noeviction")))
+    Some(finding.with_fix(config_set_fix("maxmemory-policy noeviction")))
 }
 
 fn memory(server: &ServerInfo) -> Option<Finding> {
@@ -76,7 +76,7 @@ fn memory(server: &ServerInfo) -> Option<Finding> {
     let seen = format!("the server uses {used} bytes, and maxmemory is {limit} bytes");
     let why = "at maxmemory, the server rejects new locks or evicts keys, depending on its policy";
     let finding = Finding::new(Severity::Warning, Topic::Memory, seen, why);
-    Some(finding.cured_by("raise maxmemory, or delete unused keys"))
+    Some(finding.with_fix("raise maxmemory, or delete unused keys"))
 }
 
 fn persistence(server: &ServerInfo) -> Option<Finding> {
@@ -109,7 +109,7 @@ fn persistence(server: &ServerInfo) -> Option<Finding> {
         ),
     };
     let finding = Finding::new(severity, Topic::Persistence, seen, why);
-    Some(finding.cured_by(fix))
+    Some(finding.with_fix(fix))
 }
 
 fn connections(server: &ServerInfo) -> Option<Finding> {
@@ -123,5 +123,5 @@ fn connections(server: &ServerInfo) -> Option<Finding> {
     let seen = format!("{used} clients are connected, and maxclients is {max}");
     let why = "at maxclients, a client that has to reconnect is rejected and can lose its locks";
     let finding = Finding::new(Severity::Warning, Topic::Connections, seen, why);
-    Some(finding.cured_by("raise maxclients, or close unused connections (see CLIENT LIST)"))
+    Some(finding.with_fix("raise maxclients, or close unused connections (see CLIENT LIST)"))
 }

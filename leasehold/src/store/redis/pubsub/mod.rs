@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::backoff::ReconnectBackoff;
 use super::dial::{Endpoint, RawConnection};
 use super::error;
-use super::reply::text;
+use super::reply::string;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::store::{Clock, EventHandler};
@@ -265,7 +265,7 @@ impl Session {
             {
                 table.confirm(name, SubscriptionState::Unsubscribed);
             }
-            (Request::Ping(nonce), None) if *nonce == text(&reply) => self.ping_in_flight = false,
+            (Request::Ping(nonce), None) if *nonce == string(&reply) => self.ping_in_flight = false,
             // An error reply, such as `NOPERM` or `BUSY`, still shows that the server is alive.
             (Request::Ping(_), None) if matches!(reply, Value::ServerError(_)) => {
                 self.ping_in_flight = false;
@@ -282,7 +282,7 @@ impl Session {
     /// subscription table cannot detect this, because the reply to a recent subscribe may still be
     /// unread.
     fn match_unsubscribe(&mut self, push: &PushInfo) -> bool {
-        let channel = push.data.first().map(text).unwrap_or_default();
+        let channel = push.data.first().map(string).unwrap_or_default();
         let pending = &mut self.pending_unsubscribes;
         let index = pending.iter().position(|name| *name == channel);
         index.map(|index| pending.swap_remove(index)).is_some()
@@ -316,7 +316,7 @@ impl Session {
 /// Returns the kind and channel of a subscribe or unsubscribe confirmation.
 fn parse_confirmation(reply: &Value) -> Option<(PushKind, String)> {
     match reply {
-        Value::Push { kind, data } => Some((kind.clone(), data.first().map(text)?)),
+        Value::Push { kind, data } => Some((kind.clone(), data.first().map(string)?)),
         _ => None,
     }
 }
@@ -467,7 +467,7 @@ fn on_push(push: &PushInfo, table: &SubscriptionTable) -> Result<(), String> {
     match push.kind {
         PushKind::Message | PushKind::SMessage => {
             if let Some(channel) = push.data.first() {
-                table.on_message(&text(channel));
+                table.on_message(&string(channel));
             }
             Ok(())
         }
