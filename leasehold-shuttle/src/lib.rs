@@ -13,7 +13,7 @@
     reason = "the sources are checked as leasehold"
 )]
 
-#[path = "../../leasehold/src/client.rs"]
+#[path = "../../leasehold/src/client/mod.rs"]
 mod client;
 #[path = "../../leasehold/src/engine/mod.rs"]
 mod engine;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::handle::Handle;
 use super::mutex::Mutex;
+use super::options::Handle;
 use crate::engine::{Engine, Kind};
 
 /// A [`Mutex`] that serves waiters in FIFO order across processes and hosts.

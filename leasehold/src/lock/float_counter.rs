@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use super::handle::Handle;
+use super::options::Handle;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::op::count::Read;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::handle::Handle;
+use super::options::Handle;
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::op::count::{Change, IdempotencyKey, Put, Read};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::fair::{Order, Unfair};
-use super::handle::{Handle, Length};
 use super::holder::identify;
+use super::options::{Handle, Length};
 use super::{Holder, Lease, MutexGuard, Status, survey};
 use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::handle::{Handle, Length};
+use super::options::{Handle, Length};
 use super::{Holder, Lease, Permit, survey};
 use crate::engine::{self, Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};

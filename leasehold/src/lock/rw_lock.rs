@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::handle::{Handle, Length};
 use super::holder::identify;
+use super::options::{Handle, Length};
 use super::{Holder, Lease, ReadGuard, Status, WriteGuard};
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 use crate::error::{Error, Result};

@@ -1,8 +1,8 @@
 //! Administrative client methods for locks of any kind: status, list, diagnostics and force-unlock.
 
 use super::Status;
-use super::handle::Handle;
 use super::holder::identify;
+use super::options::Handle;
 use crate::client::Client;
 use crate::engine::{Engine, admin};
 use crate::error::{Error, Result};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::handle::Handle;
+use super::super::options::Handle;
 use super::super::{FairMutex, Mutex, RwLock};
 use crate::engine::{Kind, WaitLimit, multi};
 use crate::error::Result;

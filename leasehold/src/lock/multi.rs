@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::handle::{Handle, Length};
+use super::options::{Handle, Length};
 use super::{Lease, Mutex};
 use crate::engine::{Engine, multi};
 use crate::error::{Error, Result};
