@@ -1,4 +1,4 @@
-//! The blocking API for `Counter`.
+//! The blocking API for `Counter` and `FloatCounter`.
 
 use std::fmt;
 use std::ops::RangeBounds;
@@ -206,6 +206,210 @@ impl Counter {
 }
 
 impl fmt::Debug for Counter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+/// An atomic `f64` shared across processes and hosts.
+///
+/// This is the blocking version of [`leasehold::FloatCounter`](crate::FloatCounter), which
+/// documents the guarantees and limitations.
+///
+/// # Panics
+///
+/// Methods that access the store panic if called from an async context.
+///
+/// # Examples
+///
+/// ```
+/// # fn main() -> leasehold::Result<()> {
+/// let client = leasehold::blocking::Client::memory();
+/// let score = client.float_counter("counter:score");
+/// score.fetch_add(0.5)?;
+/// assert_eq!(score.load()?, 0.5);
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "RAtomicDouble")]
+#[derive(Clone)]
+pub struct FloatCounter {
+    inner: crate::FloatCounter,
+    driver: Arc<Driver>,
+}
+
+impl FloatCounter {
+    pub(super) fn new(inner: crate::FloatCounter, driver: &Arc<Driver>) -> Self {
+        let driver = Arc::clone(driver);
+        Self { inner, driver }
+    }
+
+    /// Returns the name passed to [`Client::float_counter`](super::Client::float_counter).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    /// Returns the current value.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::load`](crate::FloatCounter::load).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn load(&self) -> Result<f64> {
+        self.driver.call(self.inner.load())
+    }
+
+    /// Sets the value to `number`.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::store`](crate::FloatCounter::store).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn store(&self, number: f64) -> Result<()> {
+        self.driver.call(self.inner.store(number))
+    }
+
+    /// Sets the value to `number` and returns the previous value.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::swap`](crate::FloatCounter::swap).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn swap(&self, number: f64) -> Result<f64> {
+        self.driver.call(self.inner.swap(number))
+    }
+
+    /// Adds `number` and returns the previous value.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::fetch_add`](crate::FloatCounter::fetch_add).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn fetch_add(&self, number: f64) -> Result<f64> {
+        self.driver.call(self.inner.fetch_add(number))
+    }
+
+    /// Subtracts `number` and returns the previous value.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::fetch_sub`](crate::FloatCounter::fetch_sub).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn fetch_sub(&self, number: f64) -> Result<f64> {
+        self.driver.call(self.inner.fetch_sub(number))
+    }
+
+    /// Stores the maximum of the current value and `number`, and returns the previous value.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::fetch_max`](crate::FloatCounter::fetch_max).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn fetch_max(&self, number: f64) -> Result<f64> {
+        self.driver.call(self.inner.fetch_max(number))
+    }
+
+    /// Stores the minimum of the current value and `number`, and returns the previous value.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::fetch_min`](crate::FloatCounter::fetch_min).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn fetch_min(&self, number: f64) -> Result<f64> {
+        self.driver.call(self.inner.fetch_min(number))
+    }
+
+    /// Sets the value to `new` if it equals `current`.
+    ///
+    /// The inner result contains the previous value: `Ok` if it was replaced and `Err` otherwise.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::compare_exchange`](crate::FloatCounter::compare_exchange).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn compare_exchange(&self, current: f64, new: f64) -> Result<Result<f64, f64>> {
+        self.driver.call(self.inner.compare_exchange(current, new))
+    }
+
+    /// Sets the value to `new` if the current value is in `range`. Returns `true` if it was set.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::store_if`](crate::FloatCounter::store_if).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn store_if(&self, range: impl RangeBounds<f64>, new: f64) -> Result<bool> {
+        self.driver.call(self.inner.store_if(range, new))
+    }
+
+    /// Deletes the counter and returns its previous value. A deleted counter reads as 0.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::take`](crate::FloatCounter::take).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn take(&self) -> Result<f64> {
+        self.driver.call(self.inner.take())
+    }
+
+    /// Deletes the counter if it exists and its value is in `range`.
+    ///
+    /// Returns `true` if it was deleted.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`FloatCounter::delete_if`](crate::FloatCounter::delete_if).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn delete_if(&self, range: impl RangeBounds<f64>) -> Result<bool> {
+        self.driver.call(self.inner.delete_if(range))
+    }
+}
+
+impl fmt::Debug for FloatCounter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)
     }

@@ -1,7 +1,7 @@
 //! The blocking client's runtime thread, which shuts down only after all active calls have
 //! returned.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError};
 use std::thread::JoinHandle;
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -9,6 +9,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::client::{Client, CloseReport};
 use crate::error::{Error, Result};
+use crate::sync::Mutex;
 
 /// The error for calls that start or are still running after shutdown.
 const CLOSED: Error = Error::Closed("`close` was called");
@@ -139,7 +140,7 @@ impl Driver {
                 .ok()
                 .and_then(|report| *report)
         });
-        let thread = lock(&self.thread).take();
+        let thread = self.thread.lock().take();
         if let Some(Err(panic)) = thread.map(JoinHandle::join) {
             std::panic::resume_unwind(panic);
         }
@@ -147,7 +148,7 @@ impl Driver {
     }
 
     fn request_close(&self, release: bool) {
-        if let Some(close_tx) = lock(&self.close_tx).take() {
+        if let Some(close_tx) = self.close_tx.lock().take() {
             let client = self.client.clone();
             // Fails only if the thread panicked, which `close` propagates.
             let _ = close_tx.send(CloseRequest { client, release });
@@ -188,7 +189,7 @@ impl ActiveCalls {
     }
 
     fn enter(&self) -> Result<CallGuard<'_>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.closed {
             return Err(CLOSED);
         }
@@ -198,9 +199,9 @@ impl ActiveCalls {
 
     /// Rejects new calls, cancels the active ones, and waits for them to return.
     fn shut_down(&self) {
-        lock(&self.state).closed = true;
+        self.state.lock().closed = true;
         self.shutdown.send_replace(true);
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let _drained = self
             .call_ended
             .wait_while(state, |state| state.count > 0)
@@ -218,14 +219,10 @@ impl ActiveCalls {
 
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.count -= 1;
         if state.closed {
             self.0.call_ended.notify_all();
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

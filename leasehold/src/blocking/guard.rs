@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use super::Lease;
 use super::driver::Driver;
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::lock::fail_if_lost;
 use crate::lock::guard::{self, Exclusive, Leased, Reading, Side, Writing};
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
@@ -169,10 +172,7 @@ impl<S: Side> Guard<S> {
     #[track_caller]
     pub(super) fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let output = work(self.lease());
-        match self.release() {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(output),
-        }
+        fail_if_lost(self.release()).map(|()| output)
     }
 
     /// Returns another guard for the same acquisition.

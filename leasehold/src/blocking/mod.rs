@@ -3,7 +3,6 @@
 mod client;
 mod counter;
 mod driver;
-mod float_counter;
 mod guard;
 mod interrupt;
 mod latch;
@@ -16,8 +15,7 @@ mod rw_lock;
 mod semaphore;
 
 pub use client::{Client, ClientBuilder};
-pub use counter::Counter;
-pub use float_counter::FloatCounter;
+pub use counter::{Counter, FloatCounter};
 pub use guard::{Guard, MutexGuard, Permit, ReadGuard, WriteGuard};
 pub use interrupt::Interrupt;
 pub use latch::Latch;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::{FairMutex, Interrupt, Lease, Mutex, RwLock};
 use crate::error::{Error, Result};
-use crate::lock::MultiHold;
-use crate::model::Wait;
+use crate::lock::{LockOptions, MultiHold, fail_if_lost, setters};
 use crate::model::lease::LeaseState;
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
@@ -103,48 +102,35 @@ impl MultiLock {
         Self { inner, drivers }
     }
 
-    /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
-    ///
-    /// See the async [`MultiLock::fixed_lease`](crate::MultiLock::fixed_lease).
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        let inner = self.inner.fixed_lease(lease);
-        Self { inner, ..self }
+    setters! {
+        /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
+        ///
+        /// See the async [`MultiLock::fixed_lease`](crate::MultiLock::fixed_lease).
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of every lock and enables automatic renewal.
+        ///
+        /// See the async [`MultiLock::ttl`](crate::MultiLock::ttl).
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which the locks are renewed.
+        ///
+        /// See the async [`MultiLock::max_hold`](crate::MultiLock::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
+        ///
+        /// Defaults to 30 s.
+        pub fn outage(..);
+
+        /// Sets whether waiters rely on notifications or poll the store.
+        ///
+        /// See the async [`MultiLock::wait`](crate::MultiLock::wait).
+        pub fn wait(..);
     }
 
-    /// Sets the TTL of every lock and enables automatic renewal.
-    ///
-    /// See the async [`MultiLock::ttl`](crate::MultiLock::ttl).
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        let inner = self.inner.ttl(ttl);
-        Self { inner, ..self }
-    }
-
-    /// Sets the maximum time for which the locks are renewed.
-    ///
-    /// See the async [`MultiLock::max_hold`](crate::MultiLock::max_hold).
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        let inner = self.inner.max_hold(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
-    ///
-    /// Defaults to 30 s.
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        let inner = self.inner.outage(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets whether waiters rely on notifications or poll the store.
-    ///
-    /// See the async [`MultiLock::wait`](crate::MultiLock::wait).
-    #[must_use]
-    pub fn wait(self, wait: Wait) -> Self {
-        let inner = self.inner.wait(wait);
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
         Self { inner, ..self }
     }
 
@@ -252,10 +238,7 @@ impl MultiLock {
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock()?;
         let output = work(guard.lease());
-        match guard.release() {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(output),
-        }
+        fail_if_lost(guard.release()).map(|()| output)
     }
 
     #[track_caller]

@@ -8,9 +8,11 @@ use super::driver::Driver;
 use super::{Interrupt, Lease, MutexGuard};
 use crate::error::Result;
 use crate::lock::fair::{Fair, Order, Unfair};
-use crate::lock::{Holder, Status};
+use crate::lock::{Holder, LockOptions, Status, setters};
+#[cfg(doc)]
+use crate::model::Owner;
 use crate::model::owner::Identity;
-use crate::model::{HoldId, Owner, Wait, Wire};
+use crate::model::{HoldId, Wire};
 
 /// A blocking distributed lock with one holder at a time, across processes and hosts.
 ///
@@ -101,79 +103,58 @@ impl<O: Order> Mutex<O> {
         self.inner.name()
     }
 
-    /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
-    ///
-    /// See the async [`fixed_lease`](crate::Mutex::fixed_lease).
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        let inner = self.inner.fixed_lease(lease);
-        Self { inner, ..self }
+    setters! {
+        /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
+        ///
+        /// See the async [`fixed_lease`](crate::Mutex::fixed_lease).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of an automatically renewed lease.
+        ///
+        /// See the async [`ttl`](crate::Mutex::ttl).
+        #[doc(alias = "lockWatchdogTimeout")]
+        #[doc(alias = "watchdog")]
+        #[doc(alias = "auto_renew")]
+        pub fn ttl(..);
+
+        /// Stops renewal once the lock has been held for `longest`.
+        ///
+        /// See the async [`max_hold`](crate::Mutex::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
+        /// unavailable.
+        ///
+        /// See the async [`outage`](crate::Mutex::outage).
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to release notifications (the default) or poll.
+        #[doc(alias = "getSpinLock")]
+        #[doc(alias = "RedissonSpinLock")]
+        #[doc(alias = "spin_lock")]
+        pub fn wait(..);
+
+        /// Makes the lock reentrant for `owner`.
+        ///
+        /// Use [`thread_owner`](super::Client::thread_owner) for per-thread reentrancy. See the
+        /// async [`owner`](crate::Mutex::owner).
+        #[doc(alias = "reentrant")]
+        pub fn owner(..);
+
+        /// Requests a fencing token with each acquisition.
+        ///
+        /// See the async [`fenced`](crate::Mutex::fenced).
+        #[doc(alias = "RFencedLock")]
+        #[doc(alias = "getFencedLock")]
+        #[doc(alias = "lockAndGetToken")]
+        #[doc(alias = "tryLockAndGetToken")]
+        pub fn fenced(..);
     }
 
-    /// Sets the TTL of an automatically renewed lease.
-    ///
-    /// See the async [`ttl`](crate::Mutex::ttl).
-    #[doc(alias = "lockWatchdogTimeout")]
-    #[doc(alias = "watchdog")]
-    #[doc(alias = "auto_renew")]
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        let inner = self.inner.ttl(ttl);
-        Self { inner, ..self }
-    }
-
-    /// Stops renewal once the lock has been held for `longest`.
-    ///
-    /// See the async [`max_hold`](crate::Mutex::max_hold).
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        let inner = self.inner.max_hold(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
-    /// unavailable.
-    ///
-    /// See the async [`outage`](crate::Mutex::outage).
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        let inner = self.inner.outage(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets whether waiters subscribe to release notifications (the default) or poll.
-    #[doc(alias = "getSpinLock")]
-    #[doc(alias = "RedissonSpinLock")]
-    #[doc(alias = "spin_lock")]
-    #[must_use]
-    pub fn wait(self, wait: Wait) -> Self {
-        let inner = self.inner.wait(wait);
-        Self { inner, ..self }
-    }
-
-    /// Makes the lock reentrant for `owner`.
-    ///
-    /// Use [`thread_owner`](super::Client::thread_owner) for per-thread reentrancy. See the async
-    /// [`owner`](crate::Mutex::owner).
-    #[doc(alias = "reentrant")]
-    #[must_use]
-    pub fn owner(self, owner: &Owner) -> Self {
-        let inner = self.inner.owner(owner);
-        Self { inner, ..self }
-    }
-
-    /// Requests a fencing token with each acquisition.
-    ///
-    /// See the async [`fenced`](crate::Mutex::fenced).
-    #[doc(alias = "RFencedLock")]
-    #[doc(alias = "getFencedLock")]
-    #[doc(alias = "lockAndGetToken")]
-    #[doc(alias = "tryLockAndGetToken")]
-    #[must_use]
-    pub fn fenced(self) -> Self {
-        let inner = self.inner.fenced();
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
         Self { inner, ..self }
     }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use super::{Interrupt, Lease, Permit};
-use crate::error::{Error, Result};
-use crate::lock::Holder;
-use crate::model::{HoldId, Wait};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::lock::{Holder, LockOptions, setters};
+use crate::model::HoldId;
 
 /// A semaphore with expiring permits, for limiting concurrency across processes and hosts.
 ///
@@ -52,48 +54,36 @@ impl PermitSemaphore {
         self.inner.name()
     }
 
-    /// Sets a fixed lease: permits expire after `lease` and are not renewed.
-    ///
-    /// See the async [`PermitSemaphore::fixed_lease`](crate::PermitSemaphore::fixed_lease).
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        let inner = self.inner.fixed_lease(lease);
-        Self { inner, ..self }
+    setters! {
+        /// Sets a fixed lease: permits expire after `lease` and are not renewed.
+        ///
+        /// See the async [`PermitSemaphore::fixed_lease`](crate::PermitSemaphore::fixed_lease).
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30
+        /// s.
+        ///
+        /// See the async [`PermitSemaphore::ttl`](crate::PermitSemaphore::ttl).
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which a permit is renewed.
+        ///
+        /// See the async [`PermitSemaphore::max_hold`](crate::PermitSemaphore::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
+        ///
+        /// Defaults to 30 s.
+        pub fn outage(..);
+
+        /// Sets whether waiters rely on notifications or poll the store.
+        ///
+        /// See the async [`PermitSemaphore::wait`](crate::PermitSemaphore::wait).
+        pub fn wait(..);
     }
 
-    /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30 s.
-    ///
-    /// See the async [`PermitSemaphore::ttl`](crate::PermitSemaphore::ttl).
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        let inner = self.inner.ttl(ttl);
-        Self { inner, ..self }
-    }
-
-    /// Sets the maximum time for which a permit is renewed.
-    ///
-    /// See the async [`PermitSemaphore::max_hold`](crate::PermitSemaphore::max_hold).
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        let inner = self.inner.max_hold(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
-    ///
-    /// Defaults to 30 s.
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        let inner = self.inner.outage(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets whether waiters rely on notifications or poll the store.
-    ///
-    /// See the async [`PermitSemaphore::wait`](crate::PermitSemaphore::wait).
-    #[must_use]
-    pub fn wait(self, wait: Wait) -> Self {
-        let inner = self.inner.wait(wait);
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
         Self { inner, ..self }
     }
 
@@ -230,12 +220,7 @@ impl PermitSemaphore {
     /// panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        let permit = self.acquire()?;
-        let output = work(permit.lease());
-        match permit.release() {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(output),
-        }
+        self.acquire()?.run_and_release(work)
     }
 
     /// Takes ownership of a permit that another client acquired.

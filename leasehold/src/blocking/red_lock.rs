@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::{Client, Interrupt, Lease};
 use crate::error::{Error, Result};
+use crate::lock::{LockOptions, fail_if_lost, setters};
 use crate::model::{Token, Wire};
 
 /// A lock that is held on a majority of independent servers and tolerates failure of the rest.
@@ -59,50 +60,37 @@ impl RedLock {
         Self { inner, ..self }
     }
 
-    /// Sets a fixed lease: the lock expires after `lease` and is not renewed.
-    ///
-    /// See the async [`RedLock::fixed_lease`](crate::RedLock::fixed_lease).
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        let inner = self.inner.fixed_lease(lease);
-        Self { inner, ..self }
+    setters! {
+        /// Sets a fixed lease: the lock expires after `lease` and is not renewed.
+        ///
+        /// See the async [`RedLock::fixed_lease`](crate::RedLock::fixed_lease).
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of the lock and enables automatic renewal.
+        ///
+        /// See the async [`RedLock::ttl`](crate::RedLock::ttl).
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which the lock is renewed.
+        ///
+        /// See the async [`RedLock::max_hold`](crate::RedLock::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets how long [`lock`](Self::lock) keeps retrying while too few servers are reachable
+        /// for a quorum.
+        ///
+        /// Defaults to 30 s.
+        pub fn outage(..);
+
+        /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all
+        /// earlier ones.
+        ///
+        /// See the async [`RedLock::fenced`](crate::RedLock::fenced).
+        pub fn fenced(..);
     }
 
-    /// Sets the TTL of the lock and enables automatic renewal.
-    ///
-    /// See the async [`RedLock::ttl`](crate::RedLock::ttl).
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        let inner = self.inner.ttl(ttl);
-        Self { inner, ..self }
-    }
-
-    /// Sets the maximum time for which the lock is renewed.
-    ///
-    /// See the async [`RedLock::max_hold`](crate::RedLock::max_hold).
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        let inner = self.inner.max_hold(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets how long [`lock`](Self::lock) keeps retrying while too few servers are reachable for a
-    /// quorum.
-    ///
-    /// Defaults to 30 s.
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        let inner = self.inner.outage(longest);
-        Self { inner, ..self }
-    }
-
-    /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all earlier
-    /// ones.
-    ///
-    /// See the async [`RedLock::fenced`](crate::RedLock::fenced).
-    #[must_use]
-    pub fn fenced(self) -> Self {
-        let inner = self.inner.fenced();
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
         Self { inner, ..self }
     }
 
@@ -212,10 +200,7 @@ impl RedLock {
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         let guard = self.lock()?;
         let output = work(guard.lease());
-        match guard.release() {
-            Err(Error::Lost(reason)) => Err(Error::Lost(reason)),
-            Ok(()) | Err(_) => Ok(output),
-        }
+        fail_if_lost(guard.release()).map(|()| output)
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.

@@ -7,9 +7,11 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::{Interrupt, Lease, ReadGuard, WriteGuard};
 use crate::error::Result;
-use crate::lock::{Holder, Status};
+use crate::lock::{Holder, LockOptions, Status, setters};
+use crate::model::HoldId;
+#[cfg(doc)]
+use crate::model::Owner;
 use crate::model::owner::Identity;
-use crate::model::{HoldId, Owner, Wait};
 
 /// A blocking distributed lock that allows many readers or one writer.
 ///
@@ -55,69 +57,48 @@ impl RwLock {
         self.inner.name()
     }
 
-    /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
-    ///
-    /// See the async [`fixed_lease`](crate::RwLock::fixed_lease).
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        let inner = self.inner.fixed_lease(lease);
-        Self { inner, ..self }
+    setters! {
+        /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
+        ///
+        /// See the async [`fixed_lease`](crate::RwLock::fixed_lease).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of an automatically renewed lease for read and write locks.
+        ///
+        /// See the async [`ttl`](crate::RwLock::ttl).
+        #[doc(alias = "lockWatchdogTimeout")]
+        pub fn ttl(..);
+
+        /// Stops renewal once the lock has been held for `longest`.
+        ///
+        /// See the async [`max_hold`](crate::RwLock::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
+        /// while the store is unavailable.
+        ///
+        /// See the async [`outage`](crate::RwLock::outage).
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to release notifications (the default) or poll.
+        pub fn wait(..);
+
+        /// Makes the lock reentrant for `owner`.
+        ///
+        /// See the async [`owner`](crate::RwLock::owner).
+        #[doc(alias = "reentrant")]
+        pub fn owner(..);
+
+        /// Requests a fencing token with each write lock.
+        ///
+        /// See the async [`fenced`](crate::RwLock::fenced).
+        pub fn fenced(..);
     }
 
-    /// Sets the TTL of an automatically renewed lease for read and write locks.
-    ///
-    /// See the async [`ttl`](crate::RwLock::ttl).
-    #[doc(alias = "lockWatchdogTimeout")]
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        let inner = self.inner.ttl(ttl);
-        Self { inner, ..self }
-    }
-
-    /// Stops renewal once the lock has been held for `longest`.
-    ///
-    /// See the async [`max_hold`](crate::RwLock::max_hold).
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        let inner = self.inner.max_hold(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
-    /// while the store is unavailable.
-    ///
-    /// See the async [`outage`](crate::RwLock::outage).
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        let inner = self.inner.outage(longest);
-        Self { inner, ..self }
-    }
-
-    /// Sets whether waiters subscribe to release notifications (the default) or poll.
-    #[must_use]
-    pub fn wait(self, wait: Wait) -> Self {
-        let inner = self.inner.wait(wait);
-        Self { inner, ..self }
-    }
-
-    /// Makes the lock reentrant for `owner`.
-    ///
-    /// See the async [`owner`](crate::RwLock::owner).
-    #[doc(alias = "reentrant")]
-    #[must_use]
-    pub fn owner(self, owner: &Owner) -> Self {
-        let inner = self.inner.owner(owner);
-        Self { inner, ..self }
-    }
-
-    /// Requests a fencing token with each write lock.
-    ///
-    /// See the async [`fenced`](crate::RwLock::fenced).
-    #[must_use]
-    pub fn fenced(self) -> Self {
-        let inner = self.inner.fenced();
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
         Self { inner, ..self }
     }
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use super::fairness::{Fair, Order, Unfair};
 use super::mutex::Mutex;
-use super::options::Handle;
+use super::options::LockOptions;
 use crate::engine::{Engine, Kind};
 
 /// A [`Mutex`] that serves waiters in FIFO order across processes and hosts.
@@ -66,37 +67,9 @@ use crate::engine::{Engine, Kind};
 #[doc(alias = "fifo")]
 pub type FairMutex = Mutex<Fair>;
 
-/// The fairness policy of a [`Mutex`]: [`Unfair`] or [`Fair`].
-///
-/// This trait is sealed and cannot be implemented outside this crate.
-#[doc(alias = "Fairness")]
-pub trait Order: Sealed {}
-
-/// Marks a mutex that is granted to the first request that arrives after a release.
-#[derive(Clone, Copy, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
-pub enum Unfair {}
-
-/// Marks a mutex that is granted to waiters in FIFO order.
-#[derive(Clone, Copy, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "uninhabited marker type")]
-pub enum Fair {}
-
-impl Order for Unfair {}
-impl Order for Fair {}
-impl Sealed for Unfair {}
-impl Sealed for Fair {}
-
-use sealed::Sealed;
-
-#[expect(unnameable_types, reason = "that is what seals the trait")]
-mod sealed {
-    pub trait Sealed: Copy + std::fmt::Debug + 'static {}
-}
-
 impl Mutex<Fair> {
     pub(crate) fn fair(engine: Arc<Engine>, name: &str) -> Self {
-        Self::of(Handle::new(engine, name), Kind::Fair)
+        Self::with_kind(LockOptions::new(engine, name), Kind::Fair)
     }
 
     /// Sets the waiter TTL: how long a waiter keeps its queue position without a heartbeat.
@@ -119,7 +92,7 @@ impl Mutex<Fair> {
     #[doc(alias = "fairLockWaitTimeout")]
     #[must_use]
     pub fn keep_place(mut self, longest: Duration) -> Self {
-        self.handle.place = longest;
+        self.options.waiter_ttl = longest;
         self
     }
 }

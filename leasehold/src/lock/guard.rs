@@ -9,8 +9,10 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Lease;
+use super::lease::Lease;
 use crate::engine::{self, Hold, OwnedHold};
+#[cfg(doc)]
+use crate::error::Error;
 use crate::error::Result;
 use crate::model::{HoldId, Token};
 
@@ -79,10 +81,10 @@ impl Named for Writing {
 
 use sealed::Named;
 
-#[expect(unnameable_types, reason = "that is what seals the trait")]
+#[expect(unnameable_types, reason = "this seals the trait")]
 mod sealed {
     pub trait Named: 'static {
-        /// How the guard prints itself.
+        /// The type name in the guard's `Debug` output.
         const NAME: &'static str;
     }
 }
@@ -187,7 +189,7 @@ impl<S: Side> Guard<S> {
     /// Returns the [`Lease`], which lets other code monitor the lock without owning the guard.
     #[must_use]
     pub fn lease(&self) -> Lease {
-        Lease::of(self.hold())
+        Lease::new(self.hold())
     }
 
     /// Runs `work`, canceling it if the lock is lost first.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::options::Handle;
+use super::options::{LockOptions, WAIT_ENDED};
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::op::count::{Change, IdempotencyKey, Put, Read};
@@ -54,19 +54,19 @@ use crate::op::latch::{CHANGED, CountDown};
 #[doc(alias("RCountDownLatch", "CountDownLatch", "WaitGroup"))]
 #[derive(Clone)]
 pub struct Latch {
-    handle: Handle,
+    options: LockOptions,
 }
 
 impl Latch {
     pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
-        let handle = Handle::without_lease(engine, name);
-        Self { handle }
+        let options = LockOptions::without_lease(engine, name);
+        Self { options }
     }
 
     /// Returns the name passed to [`Client::latch`](crate::Client::latch).
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.handle.name
+        &self.options.name
     }
 
     /// Waits until the count reaches zero.
@@ -86,10 +86,8 @@ impl Latch {
     /// This method is cancel safe. Waiting does not modify the latch.
     #[doc(alias = "await")]
     pub async fn wait(&self) -> Result<()> {
-        match self.pass(self.handle.unbounded_wait()).await? {
-            true => Ok(()),
-            false => Err(Error::Closed("the wait ended before the latch opened")),
-        }
+        let opened = self.wait_until_open(self.options.unbounded_wait()).await?;
+        if opened { Ok(()) } else { Err(WAIT_ENDED) }
     }
 
     /// Waits up to `wait` for the count to reach zero.
@@ -105,7 +103,7 @@ impl Latch {
     ///
     /// This method is cancel safe. Waiting does not modify the latch.
     pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
-        self.pass(WaitLimit::timeout(wait)).await
+        self.wait_until_open(WaitLimit::timeout(wait)).await
     }
 
     /// Returns the current count, or 0 if the latch does not exist.
@@ -116,13 +114,8 @@ impl Latch {
     /// call timeout.
     #[doc(alias = "getCount")]
     pub async fn count(&self) -> Result<u64> {
-        let name = self.handle.key()?;
-        let count = read_integer(
-            self.handle
-                .engine
-                .execute(Read { name, float: false })
-                .await?,
-        )?;
+        let read = |name| Read { name, float: false };
+        let count = read_integer(self.options.execute(read).await?)?;
         Ok(u64::try_from(count).unwrap_or(0))
     }
 
@@ -147,8 +140,8 @@ impl Latch {
                 "latch count must be between 1 and 2^63 - 1, got {count}"
             ))
         })?;
-        let before = self.put(Change::Create(count, None)).await?;
-        Ok(before.is_none())
+        let previous = self.put(Change::Create(count, None)).await?;
+        Ok(previous.is_none())
     }
 
     /// Decrements the count by one.
@@ -171,15 +164,13 @@ impl Latch {
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     #[doc(alias = "countDown")]
     pub async fn count_down(&self) -> Result<()> {
-        let (engine, name) = (&self.handle.engine, self.handle.key()?);
+        let (engine, name) = (&self.options.engine, self.options.key()?);
         let idempotency_key = IdempotencyKey::new(&name, &engine.new_request_id());
-        engine
-            .execute_detached(CountDown {
-                name,
-                idempotency_key,
-            })
-            .await
-            .map(drop)
+        let op = CountDown {
+            name,
+            idempotency_key,
+        };
+        engine.execute_detached(op).await.map(drop)
     }
 
     /// Deletes the latch and wakes its waiters. Returns `true` if it existed.
@@ -195,17 +186,17 @@ impl Latch {
     /// Once the future has been polled, the update completes in the background even if the future
     /// is dropped. [`Client::close`](crate::Client::close) waits for it.
     pub async fn delete(&self) -> Result<bool> {
-        let before = self.put(Change::Delete).await?;
-        Ok(before.is_some())
+        let previous = self.put(Change::Delete).await?;
+        Ok(previous.is_some())
     }
 
-    async fn pass(&self, limit: WaitLimit) -> Result<bool> {
-        let request = self.handle.request(Kind::Latch)?;
-        Ok(self.handle.acquire(&request, limit).await?.is_some())
+    async fn wait_until_open(&self, limit: WaitLimit) -> Result<bool> {
+        let request = self.options.request(Kind::Latch)?;
+        Ok(self.options.acquire(&request, limit).await?.is_some())
     }
 
     async fn put(&self, change: Change) -> Result<Option<i64>> {
-        let (engine, name) = (&self.handle.engine, self.handle.key()?);
+        let (engine, name) = (&self.options.engine, self.options.key()?);
         let op = Put {
             idempotency_key: IdempotencyKey::new(&name, &engine.new_request_id()),
             channel: name.latch_channel(),
@@ -219,6 +210,6 @@ impl Latch {
 
 impl fmt::Debug for Latch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.handle.describe("Latch", f)
+        self.options.fmt_handle("Latch", f)
     }
 }

@@ -27,7 +27,7 @@ pub struct Lease {
 #[derive(Clone)]
 enum Holds {
     One(Arc<Hold>),
-    Several(Arc<LeaseSet>),
+    Set(Arc<LeaseSet>),
 }
 
 /// Evaluates an expression on either a `Hold` or a `LeaseSet`, which have the same methods.
@@ -35,19 +35,19 @@ macro_rules! delegate {
     ($lease:expr, $holds:ident => $expression:expr) => {
         match &$lease.holds {
             Holds::One($holds) => $expression,
-            Holds::Several($holds) => $expression,
+            Holds::Set($holds) => $expression,
         }
     };
 }
 
 impl Lease {
-    pub(crate) fn of(hold: &Arc<Hold>) -> Self {
+    pub(crate) fn new(hold: &Arc<Hold>) -> Self {
         let holds = Holds::One(Arc::clone(hold));
         Self { holds }
     }
 
-    pub(crate) fn of_several(holds: &Arc<LeaseSet>) -> Self {
-        let holds = Holds::Several(Arc::clone(holds));
+    pub(crate) fn from_set(holds: &Arc<LeaseSet>) -> Self {
+        let holds = Holds::Set(Arc::clone(holds));
         Self { holds }
     }
 
@@ -91,7 +91,7 @@ impl Lease {
     pub fn renewal_error(&self) -> Option<Error> {
         match &self.holds {
             Holds::One(hold) => hold.renewal_error(),
-            Holds::Several(holds) => holds.holds().iter().find_map(|hold| hold.renewal_error()),
+            Holds::Set(holds) => holds.holds().iter().find_map(|hold| hold.renewal_error()),
         }
     }
 
@@ -138,18 +138,14 @@ impl Lease {
         }
     }
 
-    /// Implements the `with` methods: runs `work` while the lock is held, and then `release`. A
-    /// release that the store has not confirmed is not an error.
+    /// Implements the `with` methods: runs `work` while the lock is held, and then `release`.
     pub(super) async fn scope<T>(
         self,
         work: impl AsyncFnOnce(Self) -> T,
         release: impl Future<Output = Result<()>>,
     ) -> Result<T> {
         let output = self.while_held(work(self.clone())).await?;
-        match release.await {
-            Err(lost @ Error::Lost(_)) => Err(lost),
-            Ok(()) | Err(_) => Ok(output),
-        }
+        fail_if_lost(release.await).map(|()| output)
     }
 }
 
@@ -158,7 +154,7 @@ impl fmt::Debug for Lease {
         let mut printed = f.debug_struct("Lease");
         let holds = match &self.holds {
             Holds::One(hold) => vec![Arc::clone(hold)],
-            Holds::Several(holds) => holds.holds(),
+            Holds::Set(holds) => holds.holds(),
         };
         for hold in holds {
             printed.field("name", hold.name()).field("hold", hold.id());
@@ -167,5 +163,14 @@ impl fmt::Debug for Lease {
             .field("state", &self.state())
             .field("remaining", &self.remaining())
             .finish()
+    }
+}
+
+/// Filters the result of the release that ends a `with` call. Only a lost lock is an error: if the
+/// store merely did not confirm the release, the work still ran under the lock.
+pub(crate) fn fail_if_lost(release: Result<()>) -> Result<()> {
+    match release {
+        Err(lost @ Error::Lost(_)) => Err(lost),
+        Ok(()) | Err(_) => Ok(()),
     }
 }

@@ -1,10 +1,11 @@
 //! The public lock types: handles, guards, leases and status reports.
+//!
+//! These types validate their settings and arguments, and leave the algorithms to the engine.
 
 mod counter;
 pub mod fair;
-mod float_counter;
+mod fairness;
 pub mod guard;
-mod holder;
 mod latch;
 mod lease;
 mod multi;
@@ -14,20 +15,22 @@ mod permit_semaphore;
 mod red_lock;
 mod rw_lock;
 mod semaphore;
+mod setters;
 mod status;
-mod survey;
 
-pub use counter::Counter;
+pub use counter::{Counter, FloatCounter};
 pub use fair::FairMutex;
-pub use float_counter::FloatCounter;
 pub use guard::{MutexGuard, Permit, ReadGuard, WriteGuard};
-pub use holder::Holder;
 pub use latch::Latch;
 pub use lease::Lease;
 pub use multi::{Member, MultiGuard, MultiHold, MultiLock};
 pub use mutex::Mutex;
+pub(crate) use options::LeaseMode;
 pub use permit_semaphore::PermitSemaphore;
 pub use red_lock::{RedLock, RedLockGuard};
 pub use rw_lock::RwLock;
 pub use semaphore::Semaphore;
-pub use status::Status;
+pub(crate) use status::add_client_details;
+pub use status::{Holder, Status};
+#[cfg(feature = "blocking")]
+pub(crate) use {lease::fail_if_lost, options::LockOptions, setters::setters};

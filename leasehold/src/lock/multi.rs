@@ -1,20 +1,22 @@
 //! A group of locks that are acquired and released together.
 
-mod guard;
-mod member;
-
 use std::fmt;
+use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::options::{Handle, Length};
-use super::{Lease, Mutex};
-use crate::engine::{Engine, multi};
-use crate::error::{Error, Result};
-use crate::model::Wait;
-
-pub use guard::{MultiGuard, MultiHold};
-pub use member::Member;
+use super::fair::FairMutex;
+use super::lease::Lease;
+use super::mutex::Mutex;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::rw_lock::RwLock;
+use super::setters::setters;
+use crate::engine::multi::{self, MultiHolds};
+use crate::engine::{Engine, Kind, OwnedHold, WaitLimit};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::model::{HoldId, Token};
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
 ///
@@ -112,52 +114,39 @@ impl MultiLock {
         Self { members }
     }
 
-    /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
-    ///
-    /// See [`Mutex::fixed_lease`].
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        self.each(|handle| handle.lease = Length::Fixed(lease))
+    setters! {
+        /// Sets a fixed lease: every lock expires after `lease` and is not renewed.
+        ///
+        /// See [`Mutex::fixed_lease`].
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of every lock and enables automatic renewal.
+        ///
+        /// See [`Mutex::ttl`].
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which the locks are renewed.
+        ///
+        /// See [`Mutex::max_hold`].
+        pub fn max_hold(..);
+
+        /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
+        ///
+        /// Defaults to 30 s.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters rely on notifications or poll the store.
+        ///
+        /// See [`Mutex::wait`].
+        pub fn wait(..);
     }
 
-    /// Sets the TTL of every lock and enables automatic renewal.
-    ///
-    /// See [`Mutex::ttl`].
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        self.each(|handle| handle.lease = Length::Renewed(ttl))
-    }
-
-    /// Sets the maximum time for which the locks are renewed.
-    ///
-    /// See [`Mutex::max_hold`].
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        self.each(|handle| handle.max_hold = Some(longest))
-    }
-
-    /// Sets how long [`lock`](Self::lock) keeps retrying while a store is unreachable.
-    ///
-    /// Defaults to 30 s.
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        self.each(|handle| handle.outage = longest)
-    }
-
-    /// Sets whether waiters rely on notifications or poll the store.
-    ///
-    /// See [`Mutex::wait`].
-    #[must_use]
-    pub fn wait(self, wait: Wait) -> Self {
-        self.each(|handle| handle.polling = wait.backoff())
-    }
-
-    fn each(mut self, set: impl Fn(&mut Handle)) -> Self {
-        self.members
-            .iter_mut()
-            .for_each(|member| set(member.handle_mut()));
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        for member in &mut self.members {
+            set(member.options_mut());
+        }
         self
     }
 
@@ -175,10 +164,8 @@ impl MultiLock {
     /// in the background.
     #[doc(alias = "acquire")]
     pub async fn lock(&self) -> Result<MultiGuard> {
-        let taken = self.take(None).await?;
-        taken.ok_or(Error::Closed(
-            "the wait ended before the locks were acquired",
-        ))
+        let guard = self.acquire(None).await?;
+        guard.ok_or(WAIT_ENDED)
     }
 
     /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
@@ -192,7 +179,7 @@ impl MultiLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     pub async fn try_lock(&self) -> Result<Option<MultiGuard>> {
-        self.take(Some(Duration::ZERO)).await
+        self.acquire(Some(Duration::ZERO)).await
     }
 
     /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
@@ -207,7 +194,7 @@ impl MultiLock {
     /// See [`lock`](Self::lock).
     #[doc(alias = "lock_timeout")]
     pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
-        self.take(Some(wait)).await
+        self.acquire(Some(wait)).await
     }
 
     /// Acquires all locks, runs `work`, and releases the locks.
@@ -227,7 +214,7 @@ impl MultiLock {
         guard.lease().scope(work, guard.release()).await
     }
 
-    async fn take(&self, wait: Option<Duration>) -> Result<Option<MultiGuard>> {
+    async fn acquire(&self, wait: Option<Duration>) -> Result<Option<MultiGuard>> {
         let members = self.members.iter().map(|member| member.validate(wait));
         let holds = multi::acquire(members.collect::<Result<_>>()?).await?;
         Ok(holds.map(MultiGuard::new))
@@ -236,8 +223,245 @@ impl MultiLock {
 
 impl fmt::Debug for MultiLock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.members.iter().map(|member| &member.handle().name);
+        let names = self.members.iter().map(|member| &member.options().name);
         let names: Vec<_> = names.collect();
         f.debug_tuple("MultiLock").field(&names).finish()
+    }
+}
+
+/// One of the locks in a [`MultiLock`](super::MultiLock).
+///
+/// Each variant wraps a lock handle, which keeps its own settings.
+///
+/// # Examples
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> leasehold::Result<()> {
+/// use leasehold::{Client, Member, MultiLock};
+///
+/// let client = Client::memory();
+/// let (prices, stock) = (client.rw_lock("lock:prices"), client.rw_lock("lock:stock"));
+/// let sale = MultiLock::of([
+///     Member::Read(prices.clone()),
+///     Member::Write(stock.clone()),
+///     Member::Fair(client.fair_mutex("lock:checkout")),
+/// ]);
+/// let guard = sale.lock().await?;
+/// assert!(prices.try_read().await?.is_some());
+/// assert!(stock.try_read().await?.is_none());
+/// guard.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Member {
+    /// A mutex in either key format.
+    Mutex(Mutex),
+    /// A fair mutex, which serves waiters in FIFO order.
+    Fair(FairMutex),
+    /// A read-write lock, acquired for shared read access.
+    Read(RwLock),
+    /// A read-write lock, acquired for exclusive write access.
+    Write(RwLock),
+}
+
+impl From<Mutex> for Member {
+    fn from(mutex: Mutex) -> Self {
+        Self::Mutex(mutex)
+    }
+}
+
+impl From<FairMutex> for Member {
+    fn from(mutex: FairMutex) -> Self {
+        Self::Fair(mutex)
+    }
+}
+
+impl Member {
+    fn options(&self) -> &LockOptions {
+        match self {
+            Self::Mutex(mutex) => &mutex.options,
+            Self::Fair(mutex) => &mutex.options,
+            Self::Read(lock) | Self::Write(lock) => &lock.options,
+        }
+    }
+
+    fn options_mut(&mut self) -> &mut LockOptions {
+        match self {
+            Self::Mutex(mutex) => &mut mutex.options,
+            Self::Fair(mutex) => &mut mutex.options,
+            Self::Read(lock) | Self::Write(lock) => &mut lock.options,
+        }
+    }
+
+    /// Validates the settings for a call that waits up to `wait`, or without limit.
+    fn validate(&self, wait: Option<Duration>) -> Result<multi::Member<'_>> {
+        let options = self.options();
+        let request = match self {
+            Self::Mutex(mutex) => mutex.request()?,
+            Self::Fair(mutex) => mutex.request()?,
+            Self::Read(_) => options.request(Kind::Read)?,
+            Self::Write(lock) => {
+                if wait.is_none() {
+                    lock.check_upgrade()?;
+                }
+                options.request(Kind::Write)?
+            }
+        };
+        Ok(multi::Member {
+            engine: &options.engine,
+            request,
+            limit: wait.map_or_else(|| options.unbounded_wait(), WaitLimit::timeout),
+        })
+    }
+}
+
+/// A guard that holds every lock of a [`MultiLock`](super::MultiLock) and releases them when
+/// dropped.
+///
+/// If any lock is lost, the whole guard is lost: the remaining locks are released immediately, and
+/// the caller must stop the protected work. See [`Guard`](crate::guard::Guard) for the guarantees
+/// of each lock.
+#[must_use = "the locks are released when the guard is dropped"]
+#[clippy::has_significant_drop]
+pub struct MultiGuard {
+    owned: MultiHolds,
+    lease: Lease,
+    holds: Vec<MultiHold>,
+}
+
+/// Information about one lock held by a [`MultiGuard`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MultiHold {
+    /// The name that the lock's handle was created with.
+    pub name: String,
+    /// The hold ID, which identifies this acquisition in the store.
+    pub hold: HoldId,
+    /// The fencing token, if fencing is enabled for this lock.
+    pub token: Option<Token>,
+}
+
+impl MultiGuard {
+    fn new(owned: Vec<OwnedHold>) -> Self {
+        let describe = |owned: &OwnedHold| MultiHold {
+            name: owned.name().to_owned(),
+            hold: owned.hold().id().clone(),
+            token: owned.hold().token(),
+        };
+        let holds = owned.iter().map(describe).collect();
+        let owned = MultiHolds::new(owned);
+        let lease = Lease::from_set(owned.leases());
+        Self {
+            owned,
+            lease,
+            holds,
+        }
+    }
+
+    /// Releases all locks. Returns `Ok` only if all of them were held until the release.
+    ///
+    /// Each lock is released as by [`Guard::release`](crate::guard::Guard::release). A failure to
+    /// release one does not stop the others from being released.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if any lock had already been lost. Otherwise returns the first
+    /// release error, in order of lock name.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the clients complete the release in the background.
+    #[doc(alias = "unlock")]
+    pub async fn release(self) -> Result<()> {
+        self.owned.release().await
+    }
+
+    /// Returns `true` if the leases of all locks are still valid.
+    #[doc(alias = "isHeldByCurrentThread")]
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.lease.is_held()
+    }
+
+    /// Waits until any of the locks is lost. Returns immediately if one is already lost.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn lost(&self) {
+        self.lease.lost().await;
+    }
+
+    /// Returns the combined lease, which reports the shortest remaining time and the worst state
+    /// among the locks.
+    #[must_use]
+    pub fn lease(&self) -> Lease {
+        self.lease.clone()
+    }
+
+    /// Runs `work`, canceling it if any of the locks is lost.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if a lock is lost before `work` finishes.
+    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        self.lease.while_held(work).await
+    }
+
+    /// Consumes the guard without releasing the locks, and returns their names and hold IDs.
+    ///
+    /// Renewal stops and each lock expires independently, as with
+    /// [`Guard::forget`](crate::guard::Guard::forget). If one lock was lost earlier, the others
+    /// have already been released.
+    #[must_use]
+    pub fn forget(self) -> Vec<MultiHold> {
+        self.owned.forget();
+        self.holds
+    }
+
+    /// Returns the file descriptors that keep locks on the local store held, so that a child
+    /// process can inherit them.
+    ///
+    /// Members on other stores are skipped. See
+    /// [`Guard::hold_file`](crate::guard::Guard::hold_file).
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Unavailable`] if a descriptor cannot be duplicated.
+    pub fn hold_files(&self) -> Result<Vec<File>> {
+        self.owned.hold_files()
+    }
+
+    /// Releases all locks except those whose [hold file](Self::hold_files) is open in another
+    /// process.
+    ///
+    /// Returns `true` if any lock remains held.
+    ///
+    /// See [`Guard::hand_over`](crate::guard::Guard::hand_over).
+    ///
+    /// # Errors
+    ///
+    /// See [`release`](Self::release).
+    #[doc(alias = "transfer")]
+    pub async fn hand_over(self) -> Result<bool> {
+        self.owned.transfer().await
+    }
+
+    /// Returns the name, hold ID and fencing token of each lock, sorted by name.
+    #[must_use]
+    pub fn holds(&self) -> &[MultiHold] {
+        &self.holds
+    }
+}
+
+impl fmt::Debug for MultiGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MultiGuard")
+            .field("holds", &self.holds)
+            .field("remaining", &self.lease.remaining())
+            .finish()
     }
 }

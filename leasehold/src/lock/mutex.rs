@@ -5,13 +5,17 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fair::{Order, Unfair};
-use super::holder::identify;
-use super::options::{Handle, Length};
-use super::{Holder, Lease, MutexGuard, Status, survey};
+use super::fairness::{Order, Unfair};
+use super::guard::MutexGuard;
+use super::lease::Lease;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
+use super::status::{Holder, Status, add_client_details};
 use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Identity, LockKind, Owner, Wait, Wire};
+#[cfg(doc)]
+use crate::model::Owner;
+use crate::model::{HoldId, Identity, LockKind, Wire};
 
 /// A distributed lock with one holder at a time, across processes and hosts.
 ///
@@ -72,7 +76,7 @@ use crate::model::{HoldId, Identity, LockKind, Owner, Wait, Wire};
 #[doc(alias = "DistributedLock")]
 #[derive(Clone)]
 pub struct Mutex<O: Order = Unfair> {
-    pub(super) handle: Handle,
+    pub(super) options: LockOptions,
     kind: Kind,
     order: PhantomData<fn() -> O>,
 }
@@ -80,9 +84,9 @@ pub struct Mutex<O: Order = Unfair> {
 impl Mutex {
     pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
         let (kind, fenced) = engine.mutex_defaults();
-        let mut handle = Handle::new(engine, name);
-        handle.fenced = fenced;
-        Self::of(handle, kind)
+        let mut options = LockOptions::new(engine, name);
+        options.fenced = fenced;
+        Self::with_kind(options, kind)
     }
 
     /// Sets the key format, which determines the other libraries that can share this lock.
@@ -113,10 +117,10 @@ impl Mutex {
 }
 
 impl<O: Order> Mutex<O> {
-    pub(super) fn of(handle: Handle, kind: Kind) -> Self {
+    pub(super) fn with_kind(options: LockOptions, kind: Kind) -> Self {
         let order = PhantomData;
         Self {
-            handle,
+            options,
             kind,
             order,
         }
@@ -126,122 +130,102 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.handle.name
+        &self.options.name
     }
 
-    /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
-    ///
-    /// `lease` must be between 10 ms and 100 years. Overrides an earlier [`ttl`](Self::ttl).
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(mut self, lease: Duration) -> Self {
-        self.handle.lease = Length::Fixed(lease);
-        self
+    setters! {
+        /// Sets a fixed lease that is not renewed automatically, like Redisson's `leaseTime`.
+        ///
+        /// `lease` must be between 10 ms and 100 years. Overrides an earlier [`ttl`](Self::ttl).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of an automatically renewed lease.
+        ///
+        /// The client renews the lease every third of the TTL. If the holder crashes, other clients
+        /// wait up to one TTL for the lock.
+        ///
+        /// Defaults to 30 seconds, and must be between 150 ms and 100 years. Overrides an earlier
+        /// [`fixed_lease`](Self::fixed_lease).
+        #[doc(alias = "lockWatchdogTimeout")]
+        #[doc(alias = "watchdog")]
+        #[doc(alias = "auto_renew")]
+        pub fn ttl(..);
+
+        /// Stops renewal once the lock has been held for `longest`.
+        ///
+        /// The lock is then lost within one TTL. By default there is no limit. `longest` must be
+        /// greater than zero, and cannot be combined with [`fixed_lease`](Self::fixed_lease) or
+        /// [`owner`](Self::owner).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
+        /// unavailable.
+        ///
+        /// Defaults to 30 seconds, and must be greater than zero. It does not limit the wait for a
+        /// busy lock; use [`try_lock_for`](Self::try_lock_for) for that.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to release notifications (the default) or poll.
+        #[doc(alias = "getSpinLock")]
+        #[doc(alias = "RedissonSpinLock")]
+        #[doc(alias = "spin_lock")]
+        pub fn wait(..);
+
+        /// Makes the lock reentrant for `owner`.
+        ///
+        /// If `owner` already holds the lock, acquiring it again succeeds without waiting. Each
+        /// acquisition increments the hold count in the store and returns its own guard. The lock
+        /// becomes free when the last guard is released.
+        ///
+        /// All of these guards share one lease, so they lose the lock together. Re-entering never
+        /// shortens the lease. Renewal starts with the first acquisition that has no
+        /// [`fixed_lease`](Self::fixed_lease), and continues until the last release.
+        ///
+        /// Acquiring fails with [`Error::Config`] if `owner` belongs to another client, or if the
+        /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// # #[tokio::main(flavor = "current_thread")]
+        /// # async fn main() -> leasehold::Result<()> {
+        /// let client = leasehold::Client::memory();
+        /// let owner = client.owner();
+        /// let mutex = client.mutex("lock:orders:42").owner(&owner);
+        /// let outer = mutex.lock().await?;
+        /// let inner = mutex.lock().await?; // same owner, so this does not wait
+        /// assert_eq!(mutex.hold_count(&owner).await?, 2);
+        /// inner.release().await?;
+        /// assert!(mutex.is_held_by(&owner).await?);
+        /// outer.release().await?;
+        /// assert!(!mutex.is_locked().await?);
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[doc(alias = "reentrant")]
+        #[doc(alias = "threadId")]
+        pub fn owner(..);
+
+        /// Requests a fencing token with each acquisition.
+        ///
+        /// [`MutexGuard::token`] returns the [`Token`](crate::Token), which is greater than all
+        /// earlier tokens of this lock. Enable fencing in every program that uses the lock: other
+        /// holders get no token, so their writes cannot be fenced.
+        ///
+        /// Tokens keep increasing even after the server loses data, unless its clock is also set
+        /// back to before the lost tokens were issued. See
+        /// [`manual::fencing`](crate::manual::fencing).
+        #[doc(alias = "RFencedLock")]
+        #[doc(alias = "getFencedLock")]
+        #[doc(alias = "lockAndGetToken")]
+        #[doc(alias = "tryLockAndGetToken")]
+        pub fn fenced(..);
     }
 
-    /// Sets the TTL of an automatically renewed lease.
-    ///
-    /// The client renews the lease every third of the TTL. If the holder crashes, other clients
-    /// wait up to one TTL for the lock.
-    ///
-    /// Defaults to 30 seconds, and must be between 150 ms and 100 years. Overrides an earlier
-    /// [`fixed_lease`](Self::fixed_lease).
-    #[doc(alias = "lockWatchdogTimeout")]
-    #[doc(alias = "watchdog")]
-    #[doc(alias = "auto_renew")]
-    #[must_use]
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.handle.lease = Length::Renewed(ttl);
-        self
-    }
-
-    /// Stops renewal once the lock has been held for `longest`.
-    ///
-    /// The lock is then lost within one TTL. By default there is no limit. `longest` must be
-    /// greater than zero, and cannot be combined with [`fixed_lease`](Self::fixed_lease) or
-    /// [`owner`](Self::owner).
-    #[must_use]
-    pub fn max_hold(mut self, longest: Duration) -> Self {
-        self.handle.max_hold = Some(longest);
-        self
-    }
-
-    /// Sets the outage timeout: how long [`lock`](Self::lock) retries while the store is
-    /// unavailable.
-    ///
-    /// Defaults to 30 seconds, and must be greater than zero. It does not limit the wait for a busy
-    /// lock; use [`try_lock_for`](Self::try_lock_for) for that.
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(mut self, longest: Duration) -> Self {
-        self.handle.outage = longest;
-        self
-    }
-
-    /// Sets whether waiters subscribe to release notifications (the default) or poll.
-    #[doc(alias = "getSpinLock")]
-    #[doc(alias = "RedissonSpinLock")]
-    #[doc(alias = "spin_lock")]
-    #[must_use]
-    pub fn wait(mut self, wait: Wait) -> Self {
-        self.handle.polling = wait.backoff();
-        self
-    }
-
-    /// Makes the lock reentrant for `owner`.
-    ///
-    /// If `owner` already holds the lock, acquiring it again succeeds without waiting. Each
-    /// acquisition increments the hold count in the store and returns its own guard. The lock
-    /// becomes free when the last guard is released.
-    ///
-    /// All of these guards share one lease, so they lose the lock together. Re-entering never
-    /// shortens the lease. Renewal starts with the first acquisition that has no
-    /// [`fixed_lease`](Self::fixed_lease), and continues until the last release.
-    ///
-    /// Acquiring fails with [`Error::Config`] if `owner` belongs to another client, or if the
-    /// handle uses [`max_hold`](Self::max_hold) or [`Wire::Plain`].
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> leasehold::Result<()> {
-    /// let client = leasehold::Client::memory();
-    /// let owner = client.owner();
-    /// let mutex = client.mutex("lock:orders:42").owner(&owner);
-    /// let outer = mutex.lock().await?;
-    /// let inner = mutex.lock().await?; // same owner, so this does not wait
-    /// assert_eq!(mutex.hold_count(&owner).await?, 2);
-    /// inner.release().await?;
-    /// assert!(mutex.is_held_by(&owner).await?);
-    /// outer.release().await?;
-    /// assert!(!mutex.is_locked().await?);
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[doc(alias = "reentrant")]
-    #[doc(alias = "threadId")]
-    #[must_use]
-    pub fn owner(mut self, owner: &Owner) -> Self {
-        self.handle.owner = Some(owner.clone());
-        self
-    }
-
-    /// Requests a fencing token with each acquisition.
-    ///
-    /// [`MutexGuard::token`] returns the [`Token`](crate::Token), which is greater than all earlier
-    /// tokens of this lock. Enable fencing in every program that uses the lock: other holders get
-    /// no token, so their writes cannot be fenced.
-    ///
-    /// Tokens keep increasing even after the server loses data, unless its clock is also set back
-    /// to before the lost tokens were issued. See [`manual::fencing`](crate::manual::fencing).
-    #[doc(alias = "RFencedLock")]
-    #[doc(alias = "getFencedLock")]
-    #[doc(alias = "lockAndGetToken")]
-    #[doc(alias = "tryLockAndGetToken")]
-    #[must_use]
-    pub fn fenced(mut self) -> Self {
-        self.handle.fenced = true;
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
         self
     }
 
@@ -264,9 +248,9 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "acquire")]
     #[doc(alias = "lockAsync")]
     pub async fn lock(&self) -> Result<MutexGuard> {
-        self.acquire(self.handle.unbounded_wait())
+        self.acquire(self.options.unbounded_wait())
             .await?
-            .ok_or(Error::Closed("the wait ended before the lock was acquired"))
+            .ok_or(WAIT_ENDED)
     }
 
     /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
@@ -358,7 +342,7 @@ impl<O: Order> Mutex<O> {
     /// If the future is dropped, the lock may or may not be released.
     #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
-        admin::force_unlock(&self.handle.engine, self.kind, &self.handle.key()?).await
+        admin::force_unlock(&self.options.engine, self.kind, &self.options.key()?).await
     }
 
     /// Returns `true` if any client currently holds the lock.
@@ -392,7 +376,7 @@ impl<O: Order> Mutex<O> {
     /// Returns the same errors as [`is_held_by`](Self::is_held_by).
     #[doc(alias = "getHoldCount")]
     pub async fn hold_count(&self, who: &impl Identity) -> Result<u64> {
-        let hold = self.handle.hold_id(self.kind, who)?;
+        let hold = self.options.hold_id(self.kind, who)?;
         let holders = self.inspect().await?.map(|status| status.holders);
         let mut holders = holders.into_iter().flatten();
         let held = holders.find(|holder| Some(&holder.hold) == hold.as_ref());
@@ -449,8 +433,8 @@ impl<O: Order> Mutex<O> {
     /// [forget]: MutexGuard::forget
     #[doc(alias = "take_over")]
     pub async fn adopt(&self, hold: HoldId) -> Result<MutexGuard> {
-        self.handle.check_adopter()?;
-        let adopted = engine::adopt(&self.handle.engine, &self.request()?, hold).await?;
+        self.options.check_adoptable()?;
+        let adopted = engine::adopt(&self.options.engine, &self.request()?, hold).await?;
         Ok(MutexGuard::new(adopted))
     }
 
@@ -480,12 +464,10 @@ impl<O: Order> Mutex<O> {
     pub async fn status(&self) -> Result<Option<Status>> {
         if self.kind == Kind::Fair {
             let kinds = [LockKind::Mutex, LockKind::Fair];
-            return survey::status(&self.handle, &kinds).await;
+            return Status::read_expecting(&self.options, &kinds).await;
         }
         let mut status = self.inspect().await?;
-        if let Some(status) = &mut status {
-            identify(&self.handle.engine, status.people()).await?;
-        }
+        add_client_details(&self.options.engine, status.as_mut_slice()).await?;
         Ok(status)
     }
 
@@ -520,29 +502,29 @@ impl<O: Order> Mutex<O> {
 
     async fn inspect(&self) -> Result<Option<Status>> {
         let holder =
-            admin::mutex_holder(&self.handle.engine, self.kind, &self.handle.key()?).await?;
+            admin::mutex_holder(&self.options.engine, self.kind, &self.options.key()?).await?;
         let kind = if self.kind == Kind::Plain {
             LockKind::Plain
         } else {
             LockKind::Mutex
         };
-        Ok(holder.map(|holder| Status::of_mutex(&self.handle.name, kind, holder)))
+        Ok(holder.map(|holder| Status::from_mutex(&self.options.name, kind, holder)))
     }
 
     async fn acquire(&self, limit: WaitLimit) -> Result<Option<MutexGuard>> {
-        let hold = self.handle.acquire(&self.request()?, limit).await?;
+        let hold = self.options.acquire(&self.request()?, limit).await?;
         Ok(hold.map(MutexGuard::new))
     }
 
     /// Checks every setting.
     pub(super) fn request(&self) -> Result<AcquireRequest> {
-        if self.kind == Kind::Plain && self.handle.owner.is_some() {
+        if self.kind == Kind::Plain && self.options.owner.is_some() {
             return Err(Error::config(
                 "`owner` cannot be used with the plain key format, which stores no hold count; \
                  remove `owner` or use the default format",
             ));
         }
-        self.handle.request(self.kind)
+        self.options.request(self.kind)
     }
 }
 
@@ -550,6 +532,6 @@ impl<O: Order> fmt::Debug for Mutex<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fair = self.kind == Kind::Fair;
         let kind = if fair { "FairMutex" } else { "Mutex" };
-        self.handle.describe(kind, f)
+        self.options.fmt_handle(kind, f)
     }
 }

@@ -1,4 +1,4 @@
-//! The client reference, name and settings that all lock handles have in common.
+//! The state that all lock handles have in common, and its validation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,70 +6,84 @@ use std::time::Duration;
 
 use crate::engine::{self, AcquireRequest, Engine, Kind, OwnedHold, WaitLimit};
 use crate::error::{Error, Result};
-use crate::model::IdentityRef;
-use crate::model::{Backoff, HoldId, Identity, LeaseTerm, Name, Owner, Ttl, WaiterTtl};
+use crate::model::{
+    Backoff, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
+};
+use crate::op::Operation;
 use crate::op::count::IDEMPOTENCY_TTL;
 
-/// A client, a name, and how the lock is to be taken.
+/// The error for a wait without a timeout that ends without a grant.
+pub(super) const WAIT_ENDED: Error = Error::Closed("the wait ended before it succeeded");
+
+/// The client, name and settings of a lock handle. Settings are validated when they are used.
 #[derive(Clone)]
-pub(super) struct Handle {
+pub(crate) struct LockOptions {
     pub(super) engine: Arc<Engine>,
-    /// As the user calls it.
+    /// The name without the client's prefix.
     pub(super) name: Arc<str>,
     /// The name with the client's prefix, or the reason why it is invalid.
     key: Result<Name>,
-    pub(super) lease: Length,
-    pub(super) max_hold: Option<Duration>,
-    pub(super) outage: Duration,
-    /// The pauses of who asks again and again.
-    pub(super) polling: Option<Backoff>,
-    /// How long a place in a queue at the store outlives a sign of life.
-    pub(super) place: Duration,
-    pub(super) owner: Option<Owner>,
-    pub(super) fenced: bool,
+    pub(crate) lease: LeaseMode,
+    pub(crate) max_hold: Option<Duration>,
+    pub(crate) outage: Duration,
+    /// The delays between polls, or `None` to wait for notifications.
+    pub(crate) polling: Option<Backoff>,
+    /// How long a fair mutex's waiter keeps its queue position without a heartbeat.
+    pub(super) waiter_ttl: Duration,
+    pub(crate) owner: Option<Owner>,
+    pub(crate) fenced: bool,
 }
 
-/// How long the lease is to be, as it was set; the last setter wins.
+/// The requested lease, before validation.
 #[derive(Clone, Copy)]
-pub(super) enum Length {
+pub(crate) enum LeaseMode {
     Fixed(Duration),
     Renewed(Duration),
 }
 
-impl Handle {
+impl LockOptions {
     pub(super) fn new(engine: Arc<Engine>, name: &str) -> Self {
         Self {
             key: engine.name(name),
             engine,
             name: name.into(),
-            lease: Length::Renewed(Ttl::DEFAULT.as_duration()),
+            lease: LeaseMode::Renewed(Ttl::DEFAULT.as_duration()),
             max_hold: None,
             outage: Duration::from_secs(30),
             polling: None,
-            place: Duration::from_secs(5),
+            waiter_ttl: Duration::from_secs(5),
             owner: None,
             fenced: false,
         }
     }
 
-    /// For what has no lease: asked for under an id that the store remembers for this long.
+    /// Creates the options of a semaphore or latch. Their requests have no lease, so the lifetime
+    /// of the idempotency key stands in for one.
     pub(super) fn without_lease(engine: Arc<Engine>, name: &str) -> Self {
         Self {
-            lease: Length::Fixed(IDEMPOTENCY_TTL),
+            lease: LeaseMode::Fixed(IDEMPOTENCY_TTL),
             ..Self::new(engine, name)
         }
     }
 
-    /// The lock's name, or the error that the user's is.
+    /// Returns the prefixed name, or an error if it is invalid.
     pub(super) fn key(&self) -> Result<Name> {
         self.key.clone()
     }
 
-    /// What a handle of that kind prints for debugging: also into the records of traces.
-    pub(super) fn describe(&self, kind: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct(kind)
+    /// Implements `Debug` for a handle. It prints only the name, since it can appear in traces.
+    pub(super) fn fmt_handle(&self, type_name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct(type_name)
             .field("name", &self.name)
             .finish_non_exhaustive()
+    }
+
+    /// Executes the operation that `op` builds from the prefixed name.
+    pub(super) async fn execute<O: Operation>(
+        &self,
+        op: impl FnOnce(Name) -> O,
+    ) -> Result<O::Reply> {
+        self.engine.execute(op(self.key()?)).await
     }
 
     /// Acquires the lock, or returns `None` if it stays busy.
@@ -112,8 +126,8 @@ impl Handle {
         }
     }
 
-    /// Refuses settings that a hold made by somebody else cannot have.
-    pub(super) fn check_adopter(&self) -> Result<()> {
+    /// Rejects the settings that cannot apply to an adopted hold.
+    pub(super) fn check_adoptable(&self) -> Result<()> {
         if self.owner.is_some() {
             return Err(Error::config(format!(
                 "cannot adopt lock {:?} with `owner` set; use a handle without an owner",
@@ -130,18 +144,18 @@ impl Handle {
         Ok(())
     }
 
-    /// Checks every setting.
+    /// Validates the settings and builds an acquire request.
     pub(super) fn request(&self, kind: Kind) -> Result<AcquireRequest> {
         let max_hold = self.max_hold;
         let term = match self.lease {
-            Length::Fixed(_) if max_hold.is_some() => {
+            LeaseMode::Fixed(_) if max_hold.is_some() => {
                 return Err(Error::config(
                     "`max_hold` cannot be combined with `fixed_lease`: it limits renewal, and a \
                      fixed lease is not renewed",
                 ));
             }
-            Length::Fixed(lease) => LeaseTerm::Fixed(Ttl::fixed(lease)?),
-            Length::Renewed(ttl) => LeaseTerm::Renewed {
+            LeaseMode::Fixed(lease) => LeaseTerm::Fixed(Ttl::fixed(lease)?),
+            LeaseMode::Renewed(ttl) => LeaseTerm::Renewed {
                 ttl: Ttl::renewed(ttl)?,
                 max_hold,
             },
@@ -170,13 +184,13 @@ impl Handle {
         request.polling = self.polling.clone();
         request.owner = self.owner.clone();
         if kind == Kind::Fair {
-            request.waiter_ttl = Some(self.waiter_ttl()?);
+            request.waiter_ttl = Some(self.checked_waiter_ttl()?);
         }
         Ok(request)
     }
 
-    fn waiter_ttl(&self) -> Result<WaiterTtl> {
-        let ttl = WaiterTtl::new(self.place)?;
+    fn checked_waiter_ttl(&self) -> Result<WaiterTtl> {
+        let ttl = WaiterTtl::new(self.waiter_ttl)?;
         let max_delay = self.polling.as_ref().map(Backoff::max_delay);
         match max_delay.filter(|&delay| delay > ttl.as_duration() / 3) {
             Some(delay) => Err(Error::config(format!(

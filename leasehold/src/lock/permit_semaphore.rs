@@ -4,18 +4,22 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::options::{Handle, Length};
-use super::{Holder, Lease, Permit, survey};
+use super::guard::Permit;
+use super::lease::Lease;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
+use super::status::{Holder, Status};
 use crate::engine::{self, Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::model::Wait;
 use crate::model::hold::MAX_PERMITS;
-use crate::model::{HoldId, LockKind, Wait};
+use crate::model::{HoldId, LockKind};
 use crate::op::Operation;
-use crate::op::permit::Keys;
-use crate::op::permit::{Add, Delete, Inspect, Inspected, SetAll, SetNew};
+use crate::op::permit::{Add, Delete, Inspect, Inspected, Keys, SetAll, SetNew};
 
-/// Counts are less than this, so that no store rounds them.
-const MOST: u64 = 1 << 53;
+/// The exclusive limit on permit counts. Lua's floats represent smaller integers exactly.
+const COUNT_LIMIT: u64 = 1 << 53;
 
 /// A semaphore with expiring permits, for limiting concurrency across processes and hosts.
 ///
@@ -78,68 +82,57 @@ const MOST: u64 = 1 << 53;
 ))]
 #[derive(Clone)]
 pub struct PermitSemaphore {
-    handle: Handle,
+    options: LockOptions,
 }
 
 impl PermitSemaphore {
     pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
-        let handle = Handle::new(engine, name);
-        Self { handle }
+        let options = LockOptions::new(engine, name);
+        Self { options }
     }
 
     /// Returns the name passed to [`Client::permit_semaphore`](crate::Client::permit_semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.handle.name
+        &self.options.name
     }
 
-    /// Sets a fixed lease: permits expire after `lease` and are not renewed.
-    ///
-    /// This is Redisson's `leaseTime`. It must be between 10 ms and 100 years, and overrides an
-    /// earlier call to [`ttl`](Self::ttl).
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(mut self, lease: Duration) -> Self {
-        self.handle.lease = Length::Fixed(lease);
-        self
+    setters! {
+        /// Sets a fixed lease: permits expire after `lease` and are not renewed.
+        ///
+        /// This is Redisson's `leaseTime`. It must be between 10 ms and 100 years, and overrides an
+        /// earlier call to [`ttl`](Self::ttl).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30
+        /// s.
+        ///
+        /// If a holder crashes, its permits stay unavailable for up to one TTL. The TTL must be
+        /// between 150 ms and 100 years, and overrides an earlier call to
+        /// [`fixed_lease`](Self::fixed_lease).
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which a permit is renewed.
+        ///
+        /// After `longest`, the client stops renewing and the permit expires within one TTL. By
+        /// default there is no limit.
+        pub fn max_hold(..);
+
+        /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
+        ///
+        /// Defaults to 30 s.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters rely on notifications or poll the store.
+        ///
+        /// See [`Wait`] for the options.
+        pub fn wait(..);
     }
 
-    /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30 s.
-    ///
-    /// If a holder crashes, its permits stay unavailable for up to one TTL. The TTL must be between
-    /// 150 ms and 100 years, and overrides an earlier call to [`fixed_lease`](Self::fixed_lease).
-    #[must_use]
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.handle.lease = Length::Renewed(ttl);
-        self
-    }
-
-    /// Sets the maximum time for which a permit is renewed.
-    ///
-    /// After `longest`, the client stops renewing and the permit expires within one TTL. By default
-    /// there is no limit.
-    #[must_use]
-    pub fn max_hold(mut self, longest: Duration) -> Self {
-        self.handle.max_hold = Some(longest);
-        self
-    }
-
-    /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
-    ///
-    /// Defaults to 30 s.
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(mut self, longest: Duration) -> Self {
-        self.handle.outage = longest;
-        self
-    }
-
-    /// Sets whether waiters rely on notifications or poll the store.
-    ///
-    /// See [`Wait`] for the options.
-    #[must_use]
-    pub fn wait(mut self, wait: Wait) -> Self {
-        self.handle.polling = wait.backoff();
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
         self
     }
 
@@ -206,9 +199,9 @@ impl PermitSemaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u16) -> Result<Permit> {
-        self.take(permits, self.handle.unbounded_wait())
+        self.acquire_permits(permits, self.options.unbounded_wait())
             .await?
-            .ok_or(Error::Closed("the wait ended before a permit was acquired"))
+            .ok_or(WAIT_ENDED)
     }
 
     /// Tries to acquire the given number of permits without waiting.
@@ -224,7 +217,7 @@ impl PermitSemaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
-        self.take(permits, WaitLimit::NoWait).await
+        self.acquire_permits(permits, WaitLimit::NoWait).await
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.
@@ -244,7 +237,8 @@ impl PermitSemaphore {
         permits: u16,
         wait: Duration,
     ) -> Result<Option<Permit>> {
-        self.take(permits, WaitLimit::timeout(wait)).await
+        self.acquire_permits(permits, WaitLimit::timeout(wait))
+            .await
     }
 
     /// Acquires a permit, runs `work`, and releases the permit.
@@ -313,8 +307,8 @@ impl PermitSemaphore {
             )));
         };
         let count = u16::try_from(permits.count()).unwrap_or(MAX_PERMITS);
-        let request = self.handle.request(Kind::Permits(count))?;
-        engine::adopt(&self.handle.engine, &request, hold)
+        let request = self.options.request(Kind::Permits(count))?;
+        engine::adopt(&self.options.engine, &request, hold)
             .await
             .map(Permit::new)
     }
@@ -337,8 +331,8 @@ impl PermitSemaphore {
     /// If the future is dropped, the total may or may not be set.
     #[doc(alias = "trySetPermits")]
     pub async fn try_set_permits(&self, permits: u64) -> Result<bool> {
-        let permits = checked(permits)?;
-        self.ask(|keys| SetNew(keys, permits)).await
+        let permits = check_count(permits)?;
+        self.execute(|keys| SetNew(keys, permits)).await
     }
 
     /// Sets the total number of permits, replacing the previous total.
@@ -358,8 +352,8 @@ impl PermitSemaphore {
     /// If the future is dropped, the total may or may not be set.
     #[doc(alias = "setPermits")]
     pub async fn set_permits(&self, permits: u64) -> Result<()> {
-        let permits = checked(permits)?;
-        self.ask(|keys| SetAll(keys, permits)).await.map(drop)
+        let permits = check_count(permits)?;
+        self.execute(|keys| SetAll(keys, permits)).await.map(drop)
     }
 
     /// Adds permits, or removes them if `permits` is negative.
@@ -380,8 +374,8 @@ impl PermitSemaphore {
     /// If the future is dropped, the permits may or may not be added.
     #[doc(alias = "addPermits")]
     pub async fn add_permits(&self, permits: i64) -> Result<()> {
-        checked(permits.unsigned_abs())?;
-        self.ask(|keys| Add(keys, permits)).await.map(drop)
+        check_count(permits.unsigned_abs())?;
+        self.execute(|keys| Add(keys, permits)).await.map(drop)
     }
 
     /// Returns the number of available permits.
@@ -424,9 +418,9 @@ impl PermitSemaphore {
     ///
     /// See [`try_acquire`](Self::try_acquire).
     pub async fn holders(&self) -> Result<Vec<Holder>> {
-        // A semaphore of which nobody has a permit is a number, as others are.
+        // Without acquired permits, the semaphore is stored as a plain number.
         let kinds = [LockKind::Permits, LockKind::Number];
-        let status = survey::status(&self.handle, &kinds).await?;
+        let status = Status::read_expecting(&self.options, &kinds).await?;
         Ok(status.map_or_else(Vec::new, |status| status.holders))
     }
 
@@ -444,38 +438,43 @@ impl PermitSemaphore {
     ///
     /// If the future is dropped, the semaphore may or may not be deleted.
     pub async fn delete(&self) -> Result<bool> {
-        self.ask(Delete).await
+        self.execute(Delete).await
     }
 
     async fn inspect(&self) -> Result<Inspected> {
         let hold = None;
-        self.ask(|keys| Inspect { keys, hold }).await
+        self.execute(|keys| Inspect { keys, hold }).await
     }
 
-    async fn ask<O: Operation>(&self, order: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
-        let keys = Keys::new(self.handle.key()?);
-        self.handle.engine.execute(order(keys)).await
+    async fn execute<O: Operation>(&self, op: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
+        self.options.execute(|name| op(Keys::new(name))).await
     }
 
-    async fn take(&self, permits: u16, limit: WaitLimit) -> Result<Option<Permit>> {
+    async fn acquire_permits(&self, permits: u16, limit: WaitLimit) -> Result<Option<Permit>> {
         if !(1..=MAX_PERMITS).contains(&permits) {
             return Err(Error::config(format!(
                 "number of permits to acquire must be between 1 and {MAX_PERMITS}, got {permits}"
             )));
         }
-        let request = self.handle.request(Kind::Permits(permits))?;
-        Ok(self.handle.acquire(&request, limit).await?.map(Permit::new))
+        let request = self.options.request(Kind::Permits(permits))?;
+        Ok(self
+            .options
+            .acquire(&request, limit)
+            .await?
+            .map(Permit::new))
     }
 }
 
 impl fmt::Debug for PermitSemaphore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.handle.describe("PermitSemaphore", f)
+        self.options.fmt_handle("PermitSemaphore", f)
     }
 }
 
-fn checked(permits: u64) -> Result<i64> {
-    let valid = i64::try_from(permits).ok().filter(|_| permits < MOST);
+fn check_count(permits: u64) -> Result<i64> {
+    let valid = i64::try_from(permits)
+        .ok()
+        .filter(|_| permits < COUNT_LIMIT);
     valid.ok_or_else(|| {
         Error::config(format!(
             "number of permits must be less than 2^53, got {permits}"

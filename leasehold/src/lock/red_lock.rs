@@ -1,21 +1,17 @@
 //! The Redlock algorithm: one lock held on a majority of independent servers.
 
-mod guard;
-
-use std::borrow::Borrow;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::{Lease, Mutex};
-use crate::client::Client;
+use super::lease::Lease;
+use super::mutex::Mutex;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
 use crate::engine::WaitLimit;
-use crate::engine::redlock::{self, Node, Nodes};
+use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
 use crate::error::{Error, Result};
-use crate::model::{Ttl, Wire, majority};
-
-pub use guard::RedLockGuard;
-use guard::check_longest;
+use crate::model::{HoldId, Token, Ttl, Wire, majority};
 
 const MAX_SERVERS: usize = 9;
 const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -91,22 +87,18 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 pub struct RedLock {
     name: Arc<str>,
     members: Vec<Mutex>,
-    longest: Duration,
+    max_ttl: Duration,
     node_timeout: Option<Duration>,
     /// The validated members, cached until a setter changes them.
     nodes: Arc<OnceLock<Arc<Nodes>>>,
 }
 
 impl RedLock {
-    /// Creates a handle to the lock `name`, given one client for each server.
-    #[doc(alias = "getRedLock")]
-    #[must_use]
-    pub fn new<C: Borrow<Client>>(clients: impl IntoIterator<Item = C>, name: &str) -> Self {
-        let member = |client: C| client.borrow().mutex(name);
+    pub(crate) fn from_members(name: &str, members: Vec<Mutex>) -> Self {
         Self {
             name: name.into(),
-            members: clients.into_iter().map(member).collect(),
-            longest: DEFAULT_MAX_TTL,
+            members,
+            max_ttl: DEFAULT_MAX_TTL,
             node_timeout: None,
             nodes: Arc::default(),
         }
@@ -119,53 +111,46 @@ impl RedLock {
     #[doc(alias = "key_format")]
     #[must_use]
     pub fn wire(self, wire: Wire) -> Self {
-        self.each(|member| member.wire(wire))
+        self.map_members(|member| member.wire(wire))
     }
 
-    /// Sets a fixed lease: the lock expires after `lease` and is not renewed.
-    ///
-    /// `lease` must not exceed [`longest_lease`](Self::longest_lease). See [`Mutex::fixed_lease`].
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(self, lease: Duration) -> Self {
-        self.each(|member| member.fixed_lease(lease))
+    setters! {
+        /// Sets a fixed lease: the lock expires after `lease` and is not renewed.
+        ///
+        /// `lease` must not exceed [`longest_lease`](Self::longest_lease). See
+        /// [`Mutex::fixed_lease`].
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of the lock and enables automatic renewal.
+        ///
+        /// `ttl` must not exceed [`longest_lease`](Self::longest_lease). See [`Mutex::ttl`].
+        pub fn ttl(..);
+
+        /// Sets the maximum time for which the lock is renewed.
+        ///
+        /// See [`Mutex::max_hold`].
+        pub fn max_hold(..);
+
+        /// Sets how long [`lock`](Self::lock) keeps retrying while too few servers are reachable
+        /// for a quorum.
+        ///
+        /// Defaults to 30 s.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all
+        /// earlier ones.
+        ///
+        /// The token is written to a majority of the servers before the guard is returned, which
+        /// adds one round trip. Tokens keep increasing as long as a majority of the servers retain
+        /// their data, or the server clocks do not move backward. See
+        /// [fencing](crate::manual::fencing).
+        pub fn fenced(..);
     }
 
-    /// Sets the TTL of the lock and enables automatic renewal.
-    ///
-    /// `ttl` must not exceed [`longest_lease`](Self::longest_lease). See [`Mutex::ttl`].
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> Self {
-        self.each(|member| member.ttl(ttl))
-    }
-
-    /// Sets the maximum time for which the lock is renewed.
-    ///
-    /// See [`Mutex::max_hold`].
-    #[must_use]
-    pub fn max_hold(self, longest: Duration) -> Self {
-        self.each(|member| member.max_hold(longest))
-    }
-
-    /// Sets how long [`lock`](Self::lock) keeps retrying while too few servers are reachable for a
-    /// quorum.
-    ///
-    /// Defaults to 30 s.
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(self, longest: Duration) -> Self {
-        self.each(|member| member.outage(longest))
-    }
-
-    /// Enables fencing: each acquisition gets a [`Token`](crate::Token) greater than all earlier
-    /// ones.
-    ///
-    /// The token is written to a majority of the servers before the guard is returned, which adds
-    /// one round trip. Tokens keep increasing as long as a majority of the servers retain their
-    /// data, or the server clocks do not move backward. See [fencing](crate::manual::fencing).
-    #[must_use]
-    pub fn fenced(self) -> Self {
-        self.each(Mutex::fenced)
+    pub(crate) fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        self.map_members(|member| member.configure(&set))
     }
 
     /// Sets the maximum TTL or fixed lease that any client may use for this lock. Defaults to 30 s.
@@ -176,7 +161,7 @@ impl RedLock {
     #[doc(alias = "max_ttl")]
     #[must_use]
     pub fn longest_lease(mut self, longest: Duration) -> Self {
-        self.longest = longest;
+        self.max_ttl = longest;
         self.nodes = Arc::default();
         self
     }
@@ -196,7 +181,7 @@ impl RedLock {
         self
     }
 
-    fn each(mut self, set: impl Fn(Mutex) -> Mutex) -> Self {
+    fn map_members(mut self, set: impl Fn(Mutex) -> Mutex) -> Self {
         self.members = self.members.into_iter().map(set).collect();
         self.nodes = Arc::default();
         self
@@ -227,7 +212,7 @@ impl RedLock {
     #[doc(alias = "acquire")]
     pub async fn lock(&self) -> Result<RedLockGuard> {
         let guard = self.acquire(None).await?;
-        guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
+        guard.ok_or(WAIT_ENDED)
     }
 
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
@@ -324,17 +309,17 @@ impl RedLock {
     {
         let first = self.members.first().ok_or_else(|| server_count_error(0))?;
         let requests = self.members.iter().cloned().map(request).collect();
-        redlock::query(&first.handle.engine, requests).await
+        redlock::query(&first.options.engine, requests).await
     }
 
     async fn acquire(&self, wait: Option<Duration>) -> Result<Option<RedLockGuard>> {
         let nodes = self.nodes()?;
         let ttl = nodes.term().ttl();
-        check_longest(ttl.as_duration(), self.longest)?;
-        let unbounded = || self.members[0].handle.unbounded_wait();
+        check_max_ttl(ttl.as_duration(), self.max_ttl)?;
+        let unbounded = || self.members[0].options.unbounded_wait();
         let limit = wait.map_or_else(unbounded, WaitLimit::timeout);
         let hold = redlock::acquire(nodes, self.node_timeout(ttl)?, limit).await?;
-        Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.longest, hold)))
+        Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.max_ttl, hold)))
     }
 
     /// Validates the members.
@@ -346,9 +331,9 @@ impl RedLock {
         for (index, member) in self.members.iter().enumerate() {
             nodes.push(Node::new(
                 index,
-                &member.handle.engine,
+                &member.options.engine,
                 member.request()?,
-                self.longest,
+                self.max_ttl,
             ));
         }
         if !(1..=MAX_SERVERS).contains(&nodes.len()) {
@@ -381,4 +366,158 @@ impl fmt::Debug for RedLock {
             .field("servers", &self.members.len())
             .finish_non_exhaustive()
     }
+}
+
+/// A guard that holds a [`RedLock`](super::RedLock) and releases it when dropped.
+///
+/// The lock is lost when it is no longer held on a majority of the servers. Until then, a
+/// background task keeps trying to acquire it on any server that did not grant it or has lost it.
+/// See [`Guard`](crate::guard::Guard) for the guarantees of a held lock.
+#[must_use = "the lock is released when the guard is dropped"]
+#[clippy::has_significant_drop]
+pub struct RedLockGuard {
+    name: Arc<str>,
+    max_ttl: Duration,
+    lease: Lease,
+    hold: Arc<QuorumHold>,
+}
+
+impl RedLockGuard {
+    fn new(name: &Arc<str>, max_ttl: Duration, hold: Arc<QuorumHold>) -> Self {
+        Self {
+            name: Arc::clone(name),
+            max_ttl,
+            lease: Lease::from_set(hold.leases()),
+            hold,
+        }
+    }
+
+    /// Releases the lock. Returns `Ok` only if it was held until the release.
+    ///
+    /// This method returns once enough servers have replied for another client to acquire the lock.
+    /// The remaining requests complete in the background.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the lock was no longer held on a majority of the servers. If too
+    /// few servers reply in time, returns the last error, and the clients keep retrying in the
+    /// background.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the clients complete the release in the background.
+    #[doc(alias = "unlock")]
+    pub async fn release(self) -> Result<()> {
+        redlock::release(&self.hold).await
+    }
+
+    /// Consumes the guard without releasing the lock.
+    ///
+    /// Renewal stops, and the lock remains on each server until its TTL expires.
+    pub fn forget(self) {
+        self.hold
+            .take_holds()
+            .iter()
+            .for_each(|owned| owned.forget());
+    }
+
+    /// Returns one hold ID for each server on which the lock is currently held.
+    #[must_use]
+    pub fn hold_ids(&self) -> Vec<HoldId> {
+        let mut ids = vec![];
+        self.hold
+            .for_each_hold(|owned| ids.push(owned.hold().id().clone()));
+        ids
+    }
+
+    /// Extends a fixed lease to `lease` from now, on every server on which the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Lost`] if the lock is no longer held on a majority of the servers, or expired
+    ///   before it could be extended.
+    /// - [`Error::Config`] if the lock is renewed automatically, or if `lease` exceeds
+    ///   [`longest_lease`](super::RedLock::longest_lease).
+    /// - The last server error, if too few servers reply. Extensions that succeeded are not rolled
+    ///   back; [`lease`](Self::lease) reports how long the lock remains valid.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the lease may be extended on some, all or none of the servers.
+    pub async fn extend(&self, lease: Duration) -> Result<()> {
+        check_max_ttl(lease, self.max_ttl)?;
+        redlock::extend(&self.hold, lease).await
+    }
+
+    /// Returns the name passed to [`RedLock::new`](super::RedLock::new).
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns `true` if the lease is still valid on a majority of the servers.
+    #[doc(alias = "isHeldByCurrentThread")]
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.lease.is_held()
+    }
+
+    /// Waits until the lock is lost. Returns immediately if it is already lost.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn lost(&self) {
+        self.lease.lost().await;
+    }
+
+    /// Returns the combined lease, which is valid as long as a majority of the per-server leases
+    /// are.
+    #[doc(alias = "validity")]
+    #[must_use]
+    pub fn lease(&self) -> Lease {
+        self.lease.clone()
+    }
+
+    /// Runs `work`, canceling it if the lock is lost.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Lost`] if the lock is lost before `work` finishes.
+    pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        self.lease.while_held(work).await
+    }
+
+    /// Returns the fencing token, or `None` if the lock is not [fenced](super::RedLock::fenced).
+    #[doc(alias = "fencing_token")]
+    #[must_use]
+    pub fn token(&self) -> Option<Token> {
+        self.hold.token()
+    }
+}
+
+impl Drop for RedLockGuard {
+    fn drop(&mut self) {
+        drop(self.hold.take_holds());
+    }
+}
+
+impl fmt::Debug for RedLockGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RedLockGuard")
+            .field("name", &self.name)
+            .field("remaining", &self.lease.remaining())
+            .finish()
+    }
+}
+
+/// Rejects a lease that could outlast the quarantine of a restarted server.
+fn check_max_ttl(lease: Duration, max_ttl: Duration) -> Result<()> {
+    if lease > max_ttl {
+        return Err(Error::config(format!(
+            "lease of {lease:?} exceeds `longest_lease` ({max_ttl:?}); use a shorter lease, or \
+             raise the limit in every process that uses this lock"
+        )));
+    }
+    Ok(())
 }

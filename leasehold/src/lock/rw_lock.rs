@@ -4,12 +4,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::holder::identify;
-use super::options::{Handle, Length};
-use super::{Holder, Lease, ReadGuard, Status, WriteGuard};
+use super::guard::{ReadGuard, WriteGuard};
+use super::lease::Lease;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
+use super::status::{Holder, Status, add_client_details};
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Identity, Owner, Wait};
+#[cfg(doc)]
+use crate::model::Owner;
+use crate::model::{HoldId, Identity};
 use crate::op::rw;
 
 /// A distributed lock that allows many readers or one writer, across processes and hosts.
@@ -70,104 +74,84 @@ use crate::op::rw;
 #[doc(alias = "shared_lock")]
 #[derive(Clone)]
 pub struct RwLock {
-    pub(super) handle: Handle,
+    pub(super) options: LockOptions,
 }
 
 impl RwLock {
     pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
-        let handle = Handle::new(engine, name);
-        Self { handle }
+        let options = LockOptions::new(engine, name);
+        Self { options }
     }
 
     /// Returns the name of the lock, without the client's prefix.
     #[doc(alias = "getName")]
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.handle.name
+        &self.options.name
     }
 
-    /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
-    ///
-    /// See [`Mutex::fixed_lease`](crate::Mutex::fixed_lease).
-    #[doc(alias = "leaseTime")]
-    #[must_use]
-    pub fn fixed_lease(mut self, lease: Duration) -> Self {
-        self.handle.lease = Length::Fixed(lease);
-        self
+    setters! {
+        /// Sets a fixed lease, which is not renewed automatically, for read and write locks.
+        ///
+        /// See [`Mutex::fixed_lease`](crate::Mutex::fixed_lease).
+        #[doc(alias = "leaseTime")]
+        pub fn fixed_lease(..);
+
+        /// Sets the TTL of an automatically renewed lease for read and write locks.
+        ///
+        /// Defaults to 30 seconds. See [`Mutex::ttl`](crate::Mutex::ttl).
+        #[doc(alias = "lockWatchdogTimeout")]
+        pub fn ttl(..);
+
+        /// Stops renewal once the lock has been held for `longest`.
+        ///
+        /// See [`Mutex::max_hold`](crate::Mutex::max_hold).
+        pub fn max_hold(..);
+
+        /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
+        /// while the store is unavailable.
+        ///
+        /// Defaults to 30 seconds. See [`Mutex::outage`](crate::Mutex::outage).
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+
+        /// Sets whether waiters subscribe to release notifications (the default) or poll.
+        pub fn wait(..);
+
+        /// Makes the lock reentrant for `owner`.
+        ///
+        /// Without waiting, the owner can re-enter a read or write lock that it holds, and can
+        /// acquire a read lock while it holds the write lock. See
+        /// [`Mutex::owner`](crate::Mutex::owner).
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// # #[tokio::main(flavor = "current_thread")]
+        /// # async fn main() -> leasehold::Result<()> {
+        /// let client = leasehold::Client::memory();
+        /// let owner = client.owner();
+        /// let prices = client.rw_lock("lock:prices").owner(&owner);
+        /// let writer = prices.write().await?;
+        /// let reader = prices.read().await?; // same owner, so this does not wait
+        /// writer.release().await?;
+        /// assert_eq!(prices.read_hold_count(&owner).await?, 1);
+        /// assert!(prices.write().await.is_err()); // upgrading would deadlock
+        /// reader.release().await?;
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[doc(alias = "reentrant")]
+        pub fn owner(..);
+
+        /// Requests a fencing token with each write lock.
+        ///
+        /// Read locks get no token. See [`Mutex::fenced`](crate::Mutex::fenced).
+        pub fn fenced(..);
     }
 
-    /// Sets the TTL of an automatically renewed lease for read and write locks.
-    ///
-    /// Defaults to 30 seconds. See [`Mutex::ttl`](crate::Mutex::ttl).
-    #[doc(alias = "lockWatchdogTimeout")]
-    #[must_use]
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.handle.lease = Length::Renewed(ttl);
-        self
-    }
-
-    /// Stops renewal once the lock has been held for `longest`.
-    ///
-    /// See [`Mutex::max_hold`](crate::Mutex::max_hold).
-    #[must_use]
-    pub fn max_hold(mut self, longest: Duration) -> Self {
-        self.handle.max_hold = Some(longest);
-        self
-    }
-
-    /// Sets the outage timeout: how long [`read`](Self::read) and [`write`](Self::write) retry
-    /// while the store is unavailable.
-    ///
-    /// Defaults to 30 seconds. See [`Mutex::outage`](crate::Mutex::outage).
-    #[doc(alias = "outage_timeout")]
-    #[must_use]
-    pub fn outage(mut self, longest: Duration) -> Self {
-        self.handle.outage = longest;
-        self
-    }
-
-    /// Sets whether waiters subscribe to release notifications (the default) or poll.
-    #[must_use]
-    pub fn wait(mut self, wait: Wait) -> Self {
-        self.handle.polling = wait.backoff();
-        self
-    }
-
-    /// Makes the lock reentrant for `owner`.
-    ///
-    /// Without waiting, the owner can re-enter a read or write lock that it holds, and can acquire
-    /// a read lock while it holds the write lock. See [`Mutex::owner`](crate::Mutex::owner).
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> leasehold::Result<()> {
-    /// let client = leasehold::Client::memory();
-    /// let owner = client.owner();
-    /// let prices = client.rw_lock("lock:prices").owner(&owner);
-    /// let writer = prices.write().await?;
-    /// let reader = prices.read().await?; // same owner, so this does not wait
-    /// writer.release().await?;
-    /// assert_eq!(prices.read_hold_count(&owner).await?, 1);
-    /// assert!(prices.write().await.is_err()); // upgrading would deadlock
-    /// reader.release().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[doc(alias = "reentrant")]
-    #[must_use]
-    pub fn owner(mut self, owner: &Owner) -> Self {
-        self.handle.owner = Some(owner.clone());
-        self
-    }
-
-    /// Requests a fencing token with each write lock.
-    ///
-    /// Read locks get no token. See [`Mutex::fenced`](crate::Mutex::fenced).
-    #[must_use]
-    pub fn fenced(mut self) -> Self {
-        self.handle.fenced = true;
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
         self
     }
 
@@ -184,8 +168,8 @@ impl RwLock {
     #[doc(alias = "readLock")]
     #[doc(alias = "lock_shared")]
     pub async fn read(&self) -> Result<ReadGuard> {
-        let guard = self.acquire_read(self.handle.unbounded_wait()).await?;
-        guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
+        let guard = self.acquire_read(self.options.unbounded_wait()).await?;
+        guard.ok_or(WAIT_ENDED)
     }
 
     /// Acquires the exclusive write lock, waiting until there is no other reader or writer.
@@ -202,8 +186,8 @@ impl RwLock {
     #[doc(alias = "lock_exclusive")]
     pub async fn write(&self) -> Result<WriteGuard> {
         self.check_upgrade()?;
-        let guard = self.acquire_write(self.handle.unbounded_wait()).await?;
-        guard.ok_or(Error::Closed("the wait ended before the lock was acquired"))
+        let guard = self.acquire_write(self.options.unbounded_wait()).await?;
+        guard.ok_or(WAIT_ENDED)
     }
 
     /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
@@ -306,8 +290,8 @@ impl RwLock {
     /// If the future is dropped, the lock may or may not be released.
     #[doc(alias = "forceUnlock")]
     pub async fn force_unlock(&self) -> Result<bool> {
-        let name = self.handle.key()?;
-        admin::force_unlock(&self.handle.engine, Kind::Write, &name).await
+        let name = self.options.key()?;
+        admin::force_unlock(&self.options.engine, Kind::Write, &name).await
     }
 
     /// Returns `true` if any read lock is currently held, including one held by the writer.
@@ -317,7 +301,7 @@ impl RwLock {
     /// Returns the same errors as [`status`](Self::status).
     #[doc(alias = "isLocked")]
     pub async fn is_read_locked(&self) -> Result<bool> {
-        Ok(self.inspect().await?.holds.iter().any(|seen| !seen.writes))
+        Ok(self.inspect().await?.holds.iter().any(|hold| !hold.writes))
     }
 
     /// Returns `true` if the write lock is currently held.
@@ -327,7 +311,7 @@ impl RwLock {
     /// Returns the same errors as [`status`](Self::status).
     #[doc(alias = "isLocked")]
     pub async fn is_write_locked(&self) -> Result<bool> {
-        Ok(self.inspect().await?.holds.iter().any(|seen| seen.writes))
+        Ok(self.inspect().await?.holds.iter().any(|hold| hold.writes))
     }
 
     /// Returns the reentrant read lock count of `who`, a [`HoldId`] or [`Owner`].
@@ -398,13 +382,9 @@ impl RwLock {
     /// Returns [`Error::Protocol`] if the key is not a read-write lock, or another [`Error`] if the
     /// request fails.
     pub async fn status(&self) -> Result<Option<Status>> {
-        let seen = self.inspect().await?;
-        let mut status = Status::read_rw(&self.handle.name, seen);
-        identify(
-            &self.handle.engine,
-            status.iter_mut().flat_map(Status::people),
-        )
-        .await?;
+        let state = self.inspect().await?;
+        let mut status = Status::from_rw(&self.options.name, state);
+        add_client_details(&self.options.engine, status.as_mut_slice()).await?;
         Ok(status)
     }
 
@@ -419,56 +399,46 @@ impl RwLock {
     }
 
     async fn inspect(&self) -> Result<rw::Inspected> {
-        let name = self.handle.key()?;
-        self.handle.engine.execute(rw::Inspect { name }).await
+        self.options.execute(|name| rw::Inspect { name }).await
     }
 
-    async fn count(&self, side: Kind, who: &impl Identity) -> Result<u64> {
-        let hold = self.handle.hold_id(side, who)?;
-        let seen = self.inspect().await?;
-        let seen = hold.and_then(|hold| seen.find(&hold, side == Kind::Write).cloned());
-        Ok(seen.map_or(0, |seen| seen.count))
+    async fn count(&self, kind: Kind, who: &impl Identity) -> Result<u64> {
+        let hold = self.options.hold_id(kind, who)?;
+        let state = self.inspect().await?;
+        let found = hold.and_then(|hold| state.find(&hold, kind == Kind::Write));
+        Ok(found.map_or(0, |hold| hold.count))
     }
 
-    async fn adopt(&self, side: Kind, hold: HoldId) -> Result<OwnedHold> {
-        self.handle.check_adopter()?;
-        let request = self.handle.request(side)?;
-        engine::adopt(&self.handle.engine, &request, hold).await
+    async fn adopt(&self, kind: Kind, hold: HoldId) -> Result<OwnedHold> {
+        self.options.check_adoptable()?;
+        let request = self.options.request(kind)?;
+        engine::adopt(&self.options.engine, &request, hold).await
     }
 
     async fn acquire_read(&self, limit: WaitLimit) -> Result<Option<ReadGuard>> {
-        let request = self.handle.request(Kind::Read)?;
-        Ok(self
-            .handle
-            .acquire(&request, limit)
-            .await?
-            .map(ReadGuard::new))
+        let request = self.options.request(Kind::Read)?;
+        let hold = self.options.acquire(&request, limit).await?;
+        Ok(hold.map(ReadGuard::new))
     }
 
     async fn acquire_write(&self, limit: WaitLimit) -> Result<Option<WriteGuard>> {
-        let request = self.handle.request(Kind::Write)?;
-        Ok(self
-            .handle
-            .acquire(&request, limit)
-            .await?
-            .map(WriteGuard::new))
+        let request = self.options.request(Kind::Write)?;
+        let hold = self.options.acquire(&request, limit).await?;
+        Ok(hold.map(WriteGuard::new))
     }
 
-    /// Refuses to wait for a reader that waits for this very call.
+    /// Rejects an unbounded wait for the write lock while the owner holds only a read lock.
     pub(super) fn check_upgrade(&self) -> Result<()> {
-        let name = self.handle.key()?;
-        let holds = |owner, side| self.handle.engine.owner_holds(owner, side, &name);
-        let has = |side| {
-            self.handle
-                .owner
-                .as_ref()
-                .is_some_and(|owner| holds(owner, side))
+        let name = self.options.key()?;
+        let Some(owner) = &self.options.owner else {
+            return Ok(());
         };
-        if has(Kind::Read) && !has(Kind::Write) {
+        let holds = |kind| self.options.engine.owner_holds(owner, kind, &name);
+        if holds(Kind::Read) && !holds(Kind::Write) {
             return Err(Error::config(format!(
                 "the owner holds a read lock on {:?}, so waiting for the write lock would \
                  deadlock; release the read lock first",
-                self.handle.name
+                self.options.name
             )));
         }
         Ok(())
@@ -477,6 +447,6 @@ impl RwLock {
 
 impl fmt::Debug for RwLock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.handle.describe("RwLock", f)
+        self.options.fmt_handle("RwLock", f)
     }
 }

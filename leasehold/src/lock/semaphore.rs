@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::options::Handle;
+use super::options::{LockOptions, WAIT_ENDED};
 use crate::engine::{Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
@@ -63,19 +63,19 @@ use crate::op::semaphore::Add;
 #[doc(alias = "RSemaphore")]
 #[derive(Clone)]
 pub struct Semaphore {
-    handle: Handle,
+    options: LockOptions,
 }
 
 impl Semaphore {
     pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
-        let handle = Handle::without_lease(engine, name);
-        Self { handle }
+        let options = LockOptions::without_lease(engine, name);
+        Self { options }
     }
 
     /// Returns the name passed to [`Client::semaphore`](crate::Client::semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.handle.name
+        &self.options.name
     }
 
     /// Acquires a permit, waiting until one is available.
@@ -108,10 +108,10 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u32) -> Result<()> {
-        match self.take(permits, self.handle.unbounded_wait()).await? {
-            true => Ok(()),
-            false => Err(Error::Closed("the wait ended before a permit was acquired")),
-        }
+        let acquired = self
+            .acquire_permits(permits, self.options.unbounded_wait())
+            .await?;
+        if acquired { Ok(()) } else { Err(WAIT_ENDED) }
     }
 
     /// Tries to acquire a permit without waiting. Returns `false` if none is available.
@@ -142,7 +142,7 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
-        self.take(permits, WaitLimit::NoWait).await
+        self.acquire_permits(permits, WaitLimit::NoWait).await
     }
 
     /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
@@ -173,7 +173,8 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
-        self.take(permits, WaitLimit::timeout(wait)).await
+        self.acquire_permits(permits, WaitLimit::timeout(wait))
+            .await
     }
 
     /// Releases one permit, without checking that the caller acquired it.
@@ -206,7 +207,7 @@ impl Semaphore {
     ///
     /// See [`release`](Self::release).
     pub async fn release_many(&self, permits: u32) -> Result<()> {
-        self.add(some(permits)?, false).await.map(drop)
+        self.add(check_positive(permits)?, false).await.map(drop)
     }
 
     /// Releases the given number of permits if the semaphore exists.
@@ -222,7 +223,7 @@ impl Semaphore {
     /// See [`release`](Self::release).
     #[doc(alias = "releaseIfExists")]
     pub async fn release_if_exists(&self, permits: u32) -> Result<bool> {
-        self.add(some(permits)?, true).await
+        self.add(check_positive(permits)?, true).await
     }
 
     /// Adds permits, or removes them if `permits` is negative.
@@ -291,8 +292,8 @@ impl Semaphore {
     /// even if it is dropped.
     #[doc(alias = "drainPermits")]
     pub async fn drain_permits(&self) -> Result<i64> {
-        let before = self.put(Change::Set(0), None).await?;
-        Ok(before.unwrap_or(0))
+        let previous = self.put(Change::Set(0), None).await?;
+        Ok(previous.unwrap_or(0))
     }
 
     /// Returns the number of available permits.
@@ -302,13 +303,8 @@ impl Semaphore {
     /// See [`try_acquire`](Self::try_acquire).
     #[doc(alias = "availablePermits")]
     pub async fn available_permits(&self) -> Result<i64> {
-        let name = self.handle.key()?;
-        read_integer(
-            self.handle
-                .engine
-                .execute(Read { name, float: false })
-                .await?,
-        )
+        let read = |name| Read { name, float: false };
+        read_integer(self.options.execute(read).await?)
     }
 
     /// Deletes the semaphore. Returns `true` if it existed.
@@ -325,19 +321,19 @@ impl Semaphore {
     ///
     /// See [`release`](Self::release).
     pub async fn delete(&self) -> Result<bool> {
-        let before = self.put(Change::Delete, None).await?;
-        Ok(before.is_some())
+        let previous = self.put(Change::Delete, None).await?;
+        Ok(previous.is_some())
     }
 
-    async fn take(&self, permits: u32, limit: WaitLimit) -> Result<bool> {
-        some(permits)?;
+    async fn acquire_permits(&self, permits: u32, limit: WaitLimit) -> Result<bool> {
+        check_positive(permits)?;
         let kind = Kind::Semaphore(permits);
-        let request = self.handle.request(kind)?;
-        Ok(self.handle.acquire(&request, limit).await?.is_some())
+        let request = self.options.request(kind)?;
+        Ok(self.options.acquire(&request, limit).await?.is_some())
     }
 
     async fn add(&self, permits: i64, if_exists: bool) -> Result<bool> {
-        let (engine, name) = (&self.handle.engine, self.handle.key()?);
+        let (engine, name) = (&self.options.engine, self.options.key()?);
         let idempotency_key = IdempotencyKey::new(&name, &engine.new_request_id());
         let op = Add {
             name,
@@ -349,19 +345,19 @@ impl Semaphore {
     }
 
     async fn set(&self, permits: u32, ttl: Option<Ttl>) -> Result<bool> {
-        let permits = within_range(permits)?;
-        let before = self
+        let permits = check_range(permits)?;
+        let previous = self
             .put(Change::Create(permits, ttl), Some(permits))
             .await?;
-        Ok(before.is_none())
+        Ok(previous.is_none())
     }
 
-    async fn put(&self, change: Change, said: Option<i64>) -> Result<Option<i64>> {
-        let (engine, name) = (&self.handle.engine, self.handle.key()?);
+    async fn put(&self, change: Change, published: Option<i64>) -> Result<Option<i64>> {
+        let (engine, name) = (&self.options.engine, self.options.key()?);
         let op = Put {
             idempotency_key: IdempotencyKey::new(&name, &engine.new_request_id()),
             channel: name.semaphore_channel(),
-            payload: said.map(|permits| permits.to_string()),
+            payload: published.map(|permits| permits.to_string()),
             name,
             change,
         };
@@ -371,12 +367,12 @@ impl Semaphore {
 
 impl fmt::Debug for Semaphore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.handle.describe("Semaphore", f)
+        self.options.fmt_handle("Semaphore", f)
     }
 }
 
-/// A number of permits that other clients can read.
-fn within_range(permits: u32) -> Result<i64> {
+/// Rejects a number of permits that does not fit Redisson's 32-bit counter.
+fn check_range(permits: u32) -> Result<i64> {
     i32::try_from(permits).map(i64::from).map_err(|_| {
         Error::config(format!(
             "number of permits must be at most {}, got {permits}",
@@ -385,8 +381,8 @@ fn within_range(permits: u32) -> Result<i64> {
     })
 }
 
-fn some(permits: u32) -> Result<i64> {
-    match within_range(permits)? {
+fn check_positive(permits: u32) -> Result<i64> {
+    match check_range(permits)? {
         0 => Err(Error::config("number of permits must be greater than zero")),
         permits => Ok(permits),
     }

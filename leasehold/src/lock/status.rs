@@ -1,10 +1,14 @@
-//! Status snapshots of locks, semaphores, latches and counters.
+//! Status snapshots of locks, semaphores, latches and counters, and of their holders.
 
-use std::time::Duration;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::time::{Duration, SystemTime};
 
-use super::Holder;
-use crate::engine::MutexHolder;
-use crate::model::{HoldId, LockKind};
+use super::options::LockOptions;
+use crate::engine::{Engine, MutexHolder, admin};
+use crate::error::{Error, Result};
+use crate::model::{ClientId, HoldId, LockKind};
+use crate::op::record::Record;
 use crate::op::{any, rw};
 
 /// A snapshot of a lock's holders and waiters, or of the value of a semaphore, latch or counter.
@@ -42,55 +46,79 @@ impl Status {
         self.holding == 0
     }
 
-    pub(super) fn of_mutex(name: &str, kind: LockKind, holder: MutexHolder) -> Self {
-        let remaining = holder.remaining;
-        Self::held(
-            name,
-            kind,
-            Holder::unknown(holder.id, holder.count),
-            remaining,
-        )
+    /// Reads the status of a lock of any kind, without client details.
+    pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<Self>> {
+        let state = admin::inspect(engine, &engine.name(name)?).await?;
+        Ok(state.map(|state| Self::from_any(name, state)))
     }
 
-    /// None for a lock that is free. The writer comes first.
-    pub(crate) fn read_rw(name: &str, seen: rw::Inspected) -> Option<Self> {
-        let holder = |seen: rw::HoldState| Holder {
-            exclusive: seen.writes,
-            // A writer's is that of the lock.
-            remaining: seen.remaining.filter(|_| !seen.writes),
-            ..Holder::unknown(seen.hold, seen.count)
+    /// Reads the status of a handle's lock, with client details. Fails unless it is one of `kinds`.
+    pub(super) async fn read_expecting(
+        options: &LockOptions,
+        kinds: &[LockKind],
+    ) -> Result<Option<Self>> {
+        let mut status = Self::read(&options.engine, &options.name).await?;
+        if let Some(Self { name, kind, .. }) = &status
+            && !kinds.contains(kind)
+        {
+            return Err(Error::protocol(format!(
+                "the key {name:?} is already used by another kind of lock ({kind}); use a separate \
+                 name for each kind"
+            )));
+        }
+        add_client_details(&options.engine, status.as_mut_slice()).await?;
+        Ok(status)
+    }
+
+    pub(super) fn from_mutex(name: &str, kind: LockKind, holder: MutexHolder) -> Self {
+        let remaining = holder.remaining;
+        Self::with_holder(name, kind, Holder::new(holder.id, holder.count), remaining)
+    }
+
+    /// Returns `None` if the lock is free. The writer is listed first.
+    pub(super) fn from_rw(name: &str, state: rw::Inspected) -> Option<Self> {
+        let holder = |state: rw::HoldState| Holder {
+            exclusive: state.writes,
+            // A writer shares the lock's TTL.
+            remaining: state.remaining.filter(|_| !state.writes),
+            ..Holder::new(state.hold, state.count)
         };
-        let mut holders: Vec<_> = seen.holds.into_iter().map(holder).collect();
+        let mut holders: Vec<_> = state.holds.into_iter().map(holder).collect();
         holders.sort_by_key(|holder| !holder.exclusive);
         let first = holders.first().cloned()?;
         Some(Self {
             holding: holders.len() as u64,
             holders,
-            ..Self::held(name, LockKind::ReadWrite, first, seen.remaining)
+            ..Self::with_holder(name, LockKind::ReadWrite, first, state.remaining)
         })
     }
 
-    pub(crate) fn read_any(name: &str, seen: any::Inspected) -> Self {
-        let waiter = |hold: HoldId| Holder::unknown(hold, 0);
-        let holder = |held: any::HolderEntry| Holder {
-            exclusive: held.exclusive,
-            remaining: held.remaining,
-            ..Holder::unknown(held.id, held.count)
+    fn from_any(name: &str, state: any::Inspected) -> Self {
+        let waiter = |hold: HoldId| Holder::new(hold, 0);
+        let holder = |entry: any::HolderEntry| Holder {
+            exclusive: entry.exclusive,
+            remaining: entry.remaining,
+            ..Holder::new(entry.id, entry.count)
         };
         Self {
             name: name.to_owned(),
-            kind: seen.kind,
-            holders: seen.holds.into_iter().map(holder).collect(),
-            holding: seen.holder_count,
-            remaining: seen.remaining,
-            waiters: seen.waiters.into_iter().map(waiter).collect(),
-            waiting: seen.waiter_count,
-            number: seen.number,
+            kind: state.kind,
+            holders: state.holds.into_iter().map(holder).collect(),
+            holding: state.holder_count,
+            remaining: state.remaining,
+            waiters: state.waiters.into_iter().map(waiter).collect(),
+            waiting: state.waiter_count,
+            number: state.number,
         }
     }
 
-    /// A lock with one holder.
-    fn held(name: &str, kind: LockKind, holder: Holder, remaining: Option<Duration>) -> Self {
+    /// Creates the status of a lock with one holder.
+    fn with_holder(
+        name: &str,
+        kind: LockKind,
+        holder: Holder,
+        remaining: Option<Duration>,
+    ) -> Self {
         Self {
             name: name.to_owned(),
             kind,
@@ -102,9 +130,77 @@ impl Status {
             number: None,
         }
     }
+}
 
-    /// Everybody of whom it tells.
-    pub(crate) fn people(&mut self) -> impl Iterator<Item = &mut Holder> {
-        self.holders.iter_mut().chain(&mut self.waiters)
+/// A holder or waiter of a lock, with details of its client.
+///
+/// The details (`host`, `pid`, `program`, `label` and `since`) come from a record that each
+/// Leasehold client writes to the store. They are `None` if the holder uses another library, if the
+/// record cannot be read, or if it expired after the client crashed. Records are not verified, so
+/// use them only for diagnostics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The ID that identifies this acquisition in the store.
+    pub hold: HoldId,
+    /// The reentrant hold count or number of permits held, or 0 for a waiter.
+    pub count: u64,
+    /// Whether this holder excludes all others. This is `false` for readers and permit holders.
+    pub exclusive: bool,
+    /// The remaining TTL of a permit or read lock that has its own lease. Other holders share the
+    /// [lock's TTL](crate::Status::remaining).
+    pub remaining: Option<Duration>,
+    /// The client's hostname.
+    pub host: Option<String>,
+    /// The client's process ID.
+    pub pid: Option<u32>,
+    /// The file name of the client's executable.
+    pub program: Option<String>,
+    /// The label set with [`ClientBuilder::label`](crate::ClientBuilder::label).
+    pub label: Option<String>,
+    /// When the client connected, by the store's clock. It may have acquired the lock later.
+    pub since: Option<SystemTime>,
+}
+
+impl Holder {
+    fn new(hold: HoldId, count: u64) -> Self {
+        Self {
+            hold,
+            count,
+            exclusive: true,
+            remaining: None,
+            host: None,
+            pid: None,
+            program: None,
+            label: None,
+            since: None,
+        }
     }
+
+    /// Copies the client details from its record.
+    fn set_client(&mut self, record: &Record) {
+        let to_time = |ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms));
+        self.host.clone_from(&record.host);
+        self.pid = record.pid;
+        self.program.clone_from(&record.program);
+        self.label.clone_from(&record.label);
+        self.since = record.since.and_then(to_time);
+    }
+}
+
+/// Fills in the client details of all holders and waiters, reading each client's record once.
+pub(crate) async fn add_client_details(engine: &Engine, statuses: &mut [Status]) -> Result<()> {
+    let mut records: HashMap<ClientId, Record> = HashMap::new();
+    for status in statuses {
+        for holder in status.holders.iter_mut().chain(&mut status.waiters) {
+            let Some(client) = ClientId::of(&holder.hold) else {
+                continue;
+            };
+            holder.set_client(match records.entry(client) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => entry.insert(admin::client_record(engine, client).await?),
+            });
+        }
+    }
+    Ok(())
 }

@@ -1,11 +1,9 @@
 //! Administrative client methods for locks of any kind: status, list, diagnostics and force-unlock.
 
-use super::Status;
-use super::holder::identify;
-use super::options::Handle;
-use crate::client::Client;
-use crate::engine::{Engine, admin};
+use super::Client;
+use crate::engine::admin;
 use crate::error::{Error, Result};
+use crate::lock::{Status, add_client_details};
 use crate::model::{Examined, LockKind};
 
 impl Client {
@@ -40,9 +38,9 @@ impl Client {
     #[doc(alias = "isExists")]
     #[doc(alias = "inspect")]
     pub async fn status(&self, name: &str) -> Result<Option<Status>> {
-        let mut found = look(self.engine(), name).await?;
-        identify(self.engine(), found.iter_mut().flat_map(Status::people)).await?;
-        Ok(found)
+        let mut status = Status::read(self.engine(), name).await?;
+        add_client_details(self.engine(), status.as_mut_slice()).await?;
+        Ok(status)
     }
 
     /// Lists the held locks whose names match `pattern`, sorted by name.
@@ -65,14 +63,14 @@ impl Client {
         let engine = self.engine();
         let mut found = Vec::new();
         for name in admin::names(engine, pattern).await? {
-            match look(engine, &name).await {
-                Ok(seen) => found.extend(seen.filter(is_told)),
-                // Keys of others, and names that no lock can have.
+            match Status::read(engine, &name).await {
+                Ok(status) => found.extend(status.filter(is_listed)),
+                // The key belongs to an application, or is not a valid lock name.
                 Err(Error::Protocol(_) | Error::Config(_)) => {}
                 Err(other) => return Err(other),
             }
         }
-        identify(engine, found.iter_mut().flat_map(Status::people)).await?;
+        add_client_details(engine, &mut found).await?;
         Ok(found)
     }
 
@@ -149,28 +147,8 @@ impl Client {
     }
 }
 
-/// What stands under the name of a handle, which means one of these kinds.
-pub(super) async fn status(handle: &Handle, kinds: &[LockKind]) -> Result<Option<Status>> {
-    let mut found = look(&handle.engine, &handle.name).await?;
-    let other = |status: &&Status| !kinds.contains(&status.kind);
-    if let Some(Status { name, kind, .. }) = found.as_ref().filter(other) {
-        return Err(Error::protocol(format!(
-            "the key {name:?} is already used by another kind of lock ({kind}); use a separate \
-             name for each kind"
-        )));
-    }
-    identify(&handle.engine, found.iter_mut().flat_map(Status::people)).await?;
-    Ok(found)
-}
-
-async fn look(engine: &Engine, name: &str) -> Result<Option<Status>> {
-    let key = engine.name(name)?;
-    let seen = admin::inspect(engine, &key).await?;
-    Ok(seen.map(|seen| Status::read_any(name, seen)))
-}
-
-/// Whether the store tells this kind of lock from keys of others.
-fn is_told(status: &Status) -> bool {
+/// Returns `true` if this kind of lock can be distinguished from application keys.
+fn is_listed(status: &Status) -> bool {
     match status.kind {
         LockKind::Number | LockKind::Plain => false,
         LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,

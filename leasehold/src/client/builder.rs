@@ -1,0 +1,523 @@
+//! Client construction: validates the settings, opens the store and starts the engine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Client;
+use crate::engine::{self, Engine, EngineConfig, Subscriptions};
+use crate::error::{Error, Result};
+use crate::model::{ClientId, Examined, Name};
+use crate::store::closable::Closable;
+use crate::store::local::LocalStore;
+use crate::store::memory::{Memory, MemoryStore};
+use crate::store::redis::{RedisStore, Settings, TlsConfig};
+use crate::store::url::{StoreUrl, Target};
+use crate::store::{EventHandler, SharedClientInfo, Store};
+use crate::telemetry;
+
+const MAX_LABEL_BYTES: usize = 100;
+
+impl Client {
+    /// Connects to the store at `url` with the default settings.
+    ///
+    /// | URL | Store |
+    /// |---|---|
+    /// | `redis://[user:password@]host[:port][/database]` | A Redis or Valkey server |
+    /// | `rediss://[user:password@]host[:port][/database]` | The same over TLS, with hostname verification |
+    /// | `redis://host1[:port],host2[:port]` | A master and its replicas |
+    /// | `redis-sentinel://[user:password@]host[:port],host[:port]/SERVICE[/database]` | The master that these sentinels monitor as `SERVICE` |
+    /// | `redis-cluster://[user:password@]host[:port],host[:port]` | A Redis Cluster with these seed nodes |
+    /// | `unix:///path[?db=1&user=name&pass=word]` | A server on a Unix socket (not on Windows) |
+    /// | `local:` or `local:/path` | The local store: lock files in a directory on this host (not on Windows) |
+    ///
+    /// `valkey` and `valkeys` are aliases for `redis` and `rediss`, including in the `-sentinel`
+    /// and `-cluster` schemes. The manual lists the
+    /// [query parameters](crate::manual::connecting#parameters).
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Config`] if the URL is invalid or lists independent masters.
+    /// - [`Error::Refused`] if authentication fails, an ACL permission is missing, or a certificate
+    ///   is rejected.
+    /// - [`Error::Unavailable`] if the server is unreachable.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future closes any connections that it opened.
+    #[doc(alias = "open")]
+    pub async fn connect(url: &str) -> Result<Self> {
+        Self::builder().connect(url).await
+    }
+
+    /// Creates a client with its own in-memory store, for tests and examples.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called outside a tokio runtime.
+    #[doc(alias = "in_memory")]
+    #[doc(alias = "mock")]
+    #[must_use]
+    #[track_caller]
+    pub fn memory() -> Self {
+        Self::builder().memory(&Memory::new())
+    }
+
+    /// Returns a builder for a client with custom settings.
+    #[must_use]
+    pub fn builder() -> ClientBuilder {
+        ClientBuilder::default()
+    }
+}
+
+/// A builder for a [`Client`] with custom settings, created by [`Client::builder`].
+///
+/// Every timeout must be greater than zero and at most one hour.
+#[doc(alias = "Config")]
+#[derive(Clone, Debug)]
+pub struct ClientBuilder {
+    connect_timeout: Duration,
+    response_timeout: Duration,
+    call_timeout: Duration,
+    prefix: String,
+    label: String,
+    replicas: u32,
+    tls: TlsConfig,
+    address_map: Vec<(String, String)>,
+    sharded: Option<bool>,
+    lazy: bool,
+}
+
+impl Default for ClientBuilder {
+    fn default() -> Self {
+        Self {
+            connect_timeout: Duration::from_secs(3),
+            response_timeout: Duration::from_secs(2),
+            call_timeout: Duration::from_secs(5),
+            prefix: String::new(),
+            label: String::new(),
+            replicas: 0,
+            tls: TlsConfig::default(),
+            address_map: Vec::new(),
+            sharded: None,
+            lazy: false,
+        }
+    }
+}
+
+impl ClientBuilder {
+    /// Sets the total timeout for DNS resolution, connecting and authentication.
+    ///
+    /// Defaults to 3 seconds.
+    #[doc(alias = "connectTimeout")]
+    #[must_use]
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.connect_timeout = timeout;
+        self
+    }
+
+    /// Sets how long the client waits for the reply to a single command.
+    ///
+    /// Defaults to 2 seconds. After two consecutive timeouts, the client replaces the connection.
+    #[doc(alias = "command_timeout")]
+    #[must_use]
+    pub fn response_timeout(mut self, timeout: Duration) -> Self {
+        self.response_timeout = timeout;
+        self
+    }
+
+    /// Sets the timeout, including retries, for calls that do not wait for a lock.
+    ///
+    /// Defaults to 5 seconds.
+    #[doc(alias = "operation_timeout")]
+    #[must_use]
+    pub fn call_timeout(mut self, timeout: Duration) -> Self {
+        self.call_timeout = timeout;
+        self
+    }
+
+    /// Sets a prefix, such as `lock:`, that is prepended to every lock name.
+    ///
+    /// Related keys and pub/sub channels are derived from the prefixed name, so a client without a
+    /// prefix can use the same lock by its full name. [`Client::list`] returns only names that
+    /// start with the prefix, and strips it from them. By default there is no prefix.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use leasehold::{Client, Memory};
+    ///
+    /// let memory = Memory::new();
+    /// let prefixed = Client::builder().prefix("lock:").memory(&memory);
+    /// let unprefixed = Client::builder().memory(&memory);
+    /// let guard = prefixed.mutex("orders").lock().await?;
+    /// assert!(unprefixed.mutex("lock:orders").is_locked().await?);
+    /// assert_eq!(prefixed.list("*").await?[0].name, "orders");
+    /// # drop(guard);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "namespace")]
+    #[doc(alias = "key_prefix")]
+    #[must_use]
+    pub fn prefix(mut self, prefix: &str) -> Self {
+        prefix.clone_into(&mut self.prefix);
+        self
+    }
+
+    /// Sets a short label that identifies this client to operators.
+    ///
+    /// The label appears in [`Holder::label`](crate::Holder::label) and in `CLIENT LIST`, where
+    /// spaces and non-ASCII characters are replaced with `_`. It must be at most 100 bytes long and
+    /// contain no control characters. Other clients can read it, so do not include secrets.
+    #[doc(alias = "client_name")]
+    #[doc(alias = "clientName")]
+    #[must_use]
+    pub fn label(mut self, label: &str) -> Self {
+        label.clone_into(&mut self.label);
+        self
+    }
+
+    /// Sets how many replicas must acknowledge each acquisition and renewal of a lock or permit.
+    ///
+    /// Defaults to 0. Redis replication is asynchronous: if the master fails before it replicates a
+    /// lock, the new master can grant that lock again. If you require all replicas, whichever one
+    /// is promoted has every lock. If you require fewer, a replica without the lock may be
+    /// promoted.
+    ///
+    /// The client treats too few acknowledgments as an outage. An acquisition retries until it
+    /// times out, then releases the lock on the master and returns [`Error::Unavailable`]. An
+    /// existing lease becomes uncertain and is lost at its deadline. A single unreachable replica
+    /// therefore stops all clients that require every replica.
+    ///
+    /// Each acquisition and renewal costs an extra round trip for `WAIT`, plus the replication lag.
+    /// Adopting a lock, removing permits and setting a permit total also wait; counters, latches
+    /// and releases do not. Replicas may lag by up to three quarters of
+    /// [`response_timeout`](Self::response_timeout).
+    ///
+    /// The in-memory store needs no replicas and ignores this setting. The local store rejects a
+    /// nonzero value.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn connect() -> leasehold::Result<()> {
+    /// let url = "redis-sentinel://10.0.0.1,10.0.0.2,10.0.0.3/locks";
+    /// let client = leasehold::Client::builder().replicas(2).connect(url).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "WAIT")]
+    #[doc(alias = "min_replicas")]
+    #[must_use]
+    pub fn replicas(mut self, replicas: u32) -> Self {
+        self.replicas = replicas;
+        self
+    }
+
+    /// Sets the PEM-encoded CA certificates used to verify the server.
+    ///
+    /// They replace the system's root certificates, which are the default. Connecting fails unless
+    /// the URL uses TLS, as `rediss:` does.
+    #[doc(alias = "root_certificate")]
+    #[doc(alias = "cacert")]
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn ca_certificate(mut self, pem: impl Into<Vec<u8>>) -> Self {
+        self.tls.set_ca_certificate(pem.into());
+        self
+    }
+
+    /// Sets the PEM-encoded client certificate and private key for mutual TLS.
+    ///
+    /// `certificate_pem` may be a chain, with the client's certificate first. The key is omitted
+    /// from `Debug` output. Connecting fails unless the URL uses TLS, as `rediss:` does.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn connect() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::fs::read;
+    ///
+    /// let client = leasehold::Client::builder()
+    ///     .ca_certificate(read("ca.pem")?)
+    ///     .client_certificate(read("client.pem")?, read("client.key")?)
+    ///     .connect("rediss://redis.example:6380/")
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "mtls")]
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn client_certificate(
+        mut self,
+        certificate_pem: impl Into<Vec<u8>>,
+        key_pem: impl Into<Vec<u8>>,
+    ) -> Self {
+        self.tls
+            .set_identity(certificate_pem.into(), key_pem.into());
+        self
+    }
+
+    /// Maps the addresses that Sentinel or Cluster advertises to addresses the client can reach.
+    ///
+    /// Use this when the servers are behind NAT or in containers. Each pair is
+    /// `(advertised, reachable)`. Both are either `host:port`, or `host` to map every port of that
+    /// host. Repeated calls add to the map.
+    ///
+    /// Addresses in the URL are not mapped. With TLS, the server's certificate must be valid for
+    /// the reachable host.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn connect() -> leasehold::Result<()> {
+    /// let client = leasehold::Client::builder()
+    ///     .map_addresses([
+    ///         ("172.18.0.2:6379", "localhost:7001"),
+    ///         ("172.18.0.3:6379", "localhost:7002"),
+    ///     ])
+    ///     .connect("redis-cluster://localhost:7001,localhost:7002")
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "nat")]
+    #[doc(alias = "natMapper")]
+    #[must_use]
+    pub fn map_addresses(
+        mut self,
+        pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+    ) -> Self {
+        let own = |text: &str| text.to_owned();
+        let pairs = pairs.into_iter();
+        let pairs = pairs.map(|(from, to)| (own(from.as_ref()), own(to.as_ref())));
+        self.address_map.extend(pairs);
+        self
+    }
+
+    /// Sets whether release notifications in a cluster use `SPUBLISH` instead of `PUBLISH`.
+    ///
+    /// By default the client, like Redisson, uses `SPUBLISH` if the first node that replies
+    /// supports it. This setting has no effect outside a cluster.
+    ///
+    /// All clients of a lock must use the same mode. Otherwise waiters miss notifications and may
+    /// not notice a release until the lock's TTL has elapsed. Set the mode explicitly if a Redisson
+    /// client's `shardedSubscriptionMode` is not `AUTO`, or while the nodes run different versions.
+    /// The client then does not check that the nodes support `SPUBLISH`.
+    #[doc(alias = "SPUBLISH")]
+    #[doc(alias = "shardedSubscriptionMode")]
+    #[must_use]
+    pub fn sharded_pubsub(mut self, sharded: bool) -> Self {
+        self.sharded = Some(sharded);
+        self
+    }
+
+    /// Makes [`connect`](Self::connect) return without waiting for the server.
+    ///
+    /// The client connects in the background and retries until it succeeds. Use this to let a
+    /// service start while Redis is down or still starting, or for the clients of a
+    /// [`RedLock`](crate::RedLock), which needs only a majority of its servers.
+    ///
+    /// A wrong address or password is then reported by later calls instead of by `connect`. With
+    /// Sentinel or Cluster, `connect` still needs a reply from one sentinel or seed node.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn connect() -> leasehold::Result<()> {
+    /// // Succeeds even if Redis is not up yet.
+    /// let client = leasehold::Client::builder().lazy().connect("redis://127.0.0.1/").await?;
+    /// // Waits for the server, up to the outage timeout.
+    /// let guard = client.mutex("lock:orders:42").lock().await?;
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "connect_lazy")]
+    #[doc(alias = "lazyInitialization")]
+    #[must_use]
+    pub fn lazy(mut self) -> Self {
+        self.lazy = true;
+        self
+    }
+
+    /// Connects to the store at `url` with these settings.
+    ///
+    /// See [`Client::connect`] for the URL formats.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Client::connect`], and [`Error::Config`] if:
+    ///
+    /// - a timeout, the label or a mapped address is invalid;
+    /// - the prefix has an empty or unbalanced hash tag;
+    /// - [`replicas`](Self::replicas) is set and the store does not support `WAIT`;
+    /// - a certificate cannot be parsed, or is set for a URL without TLS.
+    pub async fn connect(self, url: &str) -> Result<Client> {
+        self.validate()?;
+        self.connect_to(parse_url(url)?).await
+    }
+
+    async fn connect_to(self, url: StoreUrl) -> Result<Client> {
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
+        let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
+        let store = match &url.target {
+            Target::Local(_) if self.tls.is_set() => {
+                return Err(Error::config(
+                    "a TLS certificate is configured, but the local store does not use TLS; \
+                     remove it or use a rediss:// URL",
+                ));
+            }
+            Target::Local(_) if self.replicas > 0 => {
+                return Err(Error::config(format!(
+                    "`replicas` is {}, but the local store has no replicas; remove the setting or \
+                     use a Redis URL",
+                    self.replicas
+                )));
+            }
+            Target::Local(path) => {
+                let store = LocalStore::open(path.as_deref(), events)?;
+                store.write_client_info(&config.client_info).await;
+                Store::Local(Arc::new(store))
+            }
+            _ => {
+                let settings = self.redis_settings(&url, &config.client_info)?;
+                let store = RedisStore::connect(&url, settings, events).await?;
+                Store::Redis(Closable::new(store))
+            }
+        };
+        let url = Some(url);
+        let engine = Engine::start(store, subscriptions, EngineConfig { url, ..config });
+        Ok(Client { engine })
+    }
+
+    /// Creates a client on a shared in-memory store.
+    ///
+    /// Clients on the same [`Memory`] contend for the same locks. An invalid setting is reported as
+    /// [`Error::Config`] when the client is first used.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called outside a tokio runtime.
+    #[must_use]
+    #[track_caller]
+    pub fn memory(self, memory: &Memory) -> Client {
+        let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
+        let store = MemoryStore::new(memory, Arc::clone(&subscriptions) as Arc<dyn EventHandler>);
+        store.write_client_record(&config.client_info);
+        let engine = Engine::start(Store::Memory(store), subscriptions, config);
+        Client { engine }
+    }
+
+    fn engine_config(&self) -> EngineConfig {
+        let id = ClientId::random();
+        EngineConfig {
+            id,
+            client_info: engine::client_info(id, &self.label),
+            prefix: self.validate().map(|()| self.prefix.clone()),
+            call_timeout: self.call_timeout,
+            url: None,
+        }
+    }
+
+    fn redis_settings(
+        &self,
+        url: &StoreUrl,
+        client_info: &Arc<SharedClientInfo>,
+    ) -> Result<Settings> {
+        Ok(Settings {
+            connect_timeout: self.connect_timeout,
+            response_timeout: self.response_timeout,
+            replicas: self.replicas,
+            tls: self.tls.with_files(&url.options)?,
+            address_map: self.address_map.clone(),
+            sharded_pubsub: self.sharded,
+            lazy: self.lazy,
+            connection_name: self.connection_name(),
+            client_info: Arc::clone(client_info),
+        })
+    }
+
+    /// Checks whether the store at `url` is configured safely for locking.
+    ///
+    /// This runs the same checks as [`Client::examine`], but also works on servers that a client
+    /// cannot use, such as a replica.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`connect`](Self::connect), except that a reachable but unusable
+    /// server is reported as a finding.
+    #[doc(alias = "doctor")]
+    #[doc(alias = "diagnose")]
+    pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
+        self.validate()?;
+        let url = parse_url(url)?;
+        if !url.is_local() {
+            let client_info = engine::client_info(ClientId::random(), "");
+            let settings = self.redis_settings(&url, &client_info)?;
+            return RedisStore::examine_url(&url, &settings, &self.prefix).await;
+        }
+        let client = self.connect_to(url).await?;
+        let reports = client.examine().await;
+        client.close().await;
+        reports
+    }
+
+    /// Returns the name for `CLIENT SETNAME`, which accepts only printable ASCII without spaces.
+    fn connection_name(&self) -> String {
+        if self.label.is_empty() {
+            return "leasehold".to_owned();
+        }
+        let sanitize = |c: char| if c.is_ascii_graphic() { c } else { '_' };
+        let label: String = self.label.chars().map(sanitize).collect();
+        format!("leasehold:{label}")
+    }
+
+    fn validate(&self) -> Result<()> {
+        let hour = Duration::from_secs(3600);
+        for (setting, timeout) in [
+            ("connect_timeout", self.connect_timeout),
+            ("response_timeout", self.response_timeout),
+            ("call_timeout", self.call_timeout),
+        ] {
+            if timeout.is_zero() || timeout > hour {
+                return Err(Error::config(format!(
+                    "`{setting}` must be greater than zero and at most 1 hour, got {timeout:?}"
+                )));
+            }
+        }
+        if self.label.len() > MAX_LABEL_BYTES {
+            return Err(Error::config(format!(
+                "`label` must be at most {MAX_LABEL_BYTES} bytes long, got {} bytes",
+                self.label.len()
+            )));
+        }
+        if self.label.contains(char::is_control) {
+            return Err(Error::config(format!(
+                "`label` must not contain control characters, got {:?}",
+                self.label
+            )));
+        }
+        // Append a valid name, so that only the prefix can fail the check.
+        if Name::new(&format!("{}x", self.prefix)).is_err() {
+            return Err(Error::config(format!(
+                "`prefix` {:?} has an empty or unbalanced hash tag; remove the braces or use a \
+                 tag such as \"{{app}}:\"",
+                self.prefix
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Parses a URL and logs its warnings.
+fn parse_url(text: &str) -> Result<StoreUrl> {
+    let url: StoreUrl = text.parse()?;
+    for warning in url.warnings() {
+        telemetry::config_warning(warning);
+    }
+    Ok(url)
+}

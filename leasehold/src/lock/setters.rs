@@ -1,0 +1,54 @@
+//! The builder methods that the async and blocking lock handles share.
+
+/// Defines the listed setters as inherent methods, each with the given docs and attributes.
+///
+/// The type must have a method `fn configure(self, set: impl Fn(&mut LockOptions)) -> Self`.
+macro_rules! setters {
+    ($($(#[$attr:meta])* pub fn $name:ident(..);)+) => {
+        $(setters!(@$name $(#[$attr])* #[must_use]);)+
+    };
+    (@fixed_lease $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn fixed_lease(self, lease: std::time::Duration) -> Self {
+            self.configure(|options| options.lease = $crate::lock::LeaseMode::Fixed(lease))
+        }
+    };
+    (@ttl $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn ttl(self, ttl: std::time::Duration) -> Self {
+            self.configure(|options| options.lease = $crate::lock::LeaseMode::Renewed(ttl))
+        }
+    };
+    (@max_hold $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn max_hold(self, longest: std::time::Duration) -> Self {
+            self.configure(|options| options.max_hold = Some(longest))
+        }
+    };
+    (@outage $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn outage(self, longest: std::time::Duration) -> Self {
+            self.configure(|options| options.outage = longest)
+        }
+    };
+    (@wait $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn wait(self, wait: $crate::model::Wait) -> Self {
+            self.configure(|options| options.polling = wait.backoff())
+        }
+    };
+    (@owner $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn owner(self, owner: &$crate::model::Owner) -> Self {
+            self.configure(|options| options.owner = Some(owner.clone()))
+        }
+    };
+    (@fenced $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn fenced(self) -> Self {
+            self.configure(|options| options.fenced = true)
+        }
+    };
+}
+
+pub(crate) use setters;
