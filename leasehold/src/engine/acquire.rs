@@ -171,7 +171,8 @@ impl<'a> Acquisition<'a> {
             };
             match step {
                 NextStep::Return(grant) => return Ok(Some(grant)),
-                NextStep::Wait(busy_until) if self.may_wait() && self.wait(busy_until).await => {}
+                // Boxed, because an uncontended call would otherwise allocate twice as much.
+                NextStep::Wait(until) if self.may_wait() && Box::pin(self.wait(until)).await => {}
                 NextStep::Retry => {}
                 NextStep::BackOff(error) => self.back_off(error).await?,
                 NextStep::Wait(_) | NextStep::GiveUp => break,
@@ -463,7 +464,7 @@ impl<'a> Acquisition<'a> {
                 let holds = std::iter::once(&grant.hold).chain(&grant.extra);
                 let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
                 let telemetry = &self.shared().telemetry;
-                telemetry.acquired(&self.span, holds, || self.elapsed());
+                telemetry.acquired(&self.span, holds, || self.waited());
                 AcquireOutcome::Held
             }
             Ok(None) => AcquireOutcome::Busy,
@@ -471,7 +472,7 @@ impl<'a> Acquisition<'a> {
         };
     }
 
-    fn elapsed(&self) -> Duration {
+    fn waited(&self) -> Duration {
         self.shared().clock.now().since(self.started)
     }
 }
@@ -479,7 +480,7 @@ impl<'a> Acquisition<'a> {
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
         let telemetry = &self.shared().telemetry;
-        telemetry.acquire_finished(&self.span, self.outcome, || self.elapsed());
+        telemetry.acquire_finished(&self.span, self.outcome, || self.waited());
         if planted(Fault::TurnLeavesToo) {
             std::mem::forget(self.head.take_if(|head| !head.has_busy_until()));
         }

@@ -60,7 +60,7 @@ pub(super) fn too_many_fields(key: &str) -> Error {
 }
 
 /// Converts a script's error `DAMAGED index expected` into an error that names one of its `keys`.
-pub(crate) fn parse_error(reply: &str, keys: &[impl AsRef<str>]) -> Option<Error> {
+pub(crate) fn parse_error(reply: &str, keys: &[&str]) -> Option<Error> {
     let mut words = reply.strip_prefix("DAMAGED ")?.split(' ');
     let index: usize = words.next()?.parse().ok()?;
     let key = keys.get(index.checked_sub(1)?)?.as_ref();

@@ -11,7 +11,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// The script that a server runs.
     const SCRIPT: Script;
     /// The parsed result.
-    type Reply: Send + 'static;
+    type Reply: Send + Sync + 'static;
     /// Whether the request may be retried when its reply is missing.
     const IDEMPOTENT: bool = true;
 

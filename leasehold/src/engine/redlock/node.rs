@@ -133,12 +133,13 @@ impl Node {
     /// before the grant is not missed.
     async fn classify_grant(&self) -> Answer {
         let shared = &self.engine.shared;
-        let epoch = shared
-            .store
-            .epoch(&self.request.name, shared.call_deadline());
-        let quarantine = epoch
-            .await
-            .quarantine_remaining(shared.clock.now(), self.max_ttl);
+        let (store, name) = (&shared.store, &self.request.name);
+        let epoch = match store.cached_epoch() {
+            Some(epoch) => epoch,
+            // Boxed, because only a connection's first vote needs this large future.
+            None => Box::pin(store.epoch(name, shared.call_deadline())).await,
+        };
+        let quarantine = epoch.quarantine_remaining(shared.clock.now(), self.max_ttl);
         if quarantine.is_zero() {
             Answer::Given
         } else {

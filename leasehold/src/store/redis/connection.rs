@@ -87,13 +87,13 @@ impl Connection {
     }
 
     /// Queues a command before returning. Pass the result to [`Connection::receive`].
-    pub(super) fn submit(&self, command: Arc<Cmd>) -> PendingReply<Value> {
+    pub(super) fn submit(&self, command: Cmd) -> PendingReply<Value> {
         self.queue.submit(command)
     }
 
     /// Sends a command and waits for its reply, which may be a server error.
     pub(super) async fn send(&self, command: Cmd, deadline: Timestamp) -> Result<Value> {
-        self.receive(self.submit(Arc::new(command)), deadline).await
+        self.receive(self.submit(command), deadline).await
     }
 
     /// Sends commands that no other request may separate, and waits for their replies.
@@ -120,7 +120,7 @@ impl Connection {
         let mut next_check = started;
         let reply = loop {
             next_check = next_check.after(SLOW_REPLY).min(deadline);
-            match Clock::Boot.timeout_at(next_check, &mut reply).await {
+            match Clock::Boot.timeout_at(next_check, reply.receive()).await {
                 Some(reply) => break reply,
                 None if next_check < deadline => self.on_slow_reply.notify_one(),
                 None => {

@@ -1,160 +1,195 @@
-//! Pipelining: requests that are submitted at about the same time share one socket write.
+//! The pipeline task, which does the I/O of one connection.
 //!
-//! The `redis` crate's driver writes every queued request each time it is polled. Tokio usually
-//! polls it right after the first caller has queued one, so each request would cost a system call
-//! here and another in the server. While the connection has concurrent callers, the driver's task
-//! therefore lets them run first. A lone request is written at once.
+//! Requests that are submitted at about the same time form one batch, which costs one system call
+//! here and one in the server. Tokio usually runs this task right after the first caller has
+//! submitted, so while the connection has concurrent callers, the task lets them run first. A lone
+//! request is written at once.
 
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::VecDeque;
+use std::io;
+use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use futures_util::future::{BoxFuture, FutureExt, MaybeDone};
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::{pending, poll};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, RedisResult, Value};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{coop, yield_now};
 
-/// How often the driver yields to other tasks before a write.
+/// How often the task yields to other callers before a write.
 const MAX_YIELDS: u32 = 3;
+/// A batch's replies are delivered together, so its size limits their delay.
+const MAX_BATCH: usize = 128;
 
 /// The queue of requests to one connection. The server executes them in the order of submission.
 #[derive(Debug)]
-pub(super) struct RequestQueue {
-    handle: MultiplexedConnection,
-    backlog: Arc<Backlog>,
+pub(super) struct RequestQueue(mpsc::UnboundedSender<QueuedRequest>);
+
+enum QueuedRequest {
+    Command(Cmd, ReplySender<Value>),
+    /// Always a batch of its own, because it may end with a blocking `WAIT`.
+    Pipeline(Pipeline, ReplySender<Vec<Value>>),
 }
 
-/// Counts requests, for batching only: no ordering depends on it.
-#[derive(Debug, Default)]
-struct Backlog {
-    /// Submitted since the driver was last polled.
-    unwritten: AtomicUsize,
-    /// Submitted, and neither read nor canceled by the caller.
-    outstanding: AtomicUsize,
+type ReplySender<T> = oneshot::Sender<RedisResult<T>>;
+
+/// The reply to a queued request. Dropping it cancels the request if that is not written yet.
+pub(super) struct PendingReply<T>(oneshot::Receiver<RedisResult<T>>);
+
+impl<T> PendingReply<T> {
+    pub(super) async fn receive(&mut self) -> RedisResult<T> {
+        let closed = |_| Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
+        (&mut self.0).await.unwrap_or_else(closed)
+    }
 }
 
 impl RequestQueue {
-    /// Returns the queue, and the future that does the connection's I/O in place of `driver`.
+    /// Returns the queue and its task. `driver` is the `redis` crate's I/O future for `handle`.
     pub(super) fn new(
         handle: MultiplexedConnection,
         driver: impl Future<Output = ()>,
     ) -> (Self, impl Future<Output = ()>) {
-        let backlog = Arc::<Backlog>::default();
-        let driver = drive(driver, Arc::clone(&backlog));
-        (Self { handle, backlog }, driver)
+        let (sender, receiver) = mpsc::unbounded_channel();
+        // Tokio's cooperative budget must not interrupt a batch, or the next could overtake it.
+        (Self(sender), coop::unconstrained(run(handle, driver, receiver)))
     }
 
     /// Queues a command before returning. Needs no runtime.
-    pub(super) fn submit(&self, command: Arc<Cmd>) -> PendingReply<Value> {
-        let mut handle = self.handle.clone();
-        self.enqueue(async move { handle.send_packed_command(&command).await }.boxed())
+    pub(super) fn submit(&self, command: Cmd) -> PendingReply<Value> {
+        self.enqueue(|reply| QueuedRequest::Command(command, reply))
     }
 
     /// Queues commands that no other request may separate.
     pub(super) fn submit_pipeline(&self, commands: Pipeline) -> PendingReply<Vec<Value>> {
-        let (mut handle, count) = (self.handle.clone(), commands.len());
-        self.enqueue(async move { handle.send_packed_commands(&commands, 0, count).await }.boxed())
+        self.enqueue(|reply| QueuedRequest::Pipeline(commands, reply))
     }
 
-    fn enqueue<T: Unpin>(&self, request: BoxFuture<'static, RedisResult<T>>) -> PendingReply<T> {
-        self.backlog.unwritten.fetch_add(1, Ordering::Relaxed);
-        self.backlog.outstanding.fetch_add(1, Ordering::Relaxed);
-        let mut reply = MaybeDone::Future(request);
-        // The first poll puts the request in the driver's channel, which has no limit. Only tokio's
-        // cooperative budget could postpone that.
-        let mut context = Context::from_waker(Waker::noop());
-        let _ = coop::unconstrained(&mut reply).poll_unpin(&mut context);
-        PendingReply {
-            reply,
-            backlog: Arc::clone(&self.backlog),
-        }
+    fn enqueue<T>(&self, request: impl FnOnce(ReplySender<T>) -> QueuedRequest) -> PendingReply<T> {
+        let (sender, receiver) = oneshot::channel();
+        // If the task has ended, this drops the sender, which fails the request.
+        let _ = self.0.send(request(sender));
+        PendingReply(receiver)
     }
 }
 
-/// The reply to a queued request. Dropping it cancels the request if that is not written yet.
-pub(super) struct PendingReply<T> {
-    reply: MaybeDone<BoxFuture<'static, RedisResult<T>>>,
-    backlog: Arc<Backlog>,
-}
-
-impl<T> Future for PendingReply<T> {
-    type Output = RedisResult<T>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let _ = self.reply.poll_unpin(context);
-        let reply = Pin::new(&mut self.reply).take_output();
-        reply.map_or(Poll::Pending, Poll::Ready)
-    }
-}
-
-impl<T> Drop for PendingReply<T> {
-    fn drop(&mut self) {
-        self.backlog.outstanding.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Polls `driver` on each wakeup, after the callers that are about to submit a request have done so.
-async fn drive(driver: impl Future<Output = ()>, backlog: Arc<Backlog>) {
+async fn run(
+    handle: MultiplexedConnection,
+    driver: impl Future<Output = ()>,
+    mut queue: mpsc::UnboundedReceiver<QueuedRequest>,
+) {
     let mut driver = pin!(driver);
-    let mut last_batch = 0;
+    let mut in_flight = InFlightBatches {
+        handle,
+        batches: VecDeque::new(),
+    };
+    let (mut requests, mut last_write) = (vec![], 0);
     loop {
-        if last_batch > 1 || backlog.outstanding.load(Ordering::Relaxed) > 1 {
-            yield_while_queue_grows(&backlog).await;
+        if last_write > 1 || !in_flight.batches.is_empty() {
+            yield_while_queue_grows(&queue).await;
         }
-        let batch = backlog.unwritten.swap(0, Ordering::Relaxed);
-        if batch > 0 {
-            last_batch = batch;
+        while let Poll::Ready(1..) = poll!(pin!(queue.recv_many(&mut requests, usize::MAX))) {}
+        if !requests.is_empty() {
+            last_write = requests.len();
+            in_flight.send_all(requests.drain(..));
         }
-        if poll!(driver.as_mut()).is_ready() {
+        let is_closed = poll!(driver.as_mut()).is_ready();
+        in_flight.deliver_replies();
+        if is_closed {
             return;
         }
+        // Both the queue and the driver have this task's waker.
         pending!();
     }
 }
 
-async fn yield_while_queue_grows(backlog: &Backlog) {
+async fn yield_while_queue_grows(queue: &mpsc::UnboundedReceiver<QueuedRequest>) {
     let mut seen = 0;
     for _ in 0..MAX_YIELDS {
-        let unwritten = backlog.unwritten.load(Ordering::Relaxed);
-        if unwritten == seen {
+        if queue.len() == seen {
             return;
         }
-        seen = unwritten;
+        seen = queue.len();
         yield_now().await;
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::future::poll_fn;
+/// The batches that the driver has been given, oldest first.
+///
+/// They need no waker: only the driver completes them, and the task polls them after it.
+struct InFlightBatches {
+    handle: MultiplexedConnection,
+    batches: VecDeque<BoxFuture<'static, ()>>,
+}
 
-    use super::*;
+impl InFlightBatches {
+    fn send_all(&mut self, requests: impl Iterator<Item = QueuedRequest>) {
+        let mut commands = vec![];
+        for request in requests {
+            match request {
+                QueuedRequest::Command(_, reply) if reply.is_closed() => {}
+                QueuedRequest::Pipeline(_, reply) if reply.is_closed() => {}
+                QueuedRequest::Command(command, reply) => commands.push((command, reply)),
+                QueuedRequest::Pipeline(pipeline, reply) => {
+                    self.send_commands(&mut commands);
+                    self.send(pipeline, |replies| drop(reply.send(replies)));
+                }
+            }
+            if commands.len() == MAX_BATCH {
+                self.send_commands(&mut commands);
+            }
+        }
+        self.send_commands(&mut commands);
+    }
 
-    /// Returns how often the task must be polled before the driver writes a new request, while
-    /// `others` requests are outstanding.
-    fn polls_until_write(others: usize) -> usize {
-        let (backlog, is_written) = (Arc::<Backlog>::default(), std::cell::Cell::new(false));
-        let driver = poll_fn(|_| {
-            is_written.set(true);
-            Poll::Pending
+    fn send_commands(&mut self, commands: &mut Vec<(Cmd, ReplySender<Value>)>) {
+        if commands.is_empty() {
+            return;
+        }
+        let mut pipeline = Pipeline::with_capacity(commands.len());
+        let mut senders = Vec::with_capacity(commands.len());
+        for (command, sender) in commands.drain(..) {
+            pipeline.add_command(command);
+            senders.push(sender);
+        }
+        self.send(pipeline, |replies| match replies {
+            Ok(replies) => {
+                debug_assert_eq!(replies.len(), senders.len());
+                for (sender, reply) in senders.into_iter().zip(replies) {
+                    let _ = sender.send(Ok(reply));
+                }
+            }
+            Err(error) => {
+                for sender in senders {
+                    let _ = sender.send(Err(error.clone()));
+                }
+            }
         });
-        let mut task = pin!(drive(driver, Arc::clone(&backlog)));
-        backlog.unwritten.store(1, Ordering::Relaxed);
-        backlog.outstanding.store(1 + others, Ordering::Relaxed);
-        let mut context = Context::from_waker(Waker::noop());
-        let poll = |_: &usize| task.as_mut().poll(&mut context).is_pending() && is_written.get();
-        (1..10).find(poll).unwrap()
     }
 
-    #[test]
-    fn a_lone_request_is_written_at_once() {
-        assert_eq!(polls_until_write(0), 1);
+    fn send(
+        &mut self,
+        pipeline: Pipeline,
+        deliver: impl FnOnce(RedisResult<Vec<Value>>) + Send + 'static,
+    ) {
+        let (mut handle, count) = (self.handle.clone(), pipeline.len());
+        let mut batch = Box::pin(async move {
+            deliver(handle.send_packed_commands(&pipeline, 0, count).await);
+        });
+        // The first poll hands the batch to the driver, whose channel has no limit.
+        if !poll_without_waker(&mut batch) {
+            self.batches.push_back(batch);
+        }
     }
 
-    #[test]
-    fn a_request_waits_one_turn_for_concurrent_callers() {
-        assert_eq!(polls_until_write(1), 2);
+    fn deliver_replies(&mut self) {
+        while self.batches.front_mut().is_some_and(poll_without_waker) {
+            self.batches.pop_front();
+        }
     }
+}
+
+/// Polls `batch`, and returns `true` if it has completed.
+fn poll_without_waker(batch: &mut (impl Future + Unpin)) -> bool {
+    batch.poll_unpin(&mut Context::from_waker(Waker::noop())).is_ready()
 }

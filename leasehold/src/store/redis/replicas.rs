@@ -6,7 +6,6 @@
 //! `WAIT` blocks its connection, so all pending requests share one. A task of the connection sends
 //! it: no caller depends on another caller's future being polled.
 
-use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
 use redis::{Cmd, Value};
@@ -57,7 +56,7 @@ impl Replication {
     /// Waits until `replicas` replicas have everything that the master did before this call.
     pub(super) async fn wait(
         &self,
-        keys: &[Cow<'_, str>],
+        keys: &[&str],
         is_asking: bool,
         replicas: u32,
         deadline: Timestamp,

@@ -3,6 +3,8 @@
 //! This is the only place that waits for a connection, loads a missing script, follows cluster
 //! redirects, checks the master's role and waits for replicas. It sends a script again only after
 //! the server has said that it did not execute it.
+//!
+//! Every request allocates this future, so the steps that most requests skip are boxed.
 
 use std::sync::Arc;
 
@@ -11,6 +13,7 @@ use redis::{Cmd, Value};
 
 use super::error::{ErrorClass, Redirect};
 use super::pipeline::PendingReply;
+use super::pubsub::PubSubMode;
 use super::session::Session;
 use super::topology::Topology;
 use super::{master, script};
@@ -21,168 +24,203 @@ use crate::store::{Clock, Outcome, ReplyUse, RequestOptions};
 
 const MAX_REDIRECTS: u32 = 5;
 
-/// Queues `op` on its master's connection if that is open, and returns the future that completes it.
+/// Queues `op` on its master's connection if that is open, and returns the future of its outcome.
 pub(super) fn submit<O: Operation>(
     topology: &Arc<Topology>,
     replicas: u32,
     op: O,
     options: RequestOptions,
 ) -> BoxFuture<'static, Outcome<O::Reply>> {
-    let call = match script::call(&op, topology.pubsub_mode()) {
-        Ok(call) => call,
-        Err(error) => return Box::pin(std::future::ready(Outcome::NotExecuted(error))),
-    };
-    let reply_use = options.reply_use;
     let request = Request {
-        slot: topology.route(|| script::keys(&call).into_iter().next()),
+        slot: topology.route(|| op.keys().first().copied()),
         topology: Arc::clone(topology),
-        script: O::SCRIPT,
-        call: Arc::new(call),
         idempotent: O::IDEMPOTENT,
         replicas,
         options,
     };
+    let mut call = TypedCall { op, reply: None };
     let session = topology.try_session(request.slot);
-    let sent = session.and_then(|session| request.send(session).ok());
+    let sent = session.and_then(|session| request.send(&call, session).ok());
     Box::pin(async move {
-        // Only this closure depends on `O`, so that `Request` is compiled once.
-        let mut reply = None;
-        let mut parse = |raw| {
-            let reply = reply.insert(O::parse(raw)?);
-            Ok(ReplyChecks {
-                verify_master: op.reports_loss(reply) && reply_use != ReplyUse::Ignored,
-                replicate: op.needs_replication(reply) || reply_use == ReplyUse::SetsDeadline,
-            })
-        };
-        let outcome = request.complete(sent, &mut parse).await;
-        outcome.and_then(|()| reply.ok_or_else(|| Error::protocol("the reply was not parsed")))
+        let outcome = request.complete(&mut call, sent).await;
+        outcome.and_then(|()| call.reply.ok_or_else(|| Error::protocol("the reply was not parsed")))
     })
 }
 
-/// Parses and keeps a script's reply, and returns the checks that it needs.
-type Parser<'a> = dyn FnMut(Raw) -> Result<ReplyChecks> + Send + 'a;
+/// An operation without its type, so that [`Request`] is compiled only once.
+trait Call: Send + Sync {
+    fn script(&self) -> Script;
+    fn keys(&self) -> Vec<&str>;
+    fn command(&self, mode: PubSubMode) -> Result<Cmd>;
+    /// Parses and keeps the script's reply, and returns the checks that it needs.
+    fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks>;
+}
+
+struct TypedCall<O: Operation> {
+    op: O,
+    reply: Option<O::Reply>,
+}
+
+impl<O: Operation> Call for TypedCall<O> {
+    fn script(&self) -> Script {
+        O::SCRIPT
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        self.op.keys()
+    }
+
+    fn command(&self, mode: PubSubMode) -> Result<Cmd> {
+        script::call(&self.op, mode)
+    }
+
+    fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks> {
+        let reply = self.reply.insert(O::parse(raw)?);
+        Ok(ReplyChecks {
+            reports_loss: self.op.reports_loss(reply),
+            needs_replication: self.op.needs_replication(reply),
+        })
+    }
+}
 
 #[derive(Clone, Copy)]
 struct ReplyChecks {
-    /// The reply reports a loss, which only a master can know.
-    verify_master: bool,
+    /// The reply says that a hold is gone, which only a master can know.
+    reports_loss: bool,
     /// The caller will rely on the reply, so it must survive a failover.
-    replicate: bool,
+    needs_replication: bool,
 }
 
 struct Request {
     topology: Arc<Topology>,
     slot: u16,
-    script: Script,
-    call: Arc<Cmd>,
     idempotent: bool,
     replicas: u32,
     options: RequestOptions,
 }
 
-/// The script call on one connection.
-struct Sent {
+/// The node that a script call goes to.
+struct Target {
     session: Arc<Session>,
-    /// `None` if the call must follow `ASKING`, because the node is still importing the slot.
-    reply: Option<PendingReply<Value>>,
-    /// An earlier request of the same hold was pending when this one was sent.
+    /// The node is still importing the slot, so each command must follow `ASKING`.
+    is_asking: bool,
+    /// An earlier request of the same hold was pending when this call was sent.
     follows_pending: bool,
 }
 
 impl Request {
-    fn send(&self, session: Arc<Session>) -> Result<Sent> {
-        let mut sent = self.mark_in_flight(session)?;
-        sent.reply = Some(sent.session.connection.submit(Arc::clone(&self.call)));
-        Ok(sent)
+    fn send(&self, call: &dyn Call, session: Arc<Session>) -> Result<(Target, PendingReply<Value>)> {
+        let command = call.command(self.topology.pubsub_mode())?;
+        let target = self.mark_in_flight(session, false)?;
+        let reply = target.session.connection.submit(command);
+        Ok((target, reply))
     }
 
     /// Records the request before its first byte can be written, unless its deadline has passed.
-    fn mark_in_flight(&self, session: Arc<Session>) -> Result<Sent> {
+    fn mark_in_flight(&self, session: Arc<Session>, is_asking: bool) -> Result<Target> {
         if !Clock::Boot.is_before(self.options.deadline) {
             let message = "timed out before the request could be sent";
             return Err(Error::unavailable(message));
         }
         let follows_pending = self.options.in_flight.is_pending();
         self.options.in_flight.sent(session.connection.id);
-        Ok(Sent {
+        Ok(Target {
             session,
-            reply: None,
+            is_asking,
             follows_pending,
         })
     }
 
-    async fn complete(&self, sent: Option<Sent>, parse: &mut Parser<'_>) -> Outcome<()> {
+    /// Sends the request if `submit` found no open connection, and handles its reply.
+    async fn complete(
+        &self,
+        call: &mut dyn Call,
+        sent: Option<(Target, PendingReply<Value>)>,
+    ) -> Outcome<()> {
         let deadline = self.options.deadline;
-        let mut next = match sent {
+        let sent = match sent {
             Some(sent) => Ok(sent),
             None => {
-                let session = self.topology.session(self.slot, deadline).await;
-                session.and_then(|session| self.send(session))
+                let session = Box::pin(self.topology.session(self.slot, deadline)).await;
+                session.and_then(|session| self.send(call, session))
             }
         };
-        let mut redirects = 0;
-        loop {
-            let mut sent = match next {
-                Ok(sent) => sent,
-                Err(error) => return Outcome::NotExecuted(error),
-            };
-            let is_asking = sent.reply.is_none();
-            let rejection = match self.receive(&sent.session, sent.reply.take()).await {
-                Ok(Ok(reply)) => return self.verify(&sent.session, is_asking, reply, parse).await,
+        let (target, pending) = match sent {
+            Ok(sent) => sent,
+            Err(error) => return Outcome::NotExecuted(error),
+        };
+        match target.session.connection.receive(pending, deadline).await {
+            Ok(reply) if !matches!(reply, Value::ServerError(_)) => {
+                self.accept(call, &target, reply).await
+            }
+            failure => Box::pin(self.recover(call, target, failure)).await,
+        }
+    }
+
+    /// Handles a missing reply or an error reply. Loads the script and follows redirects.
+    async fn recover(
+        &self,
+        call: &mut dyn Call,
+        mut target: Target,
+        mut reply: Result<Value>,
+    ) -> Outcome<()> {
+        let command = match call.command(self.topology.pubsub_mode()) {
+            Ok(command) => command,
+            Err(error) => return Outcome::Unknown(error),
+        };
+        for redirects in 0.. {
+            let rejection = match self.load_if_missing(call, &command, &target, reply).await {
+                Ok(Ok(reply)) => return self.accept(call, &target, reply).await,
                 Ok(Err(rejection)) => rejection,
                 Err(error) => {
                     self.topology.mark_stale();
                     return Outcome::Unknown(error);
                 }
             };
-            self.on_rejection(&sent, &rejection);
-            let ErrorClass { error, .. } = rejection;
-            if !rejection.no_effect && error.is_retryable() {
-                return Outcome::Unknown(error);
+            self.on_rejection(&target, &rejection);
+            if !rejection.no_effect && rejection.error.is_retryable() {
+                return Outcome::Unknown(rejection.error);
             }
-            let (Some(redirect), Topology::Cluster(cluster)) =
-                (rejection.redirect, &*self.topology)
+            let (Some(redirect), Topology::Cluster(cluster)) = (rejection.redirect, &*self.topology)
             else {
-                return Outcome::NotExecuted(error);
+                return Outcome::NotExecuted(rejection.error);
             };
             if redirects == MAX_REDIRECTS {
-                return Outcome::NotExecuted(Error::unavailable(
-                    "too many redirects: the cluster nodes disagree on which one serves the key's \
-                     slot",
-                ));
+                break;
             }
-            redirects += 1;
-            let target = cluster.redirect(&sent.session, &redirect, deadline).await;
-            next = target.and_then(|session| match redirect {
-                Redirect::Moved(..) => self.send(session),
-                Redirect::Ask(..) => self.mark_in_flight(session),
-            });
+            let (deadline, is_asking) = (self.options.deadline, matches!(redirect, Redirect::Ask(..)));
+            let session = cluster.redirect(&target.session, &redirect, deadline).await;
+            target = match session.and_then(|session| self.mark_in_flight(session, is_asking)) {
+                Ok(target) => target,
+                Err(error) => return Outcome::NotExecuted(error),
+            };
+            let commands = script::pipeline(None, is_asking, &command);
+            let replies = target.session.connection.send_pipeline(commands, deadline);
+            reply = replies.await.map(|mut all| all.pop().unwrap_or_default());
         }
+        Outcome::NotExecuted(Error::unavailable(
+            "too many redirects: the cluster nodes disagree on which one serves the key's slot",
+        ))
     }
 
-    /// Returns the script's reply, or the server's rejection. Loads the script if it is missing.
+    /// Returns the script's reply or the server's rejection, after loading a missing script.
     ///
     /// After the outer error, the server may have executed the script.
-    async fn receive(
+    async fn load_if_missing(
         &self,
-        session: &Session,
-        pending: Option<PendingReply<Value>>,
+        call: &dyn Call,
+        command: &Cmd,
+        target: &Target,
+        reply: Result<Value>,
     ) -> Result<Result<Value, ErrorClass>> {
-        let (connection, deadline) = (&session.connection, self.options.deadline);
-        let is_asking = pending.is_none();
-        let mut reply = match pending {
-            Some(pending) => connection.receive(pending, deadline).await?,
-            None => {
-                let replies = connection.send_pipeline(script::asking(&self.call), deadline);
-                replies.await?.pop().unwrap_or_default()
-            }
-        };
+        let mut reply = reply?;
         if script::is_missing(&reply) {
             if planted(Fault::NoscriptIsBusy) {
                 return Ok(Ok(Value::Int(30_000)));
             }
-            let commands = script::load_and_call(self.script, &self.call, is_asking);
-            let mut replies = connection.send_pipeline(commands, deadline).await?;
+            let commands = script::pipeline(Some(call.script()), target.is_asking, command);
+            let connection = &target.session.connection;
+            let mut replies = connection.send_pipeline(commands, self.options.deadline).await?;
             reply = replies.pop().unwrap_or_default();
             if script::is_missing(&reply) {
                 let load_reply = replies.first().unwrap_or(&Value::Nil);
@@ -190,13 +228,13 @@ impl Request {
             }
         }
         Ok(match reply {
-            Value::ServerError(error) => Err(script::refused(&error, self.script, &self.call)),
+            Value::ServerError(error) => Err(script::refused(&error, call.script(), &call.keys())),
             reply => Ok(reply),
         })
     }
 
-    fn on_rejection(&self, sent: &Sent, rejection: &ErrorClass) {
-        let connection = &sent.session.connection;
+    fn on_rejection(&self, target: &Target, rejection: &ErrorClass) {
+        let connection = &target.session.connection;
         if rejection.reconnect {
             connection.close();
         }
@@ -204,38 +242,33 @@ impl Request {
             self.topology.enforce_slots();
         }
         // The rejection says nothing about an earlier request, which may have been executed.
-        if rejection.no_effect && !sent.follows_pending {
+        if rejection.no_effect && !target.follows_pending {
             self.options.in_flight.completed(connection.id);
         }
     }
 
-    /// Parses a reply, and makes sure that the caller can rely on it.
-    async fn verify(
-        &self,
-        session: &Session,
-        is_asking: bool,
-        reply: Value,
-        parse: &mut Parser<'_>,
-    ) -> Outcome<()> {
-        let (connection, in_flight) = (&session.connection, &self.options.in_flight);
-        let deadline = self.options.deadline;
-        let checks = match script::raw(reply).and_then(parse) {
+    /// Parses a script's reply, and makes sure that the caller can rely on it.
+    async fn accept(&self, call: &mut dyn Call, target: &Target, reply: Value) -> Outcome<()> {
+        let (session, options) = (&target.session, &self.options);
+        let (connection, in_flight) = (&session.connection, &options.in_flight);
+        let checks = match script::raw(reply).and_then(|raw| call.set_reply(raw)) {
             Ok(checks) => checks,
             // A retry would get the same reply. The request stays in flight, so it is rolled back.
             Err(error) => return Outcome::NotExecuted(error),
         };
         in_flight.completed(connection.id);
         // A script that reports a loss has changed nothing, so the caller can retry on the master.
-        if checks.verify_master
-            && let Err(error) = master::verify(connection, deadline).await
+        if checks.reports_loss
+            && options.reply_use != ReplyUse::Ignored
+            && let Err(error) = Box::pin(master::verify(connection, options.deadline)).await
         {
             return Outcome::NotExecuted(error);
         }
         let mut killed = Ok(());
         if let Some(oldest) = in_flight.oldest() {
-            killed = session.kill_earlier_connections(oldest, deadline).await;
+            killed = Box::pin(session.kill_earlier_connections(oldest, options.deadline)).await;
         }
-        if !checks.replicate {
+        if !checks.needs_replication && options.reply_use != ReplyUse::SetsDeadline {
             return Outcome::Done(());
         }
         // If the caller is canceled or fails from here on, it must release what it was granted.
@@ -243,7 +276,7 @@ impl Request {
         if let Err(error) = killed {
             return Outcome::Unknown(error);
         }
-        if let Err(error) = self.confirm_grant(session, is_asking).await {
+        if let Err(error) = self.confirm_grant(call, target).await {
             return Outcome::Unknown(error.with_unknown_outcome());
         }
         in_flight.completed(connection.id);
@@ -251,23 +284,18 @@ impl Request {
     }
 
     /// Waits for the replicas, and checks that the server has not restarted since its reply.
-    async fn confirm_grant(&self, session: &Session, is_asking: bool) -> Result<()> {
-        let connection = &session.connection;
-        if self.replicas > 0 {
-            let keys = script::keys(&self.call);
-            let replication = &session.replication;
-            let deadline = self.options.deadline;
-            let replicated = replication.wait(&keys, is_asking, self.replicas, deadline);
-            if !planted(Fault::ReplicasAreNotAwaited) {
-                replicated.await?;
-            }
+    async fn confirm_grant(&self, call: &dyn Call, target: &Target) -> Result<()> {
+        let (session, deadline) = (&target.session, self.options.deadline);
+        if self.replicas > 0 && !planted(Fault::ReplicasAreNotAwaited) {
+            let (keys, replication) = (call.keys(), &session.replication);
+            Box::pin(replication.wait(&keys, target.is_asking, self.replicas, deadline)).await?;
         }
         // The caller may read a reply long after it arrived. The watchdog revalidates holds after a
         // reconnect, but it may have done so before it knew of this grant.
-        if self.idempotent && !connection.is_open() {
+        if self.idempotent && !session.connection.is_open() {
             return Err(Error::unavailable(format!(
                 "the connection to {} ended before its reply was read",
-                connection.server
+                session.connection.server
             )));
         }
         Ok(())

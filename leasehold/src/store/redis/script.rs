@@ -102,23 +102,11 @@ fn pack(
     Ok(call)
 }
 
-/// Returns the keys of a call.
-pub(super) fn keys(call: &Cmd) -> Vec<Cow<'_, str>> {
-    // EVALSHA hash numkeys key...
-    let mut words = call.args_iter().skip(2).map(|arg| match arg {
-        redis::Arg::Simple(word) => String::from_utf8_lossy(word),
-        _ => Cow::default(),
-    });
-    let count = words.next().and_then(|count| count.parse().ok());
-    words.take(count.unwrap_or(0)).collect()
-}
-
 /// Classifies the error of a call. Many servers do not say which permission is missing, so this
 /// adds the keys or commands that the script needs.
-pub(super) fn refused(error: &ServerError, script: Script, call: &Cmd) -> ErrorClass {
-    let keys = keys(call);
+pub(super) fn refused(error: &ServerError, script: Script, keys: &[&str]) -> ErrorClass {
     let mut class = error::classify(error, keys.first().map_or("", |key| key));
-    if let Some(damaged) = check::parse_error(&error::server_message(error), &keys) {
+    if let Some(damaged) = check::parse_error(&error::server_message(error), keys) {
         class.error = damaged;
     }
     if let Error::Refused(Refusal::Permission(words)) = &mut class.error {
@@ -142,21 +130,16 @@ fn commands(script: &str) -> Vec<&str> {
     commands
 }
 
-/// Pipelines `SCRIPT LOAD` with the call, so that a `SCRIPT FLUSH` is unlikely to come between.
-pub(super) fn load_and_call(script: Script, call: &Cmd, is_asking: bool) -> Pipeline {
+/// Prefixes a call with `SCRIPT LOAD` for a server that lacks the script, and with `ASKING` for a
+/// node that is importing the slot.
+pub(super) fn pipeline(load: Option<Script>, is_asking: bool, call: &Cmd) -> Pipeline {
     let mut pipeline = redis::pipe();
-    pipeline.cmd("SCRIPT").arg("LOAD").arg(&*text(&script));
+    if let Some(script) = load {
+        pipeline.cmd("SCRIPT").arg("LOAD").arg(&*text(&script));
+    }
     if is_asking {
         pipeline.cmd("ASKING");
     }
-    pipeline.add_command(call.clone());
-    pipeline
-}
-
-/// Prefixes a call with `ASKING`, for a node that is importing the slot.
-pub(super) fn asking(call: &Cmd) -> Pipeline {
-    let mut pipeline = redis::pipe();
-    pipeline.cmd("ASKING");
     pipeline.add_command(call.clone());
     pipeline
 }
@@ -233,8 +216,6 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_keys_or_the_commands_that_may_be_missing() {
-        let name = Name::new("n").unwrap();
-        let call = call(&Inspect { name }, PubSubMode::Global).unwrap();
         for (reply, expected) in [
             ("NOPERM No permissions to access a key", "a key: n"),
             (
@@ -246,7 +227,7 @@ mod tests {
             let Value::ServerError(error) = value else {
                 panic!("{reply} is not an error");
             };
-            let error = refused(&error, Inspect::SCRIPT, &call).error.to_string();
+            let error = refused(&error, Inspect::SCRIPT, &["n"]).error.to_string();
             assert!(error.ends_with(expected), "{error}");
         }
     }

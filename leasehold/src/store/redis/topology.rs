@@ -75,10 +75,10 @@ impl Topology {
     }
 
     /// Returns the slot by which a request is routed. Only a cluster needs its `first_key`.
-    pub(super) fn route<K: AsRef<str>>(&self, first_key: impl FnOnce() -> Option<K>) -> u16 {
+    pub(super) fn route<'k>(&self, first_key: impl FnOnce() -> Option<&'k str>) -> u16 {
         match self {
             Self::Single { .. } => 0,
-            Self::Cluster(_) => first_key().map_or(0, |key| slot_of(key.as_ref())),
+            Self::Cluster(_) => first_key().map_or(0, slot_of),
         }
     }
 

@@ -133,7 +133,7 @@ impl Access {
     ) -> Result<()> {
         let name = probe.name.clone();
         let call = script::call(&Inspect { name }, probe.kind)?;
-        let pipeline = script::load_and_call(Inspect::SCRIPT, &call, false);
+        let pipeline = script::pipeline(Some(Inspect::SCRIPT), false, &call);
         let replies = connection.send_pipeline(&pipeline).await?;
         for (rule, reply) in ["script|load", "evalsha"].iter().zip(&replies) {
             // Ignore errors from commands inside the script: those were probed separately.
