@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
-use super::attempt::{Attempt, Grant};
+use super::attempt::{Attempt, Grant, is_transient};
 use super::kind::Kind;
 use super::owned_hold::OwnedHold;
 use super::reaper::InFlightGuard;
@@ -26,13 +26,14 @@ use super::retry::Retry;
 use super::shared::Shared;
 use super::state::Engine;
 use super::subscriptions::Subscription;
+use super::trace::AcquireTrace;
 use super::wait_queue::{HeadGuard, QueueKey};
-use crate::error::{Error, Refusal, Result};
+use crate::error::{Error, Result};
 use crate::model::{Backoff, HoldId, Name, Timestamp, Token};
 use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::Outcome;
-use crate::telemetry::{AcquireOutcome, WakeCause};
+use crate::telemetry::WakeCause;
 
 /// How often a waiter checks a lock that has no TTL.
 const NO_TTL_POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -57,13 +58,13 @@ pub(crate) fn acquire<'a>(
 ) -> BoxFuture<'a, Result<Option<Grant>>> {
     Box::pin(async move {
         engine.shared.shutdown.check()?;
-        let mut acquisition = Acquisition::new(engine, request, limit);
-        let span = acquisition.span.clone();
+        let trace = AcquireTrace::start(&engine.shared, &request.name);
+        let mut acquisition = Acquisition::new(engine, request, limit, trace.started);
         let result = {
-            let run = pin!(acquisition.run().instrument(span));
+            let run = pin!(acquisition.run().instrument(trace.span.clone()));
             engine.shared.shutdown.while_open(run).await
         };
-        acquisition.record(&result);
+        trace.finish(&result);
         let grant = result?;
         // A reentrant acquisition shares the token of the first one.
         let lacks_token = |grant: &Grant| grant.hold.hold().token().is_none();
@@ -104,8 +105,6 @@ struct Acquisition<'a> {
     retry: Retry,
     polls: u32,
     queue_changes: u32,
-    span: Span,
-    outcome: AcquireOutcome,
 }
 
 /// What to do after a request.
@@ -120,9 +119,13 @@ enum NextStep {
 }
 
 impl<'a> Acquisition<'a> {
-    fn new(engine: &'a Arc<Engine>, request: &'a AcquireRequest, limit: WaitLimit) -> Self {
+    fn new(
+        engine: &'a Arc<Engine>,
+        request: &'a AcquireRequest,
+        limit: WaitLimit,
+        now: Timestamp,
+    ) -> Self {
         let shared = &engine.shared;
-        let now = shared.clock.now();
         let slot = |owner| engine.owners.slot(owner, request.kind, &request.name);
         Self {
             attempt: None,
@@ -145,8 +148,6 @@ impl<'a> Acquisition<'a> {
             retry: Retry::default(),
             polls: 0,
             queue_changes: 0,
-            span: shared.telemetry.acquire_span(&request.name),
-            outcome: AcquireOutcome::Cancelled,
         }
     }
 
@@ -356,9 +357,10 @@ impl<'a> Acquisition<'a> {
         sent_at: Timestamp,
         token: Option<Token>,
     ) -> Result<NextStep> {
-        let Some(mut grant) = attempt.accept(sent_at, token)? else {
-            let message = "the lease expired before the reply arrived; use a longer lease";
-            return Ok(NextStep::BackOff(Error::unavailable(message)));
+        let mut grant = match attempt.accept(sent_at, token) {
+            Ok(grant) => grant,
+            Err(expired @ Error::Unavailable { .. }) => return Ok(NextStep::BackOff(expired)),
+            Err(closed) => return Err(closed),
         };
         if let Some(owner) = &self.owner {
             grant.hold.disarm();
@@ -389,7 +391,8 @@ impl<'a> Acquisition<'a> {
         }
         let clock = self.shared().clock;
         let deadline = self.retry_deadline(clock.now());
-        self.retry.back_off(clock, deadline, error).await
+        self.retry.back_off(clock, deadline, error)?.await;
+        Ok(())
     }
 
     /// Returns until when failed requests are retried.
@@ -457,30 +460,10 @@ impl<'a> Acquisition<'a> {
         self.polls = self.polls.saturating_add(1);
         self.shared().clock.now().after(delay)
     }
-
-    fn record(&mut self, result: &Result<Option<Grant>>) {
-        self.outcome = match result {
-            Ok(Some(grant)) => {
-                let holds = std::iter::once(&grant.hold).chain(&grant.extra);
-                let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
-                let telemetry = &self.shared().telemetry;
-                telemetry.acquired(&self.span, holds, || self.waited());
-                AcquireOutcome::Held
-            }
-            Ok(None) => AcquireOutcome::Busy,
-            Err(_) => AcquireOutcome::Failed,
-        };
-    }
-
-    fn waited(&self) -> Duration {
-        self.shared().clock.now().since(self.started)
-    }
 }
 
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
-        let telemetry = &self.shared().telemetry;
-        telemetry.acquire_finished(&self.span, self.outcome, || self.waited());
         if planted(Fault::TurnLeavesToo) {
             std::mem::forget(self.head.take_if(|head| !head.has_busy_until()));
         }
@@ -524,9 +507,4 @@ async fn owner_acquired(owner: Option<&OwnerSlot>, known: Option<&HoldId>) {
         Some(owner) => owner.acquired(known).await,
         None => std::future::pending().await,
     }
-}
-
-/// Returns `true` if `error` may go away while the caller waits.
-fn is_transient(error: &Error) -> bool {
-    error.is_retryable() && !matches!(error, Error::Refused(Refusal::OutOfMemory(_)))
 }

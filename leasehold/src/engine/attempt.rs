@@ -12,7 +12,7 @@ use super::release::roll_back;
 use super::request::AcquireRequest;
 use super::spec::HoldSpec;
 use super::state::Engine;
-use crate::error::Result;
+use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::reply::Acquired;
@@ -30,7 +30,8 @@ pub(crate) struct Grant {
     pub(super) extra: Vec<OwnedHold>,
 }
 
-/// An attempt to acquire a lock under one hold ID. Retries reuse the ID, which makes them idempotent.
+/// An attempt to acquire a lock under one hold ID. Retries reuse the ID, which makes them
+/// idempotent.
 ///
 /// The attempt exists before its first request is sent. Dropping it releases whatever the store may
 /// have granted or enqueued, which makes every acquisition cancel safe.
@@ -42,6 +43,7 @@ pub(super) struct Attempt<'a> {
     /// The TTL with which a busy fair lock enqueues this attempt.
     enqueue: Option<WaiterTtl>,
     queue_entry: Option<QueueEntry>,
+    has_sent: bool,
     state: State,
 }
 
@@ -78,6 +80,7 @@ impl<'a> Attempt<'a> {
             extra: vec![],
             enqueue,
             queue_entry: None,
+            has_sent: false,
             state: State::Open,
         };
         for name in request.names_except(first) {
@@ -109,7 +112,9 @@ impl<'a> Attempt<'a> {
             "a granted ID is never sent again"
         );
         let (store, ttl) = (&self.engine.shared.store, self.spec.term.ttl());
-        let options = self.spec.options(deadline);
+        let mut options = self.spec.options(deadline);
+        // Later requests follow a busy lock or a lost reply.
+        options.optimistic = !std::mem::replace(&mut self.has_sent, true);
         let response = if self.extra.is_empty() {
             let args = AcquireArgs {
                 count: 1,
@@ -146,12 +151,9 @@ impl<'a> Attempt<'a> {
 
     /// Turns the grant of a request sent at `sent_at` into holds that the watchdog renews.
     ///
-    /// Returns `None`, and rolls back, if the lease expired before the reply was read.
-    pub(super) fn accept(
-        mut self,
-        sent_at: Timestamp,
-        token: Option<Token>,
-    ) -> Result<Option<Grant>> {
+    /// Rolls back and fails if the client is closed, or with [`Error::Unavailable`] if the lease
+    /// expired before the reply was read.
+    pub(super) fn accept(mut self, sent_at: Timestamp, token: Option<Token>) -> Result<Grant> {
         debug_assert!(self.state == State::NeedsRollback, "there is no grant");
         let (engine, now) = (self.engine, self.engine.shared.clock.now());
         let start = if planted(Fault::DeadlineFromReply) {
@@ -161,7 +163,8 @@ impl<'a> Attempt<'a> {
         };
         let mut lease = Tracker::granted(self.spec.term, start);
         if lease.end(now).is_some() && !planted(Fault::NoRecheck) {
-            return Ok(None);
+            let message = "the lease expired before the reply arrived; use a longer lease";
+            return Err(Error::unavailable(message));
         }
         self.share_in_flight();
         self.state = State::Accepted;
@@ -183,7 +186,7 @@ impl<'a> Attempt<'a> {
             // Permits without a lease belong to the caller, who releases them explicitly.
             grant.hold.disarm();
         }
-        Ok(Some(grant))
+        Ok(grant)
     }
 
     /// Leaves a fair lock's queue before the caller returns, so that its next call does not queue
@@ -226,4 +229,9 @@ impl Drop for Attempt<'_> {
             }
         }
     }
+}
+
+/// Returns `true` if an acquisition should retry after the store rejected a request with `error`.
+pub(super) fn is_transient(error: &Error) -> bool {
+    error.is_retryable() && !matches!(error, Error::Refused(Refusal::OutOfMemory(_)))
 }

@@ -144,8 +144,8 @@ impl Heartbeats {
         due
     }
 
-    /// Sends the batches of one queue in sequence, so that the server can run other requests between
-    /// them. Wakes the waiters that must send an acquire request again.
+    /// Sends the batches of one queue in sequence, so that the server can run other requests
+    /// between them. Wakes the waiters that must send an acquire request again.
     async fn send(self: Arc<Self>, (name, waiter_ttl): Key, ids: Vec<HoldId>) {
         let deadline = self.shared.clock.now().after(interval(waiter_ttl));
         let lock = name.as_str();

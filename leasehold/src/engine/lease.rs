@@ -75,7 +75,8 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
         }
     };
     term.ok_or(Error::Lost(
-        "the hold ID does not hold this lock (it expired, was released, or belongs to another lock)",
+        "the hold ID does not hold this lock (it expired, was released, or belongs to another \
+         lock)",
     ))
 }
 
@@ -130,8 +131,9 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
     };
     let grant = acquire(engine, &request, WaitLimit::NoWait).await?;
     let reader = grant.ok_or(LossReason::NotInStore)?.hold;
-    // The read request also succeeds on a free lock, so it does not prove that the write hold lasted
-    // until then. The release does, but it sends no request while other guards share the hold.
+    // The read request also succeeds on a free lock, so it does not prove that the write hold
+    // lasted until then. The release does, but it sends no request while other guards share the
+    // hold.
     if Arc::strong_count(&writer) > 1 {
         let check = |store: &Store, options| dispatch::renew(store, &hold.spec, None, options);
         if !engine.shared.execute(check).await? {

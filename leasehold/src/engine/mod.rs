@@ -30,6 +30,7 @@ mod shutdown;
 mod spec;
 mod state;
 mod subscriptions;
+mod trace;
 mod wait_queue;
 mod watchdog;
 

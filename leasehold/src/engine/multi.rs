@@ -1,8 +1,9 @@
 //! MultiLock: all-or-nothing acquisition of several locks, with deadlock avoidance.
 //!
-//! A round waits for one lock while holding none, and then tries the others. If one of them is busy,
-//! it releases everything, and the next round waits for that lock. Later rounds also wait briefly
-//! while holding locks, but only for locks that come later in name order, so no cycle can form.
+//! A round waits for one lock while holding none, and then tries the others. If one of them is
+//! busy, it releases everything, and the next round waits for that lock. Later rounds also wait
+//! briefly while holding locks, but only for locks that come later in name order, so no cycle can
+//! form.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -209,7 +210,8 @@ impl<'a> MultiAcquisition<'a> {
                 Some(Err(error)) if timer.is_expired() || !error.is_retryable() => {
                     return Err(error);
                 }
-                // The next round waits for this lock first, and finds out whether its store is down.
+                // The next round waits for this lock first, and finds out whether its store is
+                // down.
                 Some(Err(_)) | None => return Ok(Some(index)),
             }
         }
@@ -237,8 +239,8 @@ impl<'a> MultiAcquisition<'a> {
         Ok(())
     }
 
-    /// Restores the time that the fixed leases lost while the round waited for other locks. A failure
-    /// shows in the state of the lease.
+    /// Restores the time that the fixed leases lost while the round waited for other locks. A
+    /// failure shows in the state of the lease.
     async fn extend_fixed_leases(&self) {
         let extensions = self
             .held

@@ -1,10 +1,7 @@
 //! The responsibility for releasing a hold.
 
 use std::fs::File;
-use std::pin::pin;
 use std::sync::Arc;
-
-use futures_util::future::BoxFuture;
 
 use super::hold::Hold;
 use super::reentrancy::ReentrantHold;
@@ -91,16 +88,12 @@ impl OwnedHold {
     /// Releases the hold or entry. Fails with `Error::Lost` if the lock was lost before.
     ///
     /// If the future is dropped or the store does not confirm, `Drop` continues in the background.
-    /// The future is boxed so that it is compiled once, not in every dependent crate.
-    pub(crate) fn release(self) -> BoxFuture<'static, Result<()>> {
-        Box::pin(async move {
-            let in_flight = self.engine.reaper.in_flight();
-            // Declared second, so that it starts any background release before `in_flight` ends.
-            let mut this = self;
-            let result = this.release_and_disarm().await;
-            drop((this, in_flight));
-            result
-        })
+    pub(crate) async fn release(self) -> Result<()> {
+        let _in_flight = self.engine.reaper.in_flight();
+        // Declared second, so that it is dropped first: `close` must not find the client idle
+        // before a background release has started.
+        let mut this = self;
+        this.release_and_disarm().await
     }
 
     async fn release_and_disarm(&mut self) -> Result<()> {
@@ -109,8 +102,9 @@ impl OwnedHold {
         let (result, is_complete) = match &self.on_drop {
             OnDrop::Release => release(&self.engine, &self.hold).await,
             OnDrop::Reconcile(reentrant) => {
-                let requests = pin!(reentrant.reconcile(shared, shared.call_deadline()));
-                shared.shutdown.while_open(requests).await?;
+                // Boxed, so that other releases allocate less.
+                let mut requests = Box::pin(reentrant.reconcile(shared, shared.call_deadline()));
+                shared.shutdown.while_open(requests.as_mut()).await?;
                 let is_complete = !self.hold.spec.in_flight.is_pending();
                 (self.hold.check_not_lost(), is_complete)
             }
@@ -128,8 +122,8 @@ impl OwnedHold {
         self.hold.spec.unregister();
     }
 
-    /// Leaves the hold to another process that has inherited its hold file. Returns `false` if there
-    /// is none, or if the hold is lost.
+    /// Leaves the hold to another process that has inherited its hold file. Returns `false` if
+    /// there is none, or if the hold is lost.
     pub(crate) fn transfer(&self) -> bool {
         let file = self.hold.spec.file.as_ref();
         let inherited = self.hold.loss().is_none() && file.is_some_and(|f| f.transfer());

@@ -166,7 +166,8 @@ impl ReentrantHold {
         self.entries() > 0 && self.hold.is_active()
     }
 
-    /// Removes a local entry. Returns `true` if it was the last, so the caller must release the hold.
+    /// Removes a local entry. Returns `true` if it was the last, so the caller must release the
+    /// hold.
     pub(super) fn leave(&self) -> bool {
         let mut entries = self.entries.lock();
         debug_assert!(*entries > 0, "each entry leaves once");
@@ -222,8 +223,8 @@ impl ReentrantHold {
             };
             let (sent_at, options) = (shared.clock.now(), spec.options(deadline));
             self.hold.raise_max_ttl(ttl);
-            // An entry that has left may not be subtracted yet. Then this entry takes its place, and
-            // only renews the hold. Acquiring with a count of 1 could create a lost hold again.
+            // An entry that has left may not be subtracted yet. Then this entry takes its place,
+            // and only renews the hold. Acquiring with a count of 1 could create a lost hold again.
             let target = if count >= self.entries() {
                 count
             } else {

@@ -62,8 +62,8 @@ pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) 
 
 async fn send_release(shared: &Shared, hold: &Hold) -> Result<()> {
     let (spec, call_deadline) = (&hold.spec, shared.call_deadline());
-    // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided that
-    // the first request was sent while the lease was valid.
+    // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided
+    // that the first request was sent while the lease was valid.
     let may_have_freed = AtomicBool::new(false);
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));

@@ -1,5 +1,7 @@
 //! Retries requests that failed for a transient reason.
 
+use futures_util::future::BoxFuture;
+
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
 use crate::store::{Clock, Outcome};
@@ -17,7 +19,7 @@ pub(super) async fn retry<T, F: Future<Output = Outcome<T>>>(
             Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
         };
-        state.back_off(clock, deadline, error).await?;
+        state.back_off(clock, deadline, error)?.await;
     }
 }
 
@@ -29,14 +31,14 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    /// Sleeps before the next attempt, or returns `error` if that would start after `deadline`.
+    /// Returns the sleep before the next attempt, or `error` if that would start after `deadline`.
     /// The error reports an unknown outcome if any of the attempts had one.
-    pub(super) async fn back_off(
+    pub(super) fn back_off(
         &mut self,
         clock: Clock,
         deadline: Timestamp,
         error: Error,
-    ) -> Result<()> {
+    ) -> Result<BoxFuture<'static, ()>> {
         self.may_have_executed |= error.outcome_is_unknown();
         let next_attempt = clock.now().after(Backoff::RETRY.delay(self.failures));
         if next_attempt >= deadline {
@@ -47,7 +49,7 @@ impl Retry {
             });
         }
         self.failures = self.failures.saturating_add(1);
-        clock.sleep_until(next_attempt).await;
-        Ok(())
+        // Boxed, so that the many calls that never fail need no room for a timer.
+        Ok(Box::pin(clock.sleep_until(next_attempt)))
     }
 }

@@ -1,9 +1,8 @@
 //! Whether a client is still open.
 
 use std::pin::Pin;
-use std::sync::OnceLock;
 
-use tokio_util::sync::CancellationToken;
+use tokio::sync::SetOnce;
 
 use crate::error::{Error, Result};
 
@@ -26,31 +25,22 @@ impl From<ShutdownReason> for Error {
 
 /// A signal that ends every pending call and task of a client.
 #[derive(Debug, Default)]
-pub(super) struct Shutdown {
-    reason: OnceLock<ShutdownReason>,
-    token: CancellationToken,
-}
+pub(super) struct Shutdown(SetOnce<ShutdownReason>);
 
 impl Shutdown {
     /// Closes the client. Returns `false`, and keeps the first reason, if it was already closed.
     pub(super) fn trigger(&self, reason: ShutdownReason) -> bool {
-        let was_open = self.reason.set(reason).is_ok();
-        self.token.cancel();
-        was_open
+        self.0.set(reason).is_ok()
     }
 
     /// Returns [`Error::Closed`] if the client is closed.
     pub(super) fn check(&self) -> Result<()> {
-        self.reason
-            .get()
-            .map_or(Ok(()), |&reason| Err(reason.into()))
+        self.0.get().map_or(Ok(()), |&reason| Err(reason.into()))
     }
 
     /// Waits until the client is closed.
     pub(super) async fn triggered(&self) -> ShutdownReason {
-        self.token.cancelled().await;
-        // Does not block: `trigger` sets the reason first.
-        *self.reason.wait()
+        *self.0.wait().await
     }
 
     /// Runs `call`, unless the client is closed before it completes.

@@ -20,7 +20,8 @@ const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct WaitQueues(Mutex<HashMap<QueueKey, Entry>>);
 
-/// Identifies a queue. Each wait strategy has its own, so that a slow poller delays no other waiter.
+/// Identifies a queue. Each wait strategy has its own, so that a slow poller delays no other
+/// waiter.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct QueueKey {
     pub(super) kind: Kind,
@@ -246,8 +247,8 @@ impl HeadGuard<'_> {
         self.waiter.queue.last_response.lock().failing_since()
     }
 
-    /// Returns `true` if a request that is sent now would get its reply after `deadline`. Sending it
-    /// would only use up the time of the next waiter.
+    /// Returns `true` if a request that is sent now would get its reply after `deadline`. Sending
+    /// it would only use up the time of the next waiter.
     pub(super) fn is_too_late(&self, clock: Clock, deadline: Timestamp) -> bool {
         let reply = self.waiter.queue.last_response.lock().reply();
         reply.is_some_and(|reply| {

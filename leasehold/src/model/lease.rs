@@ -73,12 +73,13 @@ impl LossReason {
     pub(crate) const fn message(self) -> &'static str {
         match self {
             Self::Expired => {
-                "the lease expired (typical causes: the work outlasted a fixed lease or the maximum \
-                 hold time, or a server outage, blocked runtime or paused process prevented renewal)"
+                "the lease expired (typical causes: the work outlasted a fixed lease or the \
+                 maximum hold time, or a server outage, blocked runtime or paused process \
+                 prevented renewal)"
             }
             Self::NotInStore => {
-                "it is no longer in the store (typical causes: a force-unlock, a deleted or evicted \
-                 key, or a server restart or failover)"
+                "it is no longer in the store (typical causes: a force-unlock, a deleted or \
+                 evicted key, or a server restart or failover)"
             }
             Self::MissingAtRenewal => {
                 "the watchdog found it missing from the store (typical causes: a force-unlock, a \

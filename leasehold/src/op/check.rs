@@ -63,7 +63,7 @@ pub(super) fn too_many_fields(key: &str) -> Error {
 pub(crate) fn parse_error(reply: &str, keys: &[&str]) -> Option<Error> {
     let mut words = reply.strip_prefix("DAMAGED ")?.split(' ');
     let index: usize = words.next()?.parse().ok()?;
-    let key = keys.get(index.checked_sub(1)?)?.as_ref();
+    let key = keys.get(index.checked_sub(1)?)?;
     let expected = match words.next()? {
         "type" => return Some(wrong_type(key)),
         "range" => return Some(overflow(key)),

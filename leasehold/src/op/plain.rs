@@ -38,6 +38,15 @@ impl Operation for Acquire {
         out.text(self.hold.as_str()).number(self.ttl.as_millis());
     }
 
+    fn native_command(&self, out: &mut Args<'_>) {
+        if self.token_key.is_none() {
+            out.text("SET")
+                .text(self.name.as_str())
+                .text(self.hold.as_str());
+            out.text("NX").text("PX").number(self.ttl.as_millis());
+        }
+    }
+
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
             Raw::Int(ttl) => Ok(Acquired::Busy(remaining(ttl))),

@@ -29,7 +29,8 @@ pub struct Memory {
 #[derive(Debug)]
 struct Inner {
     clock: Clock,
-    /// The Unix time at the clock's origin. Deriving the time of day from it follows a paused clock.
+    /// The Unix time at the clock's origin. Deriving the time of day from it follows a paused
+    /// clock.
     created_at: Duration,
     keyspace: Mutex<Keyspace>,
     subscribers: Mutex<HashMap<String, Vec<Weak<dyn EventHandler>>>>,
@@ -125,7 +126,8 @@ impl MemoryStore {
         self.memory.inner.clock
     }
 
-    /// Executes `op` at once. As on Redis, the request is in flight until the caller reads the reply.
+    /// Executes `op` at once. As on Redis, the request is in flight until the caller reads the
+    /// reply.
     pub(super) fn submit<O: Operation>(
         &self,
         op: O,

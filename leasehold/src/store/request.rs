@@ -50,6 +50,8 @@ pub(crate) struct RequestOptions {
     /// Shared by all requests of one hold.
     pub(crate) in_flight: Arc<InFlight>,
     pub(crate) reply_use: ReplyUse,
+    /// The caller expects the operation's common case, so the store may try a native command first.
+    pub(crate) optimistic: bool,
 }
 
 impl RequestOptions {
@@ -64,6 +66,7 @@ impl RequestOptions {
             deadline,
             in_flight: Arc::clone(in_flight),
             reply_use: ReplyUse::Normal,
+            optimistic: false,
         }
     }
 

@@ -37,7 +37,8 @@ impl Telemetry {
         )
     }
 
-    /// Reports the holds that one request acquired. `waited` is only called if the event is enabled.
+    /// Reports the holds that one request acquired. `waited` is only called if the event is
+    /// enabled.
     pub(crate) fn acquired<'a>(
         &self,
         span: &Span,

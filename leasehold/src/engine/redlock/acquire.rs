@@ -115,7 +115,7 @@ impl QuorumAcquisition<'_> {
         let slots = self.nodes.all.iter().map(|node| {
             match first_grant.take_if(|(index, _)| *index == node.index) {
                 Some((_, vote)) => RoundSlot::Voted(vote),
-                None => RoundSlot::Pending(node.vote(WaitLimit::NoWait)),
+                None => RoundSlot::Pending(node.vote()),
             }
         });
         let mut round = Round(slots.collect());
@@ -149,8 +149,8 @@ impl QuorumAcquisition<'_> {
         Ok(token)
     }
 
-    /// Stores the highest token on a majority. The next holder's majority overlaps with it, so one of
-    /// its servers issues a higher token.
+    /// Stores the highest token on a majority. The next holder's majority overlaps with it, so one
+    /// of its servers issues a higher token.
     async fn propagate_token(&self, token: Token, granted: &[(usize, &OwnedHold)]) -> Result<()> {
         let clock = self.nodes.clock;
         let deadline = clock.now().after(self.node_timeout);
@@ -191,8 +191,7 @@ impl QuorumAcquisition<'_> {
     async fn wait_at_one_node(&mut self, busy: &[usize]) -> Option<(usize, Vote)> {
         let preferred = busy.iter().find(|&&index| Some(index) != self.avoided);
         let index = *preferred.or_else(|| busy.first())?;
-        let outage = self.node_timeout;
-        let vote = self.nodes.all[index].vote(WaitLimit::Unbounded { outage });
+        let vote = self.nodes.all[index].wait_for_grant(self.node_timeout);
         let deadline = self.timer.after(SINGLE_NODE_WAIT.delay(self.failed_rounds));
         let vote = self.nodes.clock.timeout_at(deadline, vote).await?;
         self.avoided = vote.hold.is_none().then_some(index);
@@ -280,8 +279,8 @@ impl Round {
     /// Returns the servers on which the lock is busy, or an error if the round failed for another
     /// reason.
     ///
-    /// `cut_short` means that the previous round found the lock busy, and the caller's deadline ended
-    /// this one. Missing votes then do not indicate an outage.
+    /// `cut_short` means that the previous round found the lock busy, and the caller's deadline
+    /// ended this one. Missing votes then do not indicate an outage.
     fn busy_nodes(&self, cut_short: bool) -> Result<Vec<usize>> {
         let busy = self
             .votes()

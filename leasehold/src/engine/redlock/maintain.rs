@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
+use tokio::sync::SetOnce;
 
 use super::node::{Node, Nodes, PendingVote, RoundSlot, Vote};
 use crate::engine::lease_set::LeaseSet;
 use crate::engine::owned_hold::OwnedHold;
-use crate::engine::request::WaitLimit;
 use crate::error::Answer;
 use crate::model::{Backoff, LeaseTerm, Timestamp, Token};
 use crate::planted::{Fault, planted};
@@ -63,7 +62,7 @@ pub(crate) struct QuorumHold {
     acquired_at: Timestamp,
     /// One member per node, or none once the lock has ended.
     members: Mutex<Vec<Member>>,
-    ended: CancellationToken,
+    ended: SetOnce<()>,
 }
 
 impl QuorumHold {
@@ -94,7 +93,7 @@ impl QuorumHold {
             token,
             acquired_at: now,
             members: Mutex::new(members),
-            ended: CancellationToken::new(),
+            ended: SetOnce::new(),
         });
         while let Some(runtime) = runtimes.pop() {
             runtimes.retain(|other| *other != runtime);
@@ -123,7 +122,7 @@ impl QuorumHold {
     /// Stops the tasks, rolls back the pending votes, and returns the holds.
     pub(crate) fn take_holds(&self) -> Vec<OwnedHold> {
         let members = std::mem::take(&mut *self.members.lock());
-        self.ended.cancel();
+        let _ = self.ended.set(());
         let holds = members.into_iter().filter_map(|member| match member {
             Member::Quarantined(held, _) | Member::Counted(held) => Some(held),
             Member::Missing | Member::Pending(..) => None,
@@ -177,7 +176,7 @@ impl Maintainer {
         // The votes come last, so that those which `retry_until_lost` has just added are polled.
         tokio::select! {
             biased;
-            () = self.lock.ended.cancelled() => return,
+            _ = self.lock.ended.wait() => return,
             () = self.retry_until_lost() => {}
             () = poll_fn(|context| self.poll_votes(context)) => {}
         }
@@ -240,9 +239,7 @@ impl Maintainer {
             *member = match std::mem::replace(member, Member::Missing) {
                 Member::Quarantined(held, end) if end <= now => lock.count(held),
                 Member::Missing => match node.for_late_join(elapsed, remaining) {
-                    Some(node) => {
-                        Member::Pending(node.vote(WaitLimit::NoWait), self.runtime.clone())
-                    }
+                    Some(node) => Member::Pending(node.vote(), self.runtime.clone()),
                     None => Member::Missing,
                 },
                 unchanged => unchanged,

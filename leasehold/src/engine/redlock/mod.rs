@@ -1,6 +1,6 @@
 //! RedLock: one lock that is held on a majority of independent servers.
 //!
-//! Each server is a [`Node`], whose vote is an ordinary acquisition. [`acquire`](fn@acquire) runs
+//! Each server is a [`Node`], whose vote is one `Attempt`. [`acquire`](fn@acquire) runs
 //! rounds of votes until a majority grants the lock. The resulting [`QuorumHold`] keeps adding the
 //! other servers until the lock is released.
 

@@ -5,14 +5,19 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tracing::Instrument;
 
 use crate::engine::acquire::acquire;
+use crate::engine::attempt::{Attempt, Grant, is_transient};
 use crate::engine::owned_hold::OwnedHold;
 use crate::engine::request::{AcquireRequest, WaitLimit};
+use crate::engine::retry::Retry;
 use crate::engine::state::Engine;
-use crate::error::Answer;
+use crate::engine::trace::AcquireTrace;
+use crate::error::{Answer, Result};
 use crate::model::{LeaseTerm, Timestamp, Token, Ttl, majority};
 use crate::op::counter::Replace;
+use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome, RequestOptions};
 use crate::telemetry::VoteCounters;
@@ -115,18 +120,55 @@ impl Node {
         })
     }
 
-    /// Requests the lock from this server, once the future is polled.
-    pub(super) fn vote(self: &Arc<Self>, limit: WaitLimit) -> PendingVote {
+    /// Requests the lock without waiting for it, once the future is polled.
+    pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
         let node = Arc::clone(self);
         Box::pin(async move {
-            let (answer, hold) = match acquire(&node.engine, &node.request, limit).await {
-                Ok(Some(grant)) => (node.classify_grant().await, Some(grant.hold)),
-                Ok(None) => (Answer::Busy, None),
-                Err(error) => (Answer::Failed(error), None),
-            };
-            node.counters.count(&answer);
-            Vote { answer, hold }
+            let trace = AcquireTrace::start(&node.engine.shared, &node.request.name);
+            let result = node.try_acquire().instrument(trace.span.clone()).await;
+            trace.finish(&result);
+            node.classify(result).await
         })
+    }
+
+    /// Waits for the lock on this server, like a mutex.
+    pub(super) async fn wait_for_grant(&self, outage: Duration) -> Vote {
+        let result = acquire(&self.engine, &self.request, WaitLimit::Unbounded { outage }).await;
+        self.classify(result).await
+    }
+
+    /// Runs one attempt. A round has one per server, so it bypasses the acquire loop, whose queue,
+    /// subscription and owner it does not need.
+    async fn try_acquire(&self) -> Result<Option<Grant>> {
+        let (engine, shared) = (&self.engine, &self.engine.shared);
+        let _in_flight = engine.reaper.in_flight();
+        shared.shutdown.check()?;
+        let mut attempt = Attempt::new(engine, &self.request, &self.request.name, None)?;
+        let (mut sent_at, mut retry) = (shared.clock.now(), Retry::default());
+        let deadline = sent_at.after(shared.call_timeout);
+        loop {
+            let error = match attempt.send(None, deadline).await {
+                Outcome::Done(Acquired::Held(token)) => {
+                    return attempt.accept(sent_at, token).map(Some);
+                }
+                Outcome::Done(_) => return Ok(None),
+                Outcome::NotExecuted(error) if !is_transient(&error) => return Err(error),
+                Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
+            };
+            retry.back_off(shared.clock, deadline, error)?.await;
+            shared.shutdown.check()?;
+            sent_at = shared.clock.now();
+        }
+    }
+
+    async fn classify(&self, result: Result<Option<Grant>>) -> Vote {
+        let (answer, hold) = match result {
+            Ok(Some(grant)) => (self.classify_grant().await, Some(grant.hold)),
+            Ok(None) => (Answer::Busy, None),
+            Err(error) => (Answer::Failed(error), None),
+        };
+        self.counters.count(&answer);
+        Vote { answer, hold }
     }
 
     /// Checks whether the server is quarantined. This follows the grant, so that a restart just
@@ -147,8 +189,8 @@ impl Node {
         }
     }
 
-    /// Returns this node with the lease of a server that joins `elapsed` after the acquisition, when
-    /// `remaining` is left. Returns `None` if the lock is about to end anyway.
+    /// Returns this node with the lease of a server that joins `elapsed` after the acquisition,
+    /// when `remaining` is left. Returns `None` if the lock is about to end anyway.
     pub(super) fn for_late_join(
         &self,
         elapsed: Duration,

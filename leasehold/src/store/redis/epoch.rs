@@ -24,8 +24,8 @@ pub(super) fn unknown() -> ServerEpoch {
 /// Queries the server's epoch.
 ///
 /// If the user may not read the settings, the server counts as not durable. If the uptime is
-/// unavailable too, the epoch starts when the connection was opened, because a later restart would have closed
-/// the connection.
+/// unavailable too, the epoch starts when the connection was opened, because a later restart would
+/// have closed the connection.
 pub(super) async fn query(connection: &Connection, deadline: Timestamp) -> Result<ServerEpoch> {
     let connected_at = connection.opened_at;
     let mut pipeline = redis::pipe();

@@ -1,8 +1,8 @@
 //! The Redis store, which is the only module that uses the `redis` crate.
 //!
-//! Each master has one pipelined connection for commands, and a second one for pub/sub once a caller
-//! waits. This module opens and supervises both. The `redis` crate only encodes commands and matches
-//! replies to them. It never reconnects or resends, which would hide unknown outcomes.
+//! Each master has one pipelined connection for commands, and a second one for pub/sub once a
+//! caller waits. This module opens and supervises both. The `redis` crate only encodes commands and
+//! matches replies to them. It never reconnects or resends, which would hide unknown outcomes.
 //!
 //! A request passes through `request`, `topology`, `connection` and `pipeline`.
 

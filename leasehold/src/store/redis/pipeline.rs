@@ -52,7 +52,10 @@ impl RequestQueue {
     ) -> (Self, impl Future<Output = ()>) {
         let (sender, receiver) = mpsc::unbounded_channel();
         // Tokio's cooperative budget must not interrupt a batch, or the next could overtake it.
-        (Self(sender), coop::unconstrained(run(handle, driver, receiver)))
+        (
+            Self(sender),
+            coop::unconstrained(run(handle, driver, receiver)),
+        )
     }
 
     /// Queues a command before returning. Needs no runtime.
@@ -191,5 +194,7 @@ impl InFlightBatches {
 
 /// Polls `batch`, and returns `true` if it has completed.
 fn poll_without_waker(batch: &mut (impl Future + Unpin)) -> bool {
-    batch.poll_unpin(&mut Context::from_waker(Waker::noop())).is_ready()
+    batch
+        .poll_unpin(&mut Context::from_waker(Waker::noop()))
+        .is_ready()
 }

@@ -40,10 +40,17 @@ pub(super) fn submit<O: Operation>(
     };
     let mut call = TypedCall { op, reply: None };
     let session = topology.try_session(request.slot);
-    let sent = session.and_then(|session| request.send(&call, session).ok());
+    let optimistic = request.options.optimistic;
+    let sent = session.and_then(|session| request.send(&call, session, optimistic).ok());
     Box::pin(async move {
-        let outcome = request.complete(&mut call, sent).await;
-        outcome.and_then(|()| call.reply.ok_or_else(|| Error::protocol("the reply was not parsed")))
+        let outcome = match sent {
+            Some(sent) => request.receive(&mut call, sent).await,
+            None => request.send_when_connected(&mut call, optimistic).await,
+        };
+        outcome.and_then(|()| {
+            call.reply
+                .ok_or_else(|| Error::protocol("the reply was not parsed"))
+        })
     })
 }
 
@@ -52,6 +59,7 @@ trait Call: Send + Sync {
     fn script(&self) -> Script;
     fn keys(&self) -> Vec<&str>;
     fn command(&self, mode: PubSubMode) -> Result<Cmd>;
+    fn native_command(&self, mode: PubSubMode) -> Option<Cmd>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks>;
 }
@@ -72,6 +80,10 @@ impl<O: Operation> Call for TypedCall<O> {
 
     fn command(&self, mode: PubSubMode) -> Result<Cmd> {
         script::call(&self.op, mode)
+    }
+
+    fn native_command(&self, mode: PubSubMode) -> Option<Cmd> {
+        script::native(&self.op, mode)
     }
 
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks> {
@@ -108,12 +120,42 @@ struct Target {
     follows_pending: bool,
 }
 
+/// A command that is queued on a connection.
+struct Sent {
+    target: Target,
+    reply: PendingReply<Value>,
+    is_native: bool,
+}
+
 impl Request {
-    fn send(&self, call: &dyn Call, session: Arc<Session>) -> Result<(Target, PendingReply<Value>)> {
-        let command = call.command(self.topology.pubsub_mode())?;
+    fn send(&self, call: &dyn Call, session: Arc<Session>, try_native: bool) -> Result<Sent> {
+        let mode = self.topology.pubsub_mode();
+        let native = try_native.then(|| call.native_command(mode)).flatten();
+        let is_native = native.is_some();
+        let command = native.map_or_else(|| call.command(mode), Ok)?;
         let target = self.mark_in_flight(session, false)?;
-        let reply = target.session.connection.submit(command);
-        Ok((target, reply))
+        Ok(Sent {
+            reply: target.session.connection.submit(command),
+            target,
+            is_native,
+        })
+    }
+
+    fn send_when_connected<'a>(
+        &'a self,
+        call: &'a mut dyn Call,
+        try_native: bool,
+    ) -> BoxFuture<'a, Outcome<()>> {
+        Box::pin(async move {
+            let session = self
+                .topology
+                .session(self.slot, self.options.deadline)
+                .await;
+            match session.and_then(|session| self.send(call, session, try_native)) {
+                Ok(sent) => self.receive(call, sent).await,
+                Err(error) => Outcome::NotExecuted(error),
+            }
+        })
     }
 
     /// Records the request before its first byte can be written, unless its deadline has passed.
@@ -131,29 +173,21 @@ impl Request {
         })
     }
 
-    /// Sends the request if `submit` found no open connection, and handles its reply.
-    async fn complete(
-        &self,
-        call: &mut dyn Call,
-        sent: Option<(Target, PendingReply<Value>)>,
-    ) -> Outcome<()> {
-        let deadline = self.options.deadline;
-        let sent = match sent {
-            Some(sent) => Ok(sent),
-            None => {
-                let session = Box::pin(self.topology.session(self.slot, deadline)).await;
-                session.and_then(|session| self.send(call, session))
+    async fn receive(&self, call: &mut dyn Call, sent: Sent) -> Outcome<()> {
+        let connection = &sent.target.session.connection;
+        let reply = connection.receive(sent.reply, self.options.deadline).await;
+        match reply {
+            Ok(Value::Okay) if sent.is_native => self.accept(call, &sent.target, Value::Nil).await,
+            // The native command had no effect. The script handles every other case.
+            Ok(_) if sent.is_native => {
+                debug_assert!(!sent.target.follows_pending, "a retry is never optimistic");
+                self.options.in_flight.completed(connection.id);
+                self.send_when_connected(call, false).await
             }
-        };
-        let (target, pending) = match sent {
-            Ok(sent) => sent,
-            Err(error) => return Outcome::NotExecuted(error),
-        };
-        match target.session.connection.receive(pending, deadline).await {
-            Ok(reply) if !matches!(reply, Value::ServerError(_)) => {
-                self.accept(call, &target, reply).await
+            Ok(Value::ServerError(_)) | Err(_) => {
+                Box::pin(self.recover(call, sent.target, reply)).await
             }
-            failure => Box::pin(self.recover(call, target, failure)).await,
+            Ok(reply) => self.accept(call, &sent.target, reply).await,
         }
     }
 
@@ -181,14 +215,16 @@ impl Request {
             if !rejection.no_effect && rejection.error.is_retryable() {
                 return Outcome::Unknown(rejection.error);
             }
-            let (Some(redirect), Topology::Cluster(cluster)) = (rejection.redirect, &*self.topology)
+            let (Some(redirect), Topology::Cluster(cluster)) =
+                (rejection.redirect, &*self.topology)
             else {
                 return Outcome::NotExecuted(rejection.error);
             };
             if redirects == MAX_REDIRECTS {
                 break;
             }
-            let (deadline, is_asking) = (self.options.deadline, matches!(redirect, Redirect::Ask(..)));
+            let (deadline, is_asking) =
+                (self.options.deadline, matches!(redirect, Redirect::Ask(..)));
             let session = cluster.redirect(&target.session, &redirect, deadline).await;
             target = match session.and_then(|session| self.mark_in_flight(session, is_asking)) {
                 Ok(target) => target,
@@ -220,7 +256,9 @@ impl Request {
             }
             let commands = script::pipeline(Some(call.script()), target.is_asking, command);
             let connection = &target.session.connection;
-            let mut replies = connection.send_pipeline(commands, self.options.deadline).await?;
+            let mut replies = connection
+                .send_pipeline(commands, self.options.deadline)
+                .await?;
             reply = replies.pop().unwrap_or_default();
             if script::is_missing(&reply) {
                 let load_reply = replies.first().unwrap_or(&Value::Nil);

@@ -53,8 +53,8 @@ async fn scan(
     Ok(found)
 }
 
-/// Returns a Redis pattern that matches at least what `pattern` does. In Redis, `?` matches one byte
-/// instead of one character, and brackets are special.
+/// Returns a Redis pattern that matches at least what `pattern` does. In Redis, `?` matches one
+/// byte instead of one character, and brackets are special.
 fn server_pattern(pattern: &str) -> String {
     let mut widened = String::with_capacity(pattern.len());
     for character in pattern.chars() {

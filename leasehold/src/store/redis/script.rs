@@ -81,6 +81,17 @@ pub(super) fn call<O: Operation>(op: &O, kind: PubSubMode) -> Result<Cmd> {
     pack(O::SCRIPT, &op.keys(), &|args| op.args(args), kind)
 }
 
+/// Returns the [native command](Operation::native_command) of `op`.
+pub(super) fn native<O: Operation>(op: &O, kind: PubSubMode) -> Option<Cmd> {
+    let mut command = None;
+    let mut take = |arg: &[u8]| {
+        let new = || Cmd::with_capacity(ARGS_CAPACITY, BYTES_CAPACITY / 2);
+        command.get_or_insert_with(new).arg(arg);
+    };
+    op.native_command(&mut Args::new(kind.publish(), &mut take));
+    command
+}
+
 fn pack(
     script: Script,
     keys: &[&str],
