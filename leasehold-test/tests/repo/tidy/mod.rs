@@ -231,14 +231,10 @@ fn public_signatures_name_no_foreign_type() {
 /// Returns the public methods of a type in the blocking or the async API.
 fn methods(of: &str, blocking: bool) -> BTreeSet<String> {
     let files = files("leasehold/src", "rs");
-    let with_macros = files
-        .iter()
-        .filter(|(_, text)| text.contains("macro_rules!"));
-    let macros: String = with_macros.map(|(_, text)| clean(text)).collect();
     let here = files
         .iter()
         .filter(|(path, _)| path.starts_with("blocking/") == blocking);
-    here.flat_map(|(_, text)| public_methods(&clean(text), of, &macros))
+    here.flat_map(|(_, text)| public_methods(&clean(text), of))
         .collect()
 }
 

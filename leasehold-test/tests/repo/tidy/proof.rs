@@ -128,18 +128,16 @@ fn extracts_public_methods() {
                 fn d() {}\n    pub const fn e() {}\n}\nimpl Debug for M {\n    pub fn f() {}\n}\n\
                 impl M {\n    pub fn g(self) {}\n}\nimpl N {\n    pub fn h() {}\n}\n";
     assert_eq!(
-        public_methods(code, "M", ""),
+        public_methods(code, "M"),
         ["a", "e", "g"].map(str::to_owned).into()
     );
 }
 
 #[test]
-fn extracts_public_methods_that_a_macro_generates() {
-    let macros = "macro_rules! setters {\n () => {\n pub fn ttl() {}\n };\n}\n\
-                  macro_rules! other {\n () => {\n pub fn b() {}\n };\n}\n";
-    let code = "impl M {\n    crate::setters!();\n    pub fn a() {}\n}\n";
+fn extracts_the_setters_that_a_macro_call_lists() {
+    let code = "impl M {\n    setters! {\n        pub fn ttl(..);\n    }\n    pub fn a() {}\n}\n";
     assert_eq!(
-        public_methods(code, "M", macros),
+        public_methods(code, "M"),
         ["a", "ttl"].map(str::to_owned).into()
     );
 }

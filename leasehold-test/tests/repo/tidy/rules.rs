@@ -45,7 +45,7 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
         (_, "telemetry") => matches!(from, "client" | "engine" | "store" | "testing"),
         (_, "error" | "planted") => true,
         ("testing", _) => true,
-        ("engine" | "store", "sync") => true,
+        ("blocking" | "engine" | "store", "sync") => true,
         ("store", "platform") => true,
         (_, "testing" | "manual" | "platform" | "sync") => false,
         ("manual" | "planted" | "platform" | "sync", _) => false,
@@ -286,9 +286,8 @@ pub(crate) const ASYNC_ONLY: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// Returns the public methods in all inherent `impl` blocks of a type, including those generated
-/// by a macro that such a block invokes and `macros` defines.
-pub(crate) fn public_methods(code: &str, of: &str, macros: &str) -> BTreeSet<String> {
+/// Returns the public methods in the inherent `impl` blocks of a type.
+pub(crate) fn public_methods(code: &str, of: &str) -> BTreeSet<String> {
     let mut methods = BTreeSet::new();
     for (at, _) in code.match_indices("impl") {
         let head = code[at..].find('{').map(|open| &code[at + 4..at + open]);
@@ -302,8 +301,7 @@ pub(crate) fn public_methods(code: &str, of: &str, macros: &str) -> BTreeSet<Str
             continue;
         }
         let body = &code[at..block_end(code, at + 4 + head.len())];
-        let generated = body.lines().filter_map(|line| invoked_macro(line, macros));
-        for line in generated.chain([body]).flat_map(str::lines).map(str::trim) {
+        for line in body.lines().map(str::trim) {
             let Some(rest) = line.strip_prefix("pub ") else {
                 continue;
             };
@@ -313,17 +311,7 @@ pub(crate) fn public_methods(code: &str, of: &str, macros: &str) -> BTreeSet<Str
             methods.extend(rest.strip_prefix("fn ").map(|name| word(name).to_owned()));
         }
     }
-    // A macro's `pub fn $name` has no literal name.
-    methods.remove("");
     methods
-}
-
-/// Returns the definition of the macro that `line` starts by invoking.
-fn invoked_macro<'a>(line: &str, macros: &'a str) -> Option<&'a str> {
-    let (path, _) = line.trim().split_once('!')?;
-    let name = path.rsplit("::").next()?;
-    let at = macros.find(&format!("macro_rules! {name} {{"))?;
-    Some(&macros[at..block_end(macros, at)])
 }
 
 /// Finds issue references, machine paths and markers of unfinished work.
