@@ -231,8 +231,8 @@ async fn an_abandoned_attempt_sends_only_an_acquire_and_a_release() {
         stats(&clients[2]).owed == 0
     })
     .await;
-    // One acquire, and the release pipelined behind it.
-    assert_eq!(calls().await, (scripts + 2, roles));
+    // One acquire, and the release pipelined behind it. Only a master may report a missing hold.
+    assert_eq!(calls().await, (scripts + 2, roles + 1));
     assert!(guard.is_held());
 }
 
@@ -348,4 +348,37 @@ async fn the_release_of_a_dropped_guard_precedes_the_next_acquire() {
             assert!(guards.iter().all(|guard| matches!(guard, Ok(Some(_)))));
         }
     }
+}
+
+#[tokio::test]
+async fn a_plain_lock_needs_its_acquire_script_only_if_it_is_busy() {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mutex = client.mutex("x").wire(Wire::Plain);
+    let scripts = server.calls("evalsha").await;
+    let guard = mutex.lock().await.unwrap();
+    assert_eq!(server.calls("evalsha").await, scripts);
+    let holder: String = server.query(&["GET", "x"]).await;
+    assert_eq!(holder, guard.hold_id().to_string());
+    assert!(server.query::<i64>(&["PTTL", "x"]).await > 0);
+    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert_eq!(server.calls("evalsha").await, scripts + 1);
+}
+
+#[tokio::test]
+async fn a_late_grant_counts_while_the_callers_runtime_is_idle() {
+    let (servers, clients) = three_servers().await;
+    let lock = red_lock(&clients, "x");
+    lock.lock().await.unwrap().release().await.unwrap();
+    servers[2].pause();
+    let caller = tokio::task::spawn_blocking(move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().unwrap();
+        (runtime.block_on(lock.lock()).unwrap(), runtime)
+    });
+    let (guard, idle) = step("lock", caller).await.unwrap();
+    servers[2].resume();
+    eventually("all servers count", async || guard.hold_ids().len() == 3).await;
+    idle.shutdown_background();
+    guard.release().await.unwrap();
 }

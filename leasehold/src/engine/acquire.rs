@@ -1,6 +1,6 @@
 //! The acquire loop of every lock kind.
 //!
-//! 1. Wait to become the head of the client's local queue for the lock.
+//! 1. Wait to become the head of the client's local queue for the lock, if its kind has one.
 //! 2. Send an acquire request, and return if the store grants it.
 //! 3. Subscribe to the lock's channel and, once the subscription is active, go back to step 2: the
 //!    holder may have released the lock in between.
@@ -42,7 +42,7 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a waiter checks a lock whose holder may not publish its release.
 const UNPUBLISHED_RELEASE_POLL: Backoff =
     Backoff::exponential(Duration::from_millis(20), Duration::from_millis(250), 2);
-/// How often a multi-lock request moves to another lock's queue before it gives up.
+/// The maximum number of times that a multi-lock request moves to another lock's queue.
 const MAX_QUEUE_CHANGES: u32 = 8;
 /// Servers round a TTL down to milliseconds.
 const TTL_RESOLUTION: Duration = Duration::from_millis(1);
@@ -81,13 +81,15 @@ pub(crate) fn acquire<'a>(
 
 /// The state of one call.
 ///
-/// The order of the first four fields matters on cancellation. `attempt` and `reentry` start their
-/// rollback before `close` stops waiting for `in_flight`, and before the next waiter is the `head`.
+/// Canceling the call drops its pending response and then its [`Attempt`], which submits the
+/// rollback. The order of the first four fields makes that happen before `close` stops waiting for
+/// `may_need_rollback`, and before the next waiter becomes the `head`.
 struct Acquisition<'a> {
+    /// `send_acquire` owns it while a request is in flight.
     attempt: Option<Attempt<'a>>,
     /// An entry in the owner's hold that the store has not confirmed yet.
     reentry: Option<OwnedHold>,
-    in_flight: Option<InFlightGuard>,
+    may_need_rollback: Option<InFlightGuard>,
     head: Option<HeadGuard<'a>>,
 
     engine: &'a Arc<Engine>,
@@ -130,7 +132,7 @@ impl<'a> Acquisition<'a> {
         Self {
             attempt: None,
             reentry: None,
-            in_flight: None,
+            may_need_rollback: None,
             head: None,
             engine,
             request,
@@ -223,7 +225,7 @@ impl<'a> Acquisition<'a> {
         let now = shared.clock.now();
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
         let deadline = self.retry_deadline(now).min(now.after(shared.call_timeout));
-        self.in_flight = Some(self.engine.reaper.in_flight());
+        self.may_need_rollback = Some(self.engine.reaper.in_flight());
         shared.shutdown.check()?;
 
         let step = match self.owner.clone() {
@@ -232,7 +234,7 @@ impl<'a> Acquisition<'a> {
         };
         if self.reentry.is_none() && !self.attempt.as_ref().is_some_and(Attempt::is_in_flight) {
             // Canceling the call now would need no rollback, so `close` need not wait for it.
-            self.in_flight = None;
+            self.may_need_rollback = None;
         }
         if let NextStep::BackOff(_) = step {
             self.failing_since.get_or_insert(now);
@@ -338,7 +340,15 @@ impl<'a> Acquisition<'a> {
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
         };
         self.attempt = Some(attempt);
-        Ok(NextStep::BackOff(error))
+        Ok(self.on_failure(sent_at, error))
+    }
+
+    /// Tells the queued waiters that acquire requests are failing.
+    fn on_failure(&self, sent_at: Timestamp, error: Error) -> NextStep {
+        if let Some(head) = &self.head {
+            head.on_failure(error.clone(), self.failing_since.unwrap_or(sent_at));
+        }
+        NextStep::BackOff(error)
     }
 
     /// Returns the caller's own write hold, which admits it as a reader.
@@ -359,7 +369,9 @@ impl<'a> Acquisition<'a> {
     ) -> Result<NextStep> {
         let mut grant = match attempt.accept(sent_at, token) {
             Ok(grant) => grant,
-            Err(expired @ Error::Unavailable { .. }) => return Ok(NextStep::BackOff(expired)),
+            Err(expired @ Error::Unavailable { .. }) => {
+                return Ok(self.on_failure(sent_at, expired));
+            }
             Err(closed) => return Err(closed),
         };
         if let Some(owner) = &self.owner {
@@ -386,9 +398,6 @@ impl<'a> Acquisition<'a> {
 
     /// Sleeps after a transient failure, or returns `error` if there is no time for a retry.
     async fn back_off(&mut self, error: Error) -> Result<()> {
-        if let (Some(head), Some(since)) = (&self.head, self.failing_since) {
-            head.on_failure(error.clone(), since);
-        }
         let clock = self.shared().clock;
         let deadline = self.retry_deadline(clock.now());
         self.retry.back_off(clock, deadline, error)?.await;
@@ -462,6 +471,7 @@ impl<'a> Acquisition<'a> {
     }
 }
 
+/// Exists only for a planted fault. Cancellation is handled by the fields.
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
         if planted(Fault::TurnLeavesToo) {

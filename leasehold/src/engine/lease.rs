@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::{LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Ttl};
 use crate::planted::{Fault, planted};
-use crate::store::{ReplyUse, Store};
+use crate::store::Store;
 
 /// Takes over a hold that another client acquired.
 pub(crate) async fn adopt(
@@ -65,8 +65,9 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
             (held.await? || planted(Fault::AdoptedUnseen)).then_some(spec.term)
         }
         LeaseTerm::Fixed(requested) => {
-            let stored = shared.execute(|store, options| {
-                dispatch::inspect_hold(store, spec, options.with_reply_use(ReplyUse::SetsDeadline))
+            let stored = shared.execute(|store, mut options| {
+                options.sets_deadline = true;
+                dispatch::inspect_hold(store, spec, options)
             });
             let stored = stored.await?;
             // A lock without a TTL is relied on for as long as the caller requested.

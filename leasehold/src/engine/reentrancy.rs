@@ -23,7 +23,7 @@ use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome};
 use crate::sync::Mutex;
 
-/// How often a request may find an unexpected count before the call fails.
+/// The maximum number of requests that may find an unexpected count before the call fails.
 const MAX_CONFLICTS: u32 = 8;
 
 type Key = (Owner, Kind, Name);

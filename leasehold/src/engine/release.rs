@@ -21,7 +21,7 @@ use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Ttl};
 use crate::op::reply::Released;
 use crate::planted::{Fault, planted};
-use crate::store::{Outcome, ReplyUse, Response};
+use crate::store::{Outcome, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy};
 
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
@@ -99,7 +99,7 @@ pub(super) fn release_in_background(engine: &Engine, hold: &Hold) {
     // ended and no release is pending.
     let release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
     stop_renewal(engine, hold);
-    release.start(engine, ReplyUse::Normal);
+    release.start(engine);
 }
 
 /// Undoes an acquire request whose reply the caller will not use.
@@ -107,7 +107,7 @@ pub(super) fn release_in_background(engine: &Engine, hold: &Hold) {
 /// The request's response must have been dropped, so that it sends nothing after this release.
 pub(super) fn roll_back(engine: &Engine, spec: HoldSpec) {
     let ttl = spec.term.ttl();
-    BackgroundRelease::new(engine, spec, ttl).start(engine, ReplyUse::Ignored);
+    BackgroundRelease::new(engine, spec, ttl).start(engine);
 }
 
 struct BackgroundRelease {
@@ -129,11 +129,10 @@ impl BackgroundRelease {
     }
 
     /// Submits the first request before returning, so that it precedes the caller's next acquire.
-    fn start(self, engine: &Engine, reply_use: ReplyUse) {
+    fn start(self, engine: &Engine) {
         let (spec, deadline) = (&self.spec, self.shared.clock.now().after(self.ttl));
         let span = self.shared.telemetry.release_span(&spec.name, &spec.id);
-        let options = spec.options(deadline).with_reply_use(reply_use);
-        let first = dispatch::release(&self.shared.store, spec, options);
+        let first = self.submit(deadline);
         let run = self.run(first, deadline, span.clone());
         engine.reaper.spawn(run.instrument(span));
     }
@@ -142,8 +141,8 @@ impl BackgroundRelease {
         let (shared, spec) = (&self.shared, &self.spec);
         let requests = async {
             let confirmed = self.retry(first, deadline).await;
-            let fenced = spec.in_flight.is_pending() && self.fence_stale_requests().await;
-            confirmed || fenced
+            let repeated = spec.in_flight.is_pending() && self.repeat_for_delayed_acquire().await;
+            confirmed || repeated
         };
         let confirmed = tokio::select! {
             biased;
@@ -185,7 +184,7 @@ impl BackgroundRelease {
     /// An acquire that is delayed on an older connection can execute after the first release. The
     /// store kills that connection, but the acquire may run just before, or the server may refuse
     /// `CLIENT KILL`.
-    async fn fence_stale_requests(&self) -> bool {
+    async fn repeat_for_delayed_acquire(&self) -> bool {
         let (clock, started) = (self.shared.clock, self.shared.clock.now());
         let step = Duration::from_secs(1).min(self.ttl / 3);
         let mut confirmed = false;

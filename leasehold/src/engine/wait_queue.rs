@@ -1,4 +1,6 @@
 //! The local wait queues. Of a client's waiters for one lock, only the head sends requests.
+//!
+//! Readers, latch waiters and fair waiters must each send their own, so each has a private queue.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -26,41 +26,41 @@ pub(crate) enum Tally {
 /// Returns the state of a vote in which `votes` of `size` nodes have granted and `against` no
 /// longer can.
 pub(crate) fn tally(size: usize, votes: usize, against: usize) -> Tally {
-    let need = majority(size);
-    match (votes >= need, size.saturating_sub(against) < need) {
+    let quorum = majority(size);
+    match (votes >= quorum, size.saturating_sub(against) < quorum) {
         (true, _) => Tally::Won,
         (false, true) => Tally::Lost,
         (false, false) => Tally::Open,
     }
 }
 
-/// Returns the largest value that `need` of the values reach, or `None` if there are too few.
-pub(crate) fn nth_largest<T: Ord>(need: usize, values: impl Iterator<Item = T>) -> Option<T> {
+/// Returns the largest value that `quorum` of the values reach, or `None` if there are too few.
+pub(crate) fn nth_largest<T: Ord>(quorum: usize, values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<_> = values.collect();
     values.sort_by(|one, two| two.cmp(one));
-    values.into_iter().nth(need.checked_sub(1)?)
+    values.into_iter().nth(quorum.checked_sub(1)?)
 }
 
-/// Returns `true` if a late grant may count toward the quorum while `lasting` other leases are
-/// valid. With fewer than `need`, another client may have held the lock before that grant.
-pub(crate) fn may_join(need: usize, lasting: usize) -> bool {
-    lasting >= need
+/// Returns `true` if a late grant may count toward the quorum while `valid` other leases are
+/// valid. With fewer than `quorum`, another client may have held the lock before that grant.
+pub(crate) fn may_join(quorum: usize, valid: usize) -> bool {
+    valid >= quorum
 }
 
 /// The identity of a server, and the last time it may have lost data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ServerEpoch {
     /// The time since which it has lost no data, or `None` if it never does.
-    pub(crate) since: Option<Timestamp>,
+    pub(crate) intact_since: Option<Timestamp>,
     /// Identifies the server, if known.
-    pub(crate) store: Option<u64>,
+    pub(crate) server_id: Option<u64>,
 }
 
 impl ServerEpoch {
     /// Returns how much longer a hold that the server has lost may still be valid, given that no
     /// lease exceeds `max_ttl`.
     pub(crate) fn quarantine_remaining(&self, now: Timestamp, max_ttl: Duration) -> Duration {
-        let since = self.since.filter(|_| !planted(Fault::ForgetfulVote));
+        let since = self.intact_since.filter(|_| !planted(Fault::ForgetfulVote));
         since.map_or(Duration::ZERO, |since| since.after(max_ttl).since(now))
     }
 }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn reached_returns_the_nth_largest_value() {
+    fn nth_largest_counts_from_one() {
         assert_eq!(nth_largest(3, [4, 1, 9, 7, 2].into_iter()), Some(4));
         assert_eq!(nth_largest(1, [4, 9].into_iter()), Some(9));
         assert_eq!(nth_largest(3, [4, 9].into_iter()), None);
@@ -112,7 +112,10 @@ mod tests {
         let second = Duration::from_secs(1);
         let at = |seconds| Timestamp::from_origin(second * seconds);
         let since = Some(at(100));
-        let restarted = ServerEpoch { since, store: None };
+        let restarted = ServerEpoch {
+            intact_since: since,
+            server_id: None,
+        };
         assert_eq!(
             restarted.quarantine_remaining(at(110), second * 30),
             second * 20

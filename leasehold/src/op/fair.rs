@@ -191,7 +191,7 @@ pub(crate) struct Heartbeat {
 }
 
 impl Operation for Heartbeat {
-    const SCRIPT: Script = scripts::FAIR_ATTEND;
+    const SCRIPT: Script = scripts::FAIR_HEARTBEAT;
     type Reply = Vec<bool>;
 
     fn keys(&self) -> Vec<&str> {

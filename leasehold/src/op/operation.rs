@@ -23,8 +23,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn parse(raw: Raw) -> Result<Self::Reply>;
     /// Writes a Redis command that covers the script's common case at a lower cost, if there is
     /// one. The reply `OK` must mean that the script would have had the same effect and replied
-    /// nil. Any other reply must mean that nothing changed, so that the store can run the script
-    /// instead.
+    /// nil. After any other reply, the store runs the script, which must therefore be idempotent.
     fn native_command(&self, _out: &mut Args<'_>) {}
     /// Returns `true` if this write must reach the configured replicas before success is reported.
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {

@@ -219,7 +219,7 @@ scripts! {
         shared!(fair_queue),
         include_str!("lua/fair_force_unlock.lua"),
     ];
-    FAIR_ATTEND = "fair_attend": [
+    FAIR_HEARTBEAT = "fair_attend": [
         shared!(fair_fragments),
         shared!(fair_queue),
         include_str!("lua/fair_attend.lua"),

@@ -32,7 +32,7 @@ use closable::Closable;
 pub(crate) use event::{Event, EventHandler};
 pub(crate) use glob::glob;
 pub(crate) use local::HoldFile;
-pub(crate) use request::{InFlight, Outcome, ReplyUse, RequestOptions, Response};
+pub(crate) use request::{InFlight, Outcome, RequestOptions, Response};
 
 /// A back end. It is an enum so that no type parameter reaches the public API.
 #[derive(Debug)]
@@ -126,7 +126,7 @@ impl Store {
 
     /// Returns the identity of the server that owns `name`, and when it may last have lost data.
     pub(crate) async fn epoch(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
-        let (since, store) = match self {
+        let (intact_since, server_id) = match self {
             Self::Memory(store) => (None, Some(store.id())),
             Self::Local(store) => (None, Some(store.directory_id())),
             Self::Redis(store) => match store.get() {
@@ -134,7 +134,10 @@ impl Store {
                 Err(_) => (Some(Clock::Boot.now()), None),
             },
         };
-        ServerEpoch { since, store }
+        ServerEpoch {
+            intact_since,
+            server_id,
+        }
     }
 
     /// Returns the [epoch](Self::epoch) of a single Redis master, if it is cached.

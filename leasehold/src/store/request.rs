@@ -15,7 +15,10 @@ use crate::model::Timestamp;
 pub(crate) enum Outcome<T> {
     /// The store executed the request and sent this reply.
     Done(T),
-    /// The store did not execute the request, and never will.
+    /// The store rejected the request or never got it, and will not execute it later.
+    ///
+    /// A reply that cannot be parsed counts as a rejection, because a retry would get the same one.
+    /// The request then stays [in flight](InFlight), so an acquire is still rolled back.
     NotExecuted(Error),
     /// The store may have executed the request, or may still execute it.
     Unknown(Error),
@@ -49,7 +52,9 @@ pub(crate) struct RequestOptions {
     pub(crate) deadline: Timestamp,
     /// Shared by all requests of one hold.
     pub(crate) in_flight: Arc<InFlight>,
-    pub(crate) reply_use: ReplyUse,
+    /// The caller derives a lease deadline from a read. The TTL may come from a write that no
+    /// replica has yet, so the store must wait for replicas as it does after a write.
+    pub(crate) sets_deadline: bool,
     /// The caller expects the operation's common case, so the store may try a native command first.
     pub(crate) optimistic: bool,
 }
@@ -65,29 +70,13 @@ impl RequestOptions {
         Self {
             deadline,
             in_flight: Arc::clone(in_flight),
-            reply_use: ReplyUse::Normal,
+            sets_deadline: false,
             optimistic: false,
         }
     }
-
-    pub(crate) fn with_reply_use(self, reply_use: ReplyUse) -> Self {
-        Self { reply_use, ..self }
-    }
 }
 
-/// What the caller does with a reply, which decides how the store must verify it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplyUse {
-    /// The operation decides which replies need replication or a check of the master's role.
-    Normal,
-    /// The caller derives a lease deadline from a read. The TTL may come from a write that no
-    /// replica has yet, so the store waits for replicas as it does after a write.
-    SetsDeadline,
-    /// The caller only needs to know that the request was executed.
-    Ignored,
-}
-
-/// Tracks the requests of one hold that have no reply yet.
+/// Tracks the requests of one hold whose outcome the caller has not received yet.
 ///
 /// A server executes the requests of one connection in order, so a reply also accounts for every
 /// earlier request on that connection. A request on an older connection can still arrive after

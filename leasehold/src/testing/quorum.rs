@@ -30,7 +30,10 @@ pub fn may_join(need: usize, lasting: usize) -> bool {
 #[must_use]
 pub fn doubtful(since: Duration, now: Duration, longest: Duration) -> Duration {
     let since = Some(Timestamp::from_origin(since));
-    let epoch = ServerEpoch { since, store: None };
+    let epoch = ServerEpoch {
+        intact_since: since,
+        server_id: None,
+    };
     epoch.quarantine_remaining(Timestamp::from_origin(now), longest)
 }
 

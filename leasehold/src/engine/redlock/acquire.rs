@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::distinct;
-use super::fan_out::finish_in_background;
+use super::fan_out::{finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
 use crate::engine::owned_hold::OwnedHold;
@@ -68,7 +68,7 @@ impl QuorumAcquisition<'_> {
         loop {
             let has_waited = first_grant.is_some();
             let round = self.run_round(first_grant.take()).await;
-            let (voted, deadline) = (round.voted(), self.timer.after(self.node_timeout));
+            let (voted, deadline) = (round.replied_ok(), self.timer.after(self.node_timeout));
             if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
                 self.roll_back(round).await;
                 return Err(error);
@@ -184,7 +184,7 @@ impl QuorumAcquisition<'_> {
         let all = async { while releases.next().await.is_some() {} };
         let deadline = self.timer.after(self.node_timeout);
         self.nodes.clock.timeout_at(deadline, all).await;
-        finish_in_background(releases);
+        finish_releases(self.nodes, releases);
     }
 
     /// Waits for the lock on the first of the `busy` servers, while holding it on none.
@@ -268,7 +268,7 @@ impl Round {
     }
 
     /// Returns for each server whether it has replied without an error.
-    fn voted(&self) -> Vec<bool> {
+    fn replied_ok(&self) -> Vec<bool> {
         let succeeded = |vote: &Vote| !matches!(vote.answer, Answer::Failed(_));
         let slots = self.0.iter();
         slots

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::node::Nodes;
 use crate::engine::state::Engine;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Timestamp, majority};
-use crate::sync::task;
+use crate::sync::{Runtime, task};
 
 /// How long to wait for further replies once the result is known.
 pub(super) const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(50);
@@ -21,6 +22,20 @@ where
 {
     if !requests.is_empty() {
         task::spawn(async move { while requests.next().await.is_some() {} });
+    }
+}
+
+/// Finishes the releases that the caller no longer waits for.
+///
+/// If a client has another runtime, the caller's may stand still and delay its `close`. The
+/// releases are then dropped, which passes them to the reapers.
+pub(super) fn finish_releases<F>(nodes: &Nodes, releases: FuturesUnordered<F>)
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let caller = Runtime::current();
+    if nodes.all.iter().all(|node| *node.runtime() == caller) {
+        finish_in_background(releases);
     }
 }
 

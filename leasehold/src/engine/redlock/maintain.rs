@@ -78,7 +78,7 @@ impl QuorumHold {
             RoundSlot::Voted(vote) => Member::of(vote, now),
         };
         let members: Vec<_> = slots.into_iter().map(member).collect();
-        let clients = nodes.all.iter().map(|node| node.engine.reaper.runtime());
+        let clients = nodes.all.iter().map(|node| node.runtime());
         let (mut runtimes, mut counted): (Vec<_>, _) = (clients.collect(), vec![]);
         for member in &members {
             match member {
@@ -230,10 +230,12 @@ impl Maintainer {
         let (elapsed, remaining) = (now.since(lock.acquired_at), lock.leases.remaining());
         let (mut is_incomplete, mut quarantine_end) = (false, Timestamp::NEVER);
         for (member, node) in lock.members.lock().iter_mut().zip(&lock.nodes.all) {
-            if *node.engine.reaper.runtime() != self.runtime {
+            if *node.runtime() != self.runtime {
                 continue;
             }
-            if member.held().is_some_and(|held| held.hold().has_ended()) {
+            // The caller's runtime may no longer run, so this task takes over the votes left there.
+            let is_foreign = matches!(member, Member::Pending(_, other) if *other != self.runtime);
+            if is_foreign || member.held().is_some_and(|held| held.hold().has_ended()) {
                 *member = Member::Missing;
             }
             *member = match std::mem::replace(member, Member::Missing) {
@@ -251,16 +253,5 @@ impl Maintainer {
             }
         }
         (is_incomplete, quarantine_end)
-    }
-}
-
-/// If the runtime shuts down, rolls back the votes that no other task can poll.
-impl Drop for Maintainer {
-    fn drop(&mut self) {
-        for member in self.lock.members.lock().iter_mut() {
-            if matches!(member, Member::Pending(_, runtime) if *runtime == self.runtime) {
-                *member = Member::Missing;
-            }
-        }
     }
 }

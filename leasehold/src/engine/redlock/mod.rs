@@ -1,8 +1,8 @@
 //! RedLock: one lock that is held on a majority of independent servers.
 //!
 //! Each server is a [`Node`], whose vote is one `Attempt`. [`acquire`](fn@acquire) runs
-//! rounds of votes until a majority grants the lock. The resulting [`QuorumHold`] keeps adding the
-//! other servers until the lock is released.
+//! rounds of votes until a majority grants the lock. The resulting [`QuorumHold`] keeps trying to
+//! acquire the lock on the remaining servers.
 
 mod acquire;
 mod distinct;

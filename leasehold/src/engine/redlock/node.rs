@@ -20,6 +20,7 @@ use crate::op::counter::Replace;
 use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome, RequestOptions};
+use crate::sync::Runtime;
 use crate::telemetry::VoteCounters;
 
 /// All servers of a RedLock handle.
@@ -118,6 +119,10 @@ impl Node {
             max_ttl,
             counters: Arc::new(engine.shared.telemetry.vote_counters(index)),
         })
+    }
+
+    pub(super) fn runtime(&self) -> &Runtime {
+        self.engine.reaper.runtime()
     }
 
     /// Requests the lock without waiting for it, once the future is polled.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::fan_out::{STRAGGLER_TIMEOUT, finish_in_background};
+use super::fan_out::{STRAGGLER_TIMEOUT, finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use crate::engine::lease;
 use crate::engine::owned_hold::OwnedHold;
@@ -39,7 +39,7 @@ pub(crate) async fn release(lock: &QuorumHold) -> Result<()> {
             deadline = deadline.min(clock.now().after(STRAGGLER_TIMEOUT));
         }
     }
-    finish_in_background(releases);
+    finish_releases(&lock.nodes, releases);
     if total - lost < quorum {
         Err(LossReason::NoMajority.into())
     } else if total - freed - lost <= minority {

@@ -18,7 +18,10 @@ const UPTIME_RESOLUTION: Duration = Duration::from_secs(1);
 /// Returns the epoch to assume for an unreachable server: it may have lost data just now.
 pub(super) fn unknown() -> ServerEpoch {
     let since = Some(Clock::Boot.now());
-    ServerEpoch { since, store: None }
+    ServerEpoch {
+        intact_since: since,
+        server_id: None,
+    }
 }
 
 /// Queries the server's epoch.
@@ -44,14 +47,14 @@ pub(super) async fn query(connection: &Connection, deadline: Timestamp) -> Resul
         .and_then(|uptime| uptime.parse().ok())
         .map(Duration::from_secs);
     let started = uptime.map(|uptime| now.before(uptime.saturating_sub(UPTIME_RESOLUTION)));
-    let store = info.get("run_id").map(|run_id| {
+    let server_id = info.get("run_id").map(|run_id| {
         let mut hasher = DefaultHasher::new();
         run_id.hash(&mut hasher);
         hasher.finish()
     });
     Ok(ServerEpoch {
-        since: (!is_durable)
+        intact_since: (!is_durable)
             .then(|| started.map_or(connected_at, |started| started.min(connected_at))),
-        store,
+        server_id,
     })
 }

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::model::Timestamp;
 use crate::sync::Mutex;
 
-/// The id of connections to track. The oldest is evicted first.
+/// The maximum number of connections to track. The oldest is evicted first.
 const MAX_PEERS: usize = 256;
 
 /// A connection's identity at the server, from `CLIENT INFO`.

@@ -17,7 +17,7 @@ use redis::{Cmd, Pipeline, RedisResult, Value};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{coop, yield_now};
 
-/// How often the task yields to other callers before a write.
+/// The maximum number of times that the task yields to other callers before a write.
 const MAX_YIELDS: u32 = 3;
 /// A batch's replies are delivered together, so its size limits their delay.
 const MAX_BATCH: usize = 128;
@@ -51,11 +51,7 @@ impl RequestQueue {
         driver: impl Future<Output = ()>,
     ) -> (Self, impl Future<Output = ()>) {
         let (sender, receiver) = mpsc::unbounded_channel();
-        // Tokio's cooperative budget must not interrupt a batch, or the next could overtake it.
-        (
-            Self(sender),
-            coop::unconstrained(run(handle, driver, receiver)),
-        )
+        (Self(sender), run(handle, driver, receiver))
     }
 
     /// Queues a command before returning. Needs no runtime.
@@ -194,7 +190,57 @@ impl InFlightBatches {
 
 /// Polls `batch`, and returns `true` if it has completed.
 fn poll_without_waker(batch: &mut (impl Future + Unpin)) -> bool {
-    batch
-        .poll_unpin(&mut Context::from_waker(Waker::noop()))
+    // Tokio's cooperative budget must not postpone a batch, because nothing would wake it.
+    let mut context = Context::from_waker(Waker::noop());
+    coop::unconstrained(batch)
+        .poll_unpin(&mut context)
         .is_ready()
+}
+
+#[cfg(test)]
+mod tests {
+    use redis::{AsyncConnectionConfig, RedisConnectionInfo};
+    use tokio::io::{AsyncReadExt, DuplexStream};
+
+    use super::*;
+
+    /// Polls `task` once, and returns the commands that it wrote.
+    async fn written(task: &mut BoxFuture<'_, ()>, server: &mut DuplexStream) -> Vec<String> {
+        assert!(poll!(task).is_pending());
+        let mut bytes = vec![];
+        server.read_buf(&mut bytes).now_or_never();
+        let text = String::from_utf8(bytes).unwrap();
+        text.lines().skip(2).step_by(3).map(str::to_owned).collect()
+    }
+
+    async fn connect() -> (RequestQueue, BoxFuture<'static, ()>, DuplexStream) {
+        let (client, server) = tokio::io::duplex(1024);
+        let info = RedisConnectionInfo::default().set_skip_set_lib_name();
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let connection = MultiplexedConnection::new_with_config(&info, client, config);
+        let (handle, driver) = connection.await.unwrap();
+        let (queue, task) = RequestQueue::new(handle, driver);
+        (queue, task.boxed(), server)
+    }
+
+    #[tokio::test]
+    async fn a_lone_request_is_written_at_once_and_concurrent_ones_together() {
+        let (queue, mut task, mut server) = connect().await;
+        let _first = queue.submit(redis::cmd("A"));
+        assert_eq!(written(&mut task, &mut server).await, ["A"]);
+
+        let _second = queue.submit(redis::cmd("B"));
+        assert_eq!(written(&mut task, &mut server).await, [""; 0]);
+        let _third = queue.submit(redis::cmd("C"));
+        assert_eq!(written(&mut task, &mut server).await, [""; 0]);
+        assert_eq!(written(&mut task, &mut server).await, ["B", "C"]);
+    }
+
+    #[tokio::test]
+    async fn a_canceled_request_is_not_written() {
+        let (queue, mut task, mut server) = connect().await;
+        drop(queue.submit(redis::cmd("A")));
+        let _second = queue.submit(redis::cmd("B"));
+        assert_eq!(written(&mut task, &mut server).await, ["B"]);
+    }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use redis::{Cmd, Value};
 
-use super::error::{ErrorClass, Redirect};
+use super::error::{self, ErrorClass, Redirect};
 use super::pipeline::PendingReply;
 use super::pubsub::PubSubMode;
 use super::session::Session;
@@ -20,7 +20,7 @@ use super::{master, script};
 use crate::error::{Error, Result};
 use crate::op::{Operation, Raw, Script};
 use crate::planted::{Fault, planted};
-use crate::store::{Clock, Outcome, ReplyUse, RequestOptions};
+use crate::store::{Clock, Outcome, RequestOptions};
 
 const MAX_REDIRECTS: u32 = 5;
 
@@ -178,10 +178,14 @@ impl Request {
         let reply = connection.receive(sent.reply, self.options.deadline).await;
         match reply {
             Ok(Value::Okay) if sent.is_native => self.accept(call, &sent.target, Value::Nil).await,
-            // The native command had no effect. The script handles every other case.
-            Ok(_) if sent.is_native => {
+            // The script handles every other case.
+            Ok(reply) if sent.is_native => {
                 debug_assert!(!sent.target.follows_pending, "a retry is never optimistic");
-                self.options.in_flight.completed(connection.id);
+                // After an unknown error, such as a proxy's timeout, the command may have executed.
+                let is_uncertain = |error| !error::classify(error, "").no_effect;
+                if !matches!(&reply, Value::ServerError(error) if is_uncertain(error)) {
+                    self.options.in_flight.completed(connection.id);
+                }
                 self.send_when_connected(call, false).await
             }
             Ok(Value::ServerError(_)) | Err(_) => {
@@ -297,7 +301,6 @@ impl Request {
         in_flight.completed(connection.id);
         // A script that reports a loss has changed nothing, so the caller can retry on the master.
         if checks.reports_loss
-            && options.reply_use != ReplyUse::Ignored
             && let Err(error) = Box::pin(master::verify(connection, options.deadline)).await
         {
             return Outcome::NotExecuted(error);
@@ -306,7 +309,7 @@ impl Request {
         if let Some(oldest) = in_flight.oldest() {
             killed = Box::pin(session.kill_earlier_connections(oldest, options.deadline)).await;
         }
-        if !checks.needs_replication && options.reply_use != ReplyUse::SetsDeadline {
+        if !checks.needs_replication && !options.sets_deadline {
             return Outcome::Done(());
         }
         // If the caller is canceled or fails from here on, it must release what it was granted.
