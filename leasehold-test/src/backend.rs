@@ -195,11 +195,16 @@ impl Backend {
         }
     }
 
-    /// Returns the number of script calls that the server has run, or `None` without a server.
-    pub async fn script_calls(&self) -> Option<u64> {
-        match self {
-            Self::Redis(server) => Some(server.calls("evalsha").await + server.calls("eval").await),
-            Self::Memory(_) | Self::Local(_) => None,
+    /// Returns the number of lock commands that the server has run, or `None` without a server.
+    /// These are scripts and, if mutexes default to the unfenced plain format, `SET` commands.
+    pub async fn lock_commands(&self) -> Option<u64> {
+        let Self::Redis(server) = self else {
+            return None;
+        };
+        let mut calls = server.calls("evalsha").await + server.calls("eval").await;
+        if MUTEX_DEFAULTS.try_with(|&defaults| defaults == (Wire::Plain, false)) == Ok(true) {
+            calls += server.calls("set").await;
         }
+        Some(calls)
     }
 }

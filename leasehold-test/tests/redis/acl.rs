@@ -348,7 +348,7 @@ fn documented_outcomes(missing: &str) -> [Vec<&'static str>; 2] {
             "",
         ),
         "+hgetall" => ("lock owner adopt status holders list force-unlock any", ""),
-        "+get" => ("plain fenced plain-fenced any semaphore latch", ""),
+        "+get" => ("plain fenced plain-fenced semaphore latch", ""),
         "+set" => (
             "read-write plain fenced plain-fenced any semaphore latch counter",
             "",

@@ -351,6 +351,7 @@ impl Case {
             Operation::Subscribe => Trigger::command("SUBSCRIBE"),
             Operation::Retry => Trigger::script(acquire).nth(2),
             Operation::Heartbeat => Trigger::script("fair_attend"),
+            Operation::Acquire if self.variant == Variant::Plain => Trigger::command("SET"),
             Operation::Acquire | Operation::ReentrantAcquire => Trigger::script(acquire),
             Operation::ReentrantRelease | Operation::Release => Trigger::script(release),
             Operation::Adopt | Operation::Extend | Operation::Renew => Trigger::script(renew),

@@ -55,10 +55,10 @@ async fn lc_01_close_stops_renewals_and_waiters(backend: Backend) {
     ));
     // Let the server execute the requests that were in flight during the close.
     flush_retries(&b).await;
-    let calls = backend.script_calls().await;
+    let calls = backend.lock_commands().await;
     sleep(TTL / 2).await;
     assert_eq!(
-        backend.script_calls().await,
+        backend.lock_commands().await,
         calls,
         "there was traffic after close"
     );

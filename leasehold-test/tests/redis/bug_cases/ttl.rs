@@ -38,11 +38,11 @@ async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: 
         let guard = mutex.lock().await.unwrap();
         backend.persist("x").await;
 
-        let (begun, scripts) = (Instant::now(), backend.script_calls().await);
+        let (begun, scripts) = (Instant::now(), backend.lock_commands().await);
         assert!(b.mutex("x").try_lock_for(WAIT).await.unwrap().is_none());
         assert_timed_out(kind_of(&backend), begun, WAIT);
         if let Some(scripts) = scripts {
-            let scripts = backend.script_calls().await.unwrap() - scripts;
+            let scripts = backend.lock_commands().await.unwrap() - scripts;
             assert!(scripts <= 3, "{scripts} calls");
         }
 

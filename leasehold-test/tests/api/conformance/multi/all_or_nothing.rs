@@ -135,16 +135,16 @@ pub(super) async fn dropping_the_guard_releases_all_members(kind: Kind) {
 pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let Some(before) = store.script_calls().await else {
+    let Some(before) = store.lock_commands().await else {
         // This store does not count commands, so check only that every member is held.
         let guard = client.multi_lock(NAMES).lock().await.unwrap();
         assert_eq!(held_count(&client).await, NAMES.len());
         return guard.release().await.unwrap();
     };
     let guard = client.multi_lock(NAMES).lock().await.unwrap();
-    assert_eq!(store.script_calls().await, Some(before + 1));
+    assert_eq!(store.lock_commands().await, Some(before + 1));
     guard.release().await.unwrap();
-    assert_eq!(store.script_calls().await, Some(before + 4));
+    assert_eq!(store.lock_commands().await, Some(before + 4));
 }
 
 pub(super) async fn members_on_different_stores_are_acquired_together(kind: Kind) {

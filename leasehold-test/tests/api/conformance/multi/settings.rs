@@ -28,7 +28,7 @@ pub(super) async fn invalid_members_are_rejected_before_any_request(kind: Kind) 
     let store = Backend::start(kind).await;
     let (client, other) = store.clients().await;
     let mutex = || client.mutex("m");
-    let before = store.script_calls().await;
+    let before = store.lock_commands().await;
     let bad = [
         client.multi_lock([""; 0]),
         client.multi_lock(["a", ""]),
@@ -42,7 +42,7 @@ pub(super) async fn invalid_members_are_rejected_before_any_request(kind: Kind) 
         assert!(is_config(&locks.try_lock().await), "{locks:?}");
         assert!(is_config(&locks.lock().await), "{locks:?}");
     }
-    assert_eq!(store.script_calls().await, before);
+    assert_eq!(store.lock_commands().await, before);
     // Two clients are two owners, but only a request reveals that they share a store.
     let locks = MultiLock::of([client.mutex("m"), other.mutex("m")]);
     assert!(is_config(&locks.lock().await));

@@ -48,7 +48,7 @@ fn bad_mutexes(client: &Client) -> Vec<Mutex> {
 pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let before = store.script_calls().await;
+    let before = store.lock_commands().await;
     for mutex in bad_mutexes(&client) {
         let errors = [
             mutex.lock().await.err(),
@@ -71,7 +71,7 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
             assert!(matches!(error, Some(Error::Config(_))), "{name:?}");
         }
     }
-    assert_eq!(store.script_calls().await, before);
+    assert_eq!(store.lock_commands().await, before);
     let seen = stats(&client);
     assert_eq!((seen.listening, seen.lines, seen.owed), (0, 0, 0));
     assert_eq!(client.list("*").await.unwrap(), []);

@@ -183,13 +183,17 @@ pub(super) async fn the_last_guard_of_a_hold_releases_it(kind: Kind) {
     let client = store.client().await;
     let mutex = client.mutex("m");
     let first = mutex.lock().await.unwrap();
-    let before = store.script_calls().await;
+    let before = store.lock_commands().await;
     let second = first.reenter();
     let third = second.reenter();
     assert_eq!(second.hold_id(), first.hold_id());
     first.release().await.unwrap();
     drop(third);
-    assert_eq!(store.script_calls().await, before, "re-entry sends nothing");
+    assert_eq!(
+        store.lock_commands().await,
+        before,
+        "re-entry sends nothing"
+    );
     assert_eq!(mutex.hold_count(second.hold_id()).await.unwrap(), 1);
     assert!(mutex.try_lock().await.unwrap().is_none());
     second.release().await.unwrap();

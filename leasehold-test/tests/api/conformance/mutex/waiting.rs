@@ -105,13 +105,13 @@ pub(super) async fn lease_expiry_wakes_a_waiter(kind: Kind) {
 pub(super) async fn an_uncontended_lock_never_subscribes(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let before = store.script_calls().await;
+    let before = store.lock_commands().await;
     for _ in 0..20 {
         let guard = client.mutex("m").lock().await.unwrap();
         assert_eq!(stats(&client).listening, 0);
         guard.release().await.unwrap();
     }
-    if let (Some(before), Some(after)) = (before, store.script_calls().await) {
+    if let (Some(before), Some(after)) = (before, store.lock_commands().await) {
         assert_eq!(after - before, 40, "one command to lock, one to release");
     }
     assert_no_leaks(&client);

@@ -106,7 +106,7 @@ pub(super) async fn a_dropped_acquire_leaks_nothing(kind: Kind) {
 pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let before = store.script_calls().await;
+    let before = store.lock_commands().await;
     let bad = |result: leasehold::Result<()>| assert!(matches!(result, Err(Error::Config(_))));
     bad(handle(&client).acquire_many(0).await.map(drop));
     bad(handle(&client).acquire_many(1001).await.map(drop));
@@ -117,7 +117,7 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     bad(handle(&client).add_permits(i64::MIN).await);
     let short = handle(&client).ttl(Duration::from_millis(1));
     bad(short.acquire().await.map(drop));
-    assert_eq!(store.script_calls().await, before);
+    assert_eq!(store.lock_commands().await, before);
 }
 
 pub(super) async fn a_permit_can_be_adopted_by_its_id(kind: Kind) {

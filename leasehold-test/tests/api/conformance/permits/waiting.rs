@@ -135,9 +135,9 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
 
 pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
     let (store, one, _two) = setup(kind, 2).await;
-    let before = store.script_calls().await;
+    let before = store.lock_commands().await;
     let permit = handle(&one).acquire().await.unwrap();
     permit.release().await.unwrap();
     assert_eq!(stats(&one).listening, 0);
-    assert_eq!(store.script_calls().await, before.map(|calls| calls + 2));
+    assert_eq!(store.lock_commands().await, before.map(|calls| calls + 2));
 }
