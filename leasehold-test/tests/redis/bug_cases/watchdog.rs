@@ -215,7 +215,7 @@ async fn wd_07_a_corrupt_lock_does_not_stop_other_renewals(backend: Backend) {
         );
     }
     backend.remove("l7").await;
-    backend.set_string("l7", "a text").await;
+    backend.set_string("l7", "a string").await;
     backend.remove("l8").await;
     let busy = client.mutex("busy").ttl(TTL);
     let end = Instant::now() + PAST_TTL;
