@@ -196,7 +196,8 @@ impl Backend {
     }
 
     /// Returns the number of lock commands that the server has run, or `None` without a server.
-    /// These are scripts and, if mutexes default to the unfenced plain format, `SET` commands.
+    /// These are scripts and, if mutexes default to the unfenced plain format, `SET` commands. A
+    /// release that uses native commands is not counted.
     pub async fn lock_commands(&self) -> Option<u64> {
         let Self::Redis(server) = self else {
             return None;

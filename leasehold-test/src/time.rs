@@ -137,11 +137,6 @@ pub fn limit(kind: Kind, expected: Duration) -> Duration {
 /// Asserts that an acquire that started at `started` waited for its timeout.
 #[track_caller]
 pub fn assert_timed_out(kind: Kind, started: Instant, timeout: Duration) {
-    let earliest = match kind {
-        Kind::Memory => timeout,
-        // The client returns early if less time remains than its last request took.
-        Kind::Local | Kind::Redis => timeout / 2,
-    };
     let took = started.elapsed();
-    assert!(took >= earliest && took < limit(kind, timeout), "{took:?}");
+    assert!(took >= timeout && took < limit(kind, timeout), "{took:?}");
 }

@@ -90,7 +90,7 @@ faults! {
     RestStays,
     /// An atomic multi-lock acquire succeeds even if some of the locks are held.
     OneFreeIsAll,
-    /// The Lua release script deletes the lock without checking the holder.
+    /// A release on Redis deletes the lock without checking the holder.
     ScriptWithoutOwner,
     /// The Lua acquire script does not set a TTL.
     ScriptWithoutTtl,

@@ -9,7 +9,7 @@
 //!
 //! let proxy = Proxy::start(server.port()).await;
 //! let client = leasehold::Client::connect(&proxy.url()).await.unwrap();
-//! let release = Trigger::script("mutex_release");
+//! let release = Trigger::command("HDEL");
 //! let fault = proxy.inject(release, Point::AfterExecution, Action::Disconnect);
 //! // … release a lock …
 //! fault.fired().await;
@@ -127,8 +127,8 @@ impl Proxy {
         self.shared.plans.add(Plan::rejection(trigger, error))
     }
 
-    /// Injects random faults into one in `one_in` requests on all connections, except for script
-    /// loads. The faults depend only on the seed and on each request's position in its connection.
+    /// Injects random faults into one in `one_in` requests on all connections. The faults depend
+    /// only on the seed and on each request's position in its connection.
     pub fn inject_random(&self, seed: u64, one_in: u64) {
         self.shared.plans.set_random(seed, one_in);
     }

@@ -290,14 +290,6 @@ impl Plans {
             }
         }
         let (seed, one_in) = planned.random?;
-        // Every connection starts by loading dozens of scripts, so almost none would get
-        // established.
-        if super::resp::args(request)
-            .first()
-            .is_some_and(|name| name == "SCRIPT")
-        {
-            return None;
-        }
         random(seed, one_in, connection as u64, count)
     }
 

@@ -8,6 +8,7 @@
 
 mod blocking;
 mod conformance;
+mod contention;
 mod engine;
 mod full_disk;
 mod local_cleaner;

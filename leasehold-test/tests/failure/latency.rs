@@ -1,14 +1,12 @@
 //! A high-latency server. Slow replies must not be treated as failures.
 
-use std::pin::pin;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
-use leasehold::{Client, Memory, testing};
+use leasehold::Client;
 use leasehold_test::proxy::{Direction, Flow, Proxy};
-use leasehold_test::{LONG, Server, eventually, step, within};
+use leasehold_test::{Server, eventually, step, within};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, advance, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::support::connect;
 
@@ -58,30 +56,6 @@ async fn a_lease_shorter_than_the_round_trip_fails_after_the_outage_timeout() {
     assert!(error.is_retryable(), "{error:?}");
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 60, "{calls} calls in a second");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_waiter_without_time_for_a_round_trip_yields_to_the_next() {
-    let memory = Memory::new();
-    let [holder, client] = [(); 2].map(|()| Client::builder().memory(&memory));
-    let _held = holder.mutex("m").lock().await.unwrap();
-    let started = Instant::now();
-    let [first, second, third] = [LONG, ms(1_150), LONG].map(|wait| {
-        let mutex = client.mutex("m");
-        tokio::spawn(async move { mutex.try_lock_for(wait).await.unwrap() })
-    });
-    sleep(ms(1_000)).await;
-    assert!(testing::free(&holder, "m").unwrap());
-    // The reply to the first waiter takes 100 ms, which leaves the second one 50 ms.
-    testing::meanwhile(&client, || {
-        let jump = pin!(advance(ms(100)));
-        let _ = jump.poll(&mut Context::from_waker(Waker::noop()));
-    })
-    .unwrap();
-    first.await.unwrap().unwrap().release().await.unwrap();
-    assert!(second.await.unwrap().is_none());
-    assert!(third.await.unwrap().is_some());
-    assert_eq!(started.elapsed(), ms(1_100));
 }
 
 #[tokio::test]

@@ -230,8 +230,8 @@ async fn each_direction_is_throttled_independently() {
 async fn a_fault_can_target_a_script_by_name() {
     let (_server, proxy) = set_up().await;
     let client = Client::connect(&proxy.url()).await.unwrap();
-    let guard = client.mutex("x").lock().await.unwrap();
-    let [acquire, release] = ["mutex_acquire", "mutex_release"].map(|name| {
+    let guard = client.rw_lock("x").read().await.unwrap();
+    let [acquire, release] = ["rw_read", "rw_release"].map(|name| {
         proxy.inject(
             Trigger::script(name),
             Point::AfterExecution,
@@ -241,13 +241,6 @@ async fn a_fault_can_target_a_script_by_name() {
     guard.release().await.unwrap();
     assert!(release.has_fired() && !acquire.has_fired());
     proxy.clear_faults();
-    client
-        .mutex("x")
-        .lock()
-        .await
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
+    drop(client.rw_lock("x").read().await.unwrap());
     assert!(!acquire.has_fired());
 }

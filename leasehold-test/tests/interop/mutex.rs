@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold_test::eventually;
+use leasehold_test::{Library, Object, Server, eventually, long_timeouts};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, cases};
+use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, cases, shared_peer};
+use crate::topology::Topology;
 
 /// The number of wake-up latency samples.
 const ROUNDS: usize = 9;
@@ -173,4 +175,28 @@ async fn a_stale_holder_does_not_renew_the_next_holders_lock(
         "the other client should hold the lock"
     );
     None
+}
+
+#[tokio::test]
+async fn a_busy_leasehold_client_does_not_starve_a_redisson_waiter() {
+    let topology = Topology::Standalone(Server::start().await);
+    let client = long_timeouts().connect(&topology.url()).await.unwrap();
+    let (java, lock) = (
+        shared_peer(Library::Redisson, &topology).await,
+        Object::new("mutex", "it"),
+    );
+    let mut workers = JoinSet::new();
+    for mutex in vec![client.mutex("it"); 8] {
+        workers.spawn(async move {
+            loop {
+                drop(mutex.lock().await.unwrap());
+            }
+        });
+    }
+    for _ in 0..ROUNDS {
+        java.lock(&lock).await;
+        java.unlock(&lock).await;
+    }
+    assert!(workers.try_join_next().is_none(), "a worker has failed");
+    java.close().await;
 }

@@ -325,14 +325,16 @@ async fn outcomes_without(missing: &'static str) -> [Vec<&'static str>; 2] {
 /// Returns the refused and the degraded features that the manual documents for a missing rule.
 fn documented_outcomes(missing: &str) -> [Vec<&'static str>; 2] {
     let (refused, degraded) = match missing {
-        "~app:*" | "+select" | "+evalsha" | "+script|load" | "+del" => {
+        "~app:*" | "+select" | "+evalsha" | "+script|load" => {
             return [FEATURES.to_vec(), vec![]];
         }
-        "+hdel" | "+hget" | "+hset" => (REENTRANT, ""),
-        "+exists" => {
-            let refused = REENTRANT.split(' ').chain(["semaphore"]);
-            return [refused.collect(), vec![]];
-        }
+        "+hdel" | "+hset" => (REENTRANT, ""),
+        "+hget" => ("lock read-write owner extend adopt list any", "holders"),
+        "+del" => (
+            "read-write plain plain-fenced force-unlock any semaphore latch counter",
+            "",
+        ),
+        "+exists" => ("any semaphore", ""),
         "+pexpire" => (REENTRANT, "plain"),
         "+pttl" => {
             return [
@@ -385,11 +387,12 @@ async fn the_documented_acl_allows_every_feature_and_each_rule_has_its_effect() 
     rules.push("nothing");
     let all = rules.into_iter().map(async |rule| {
         let outcome = tokio::spawn(outcomes_without(rule)).await.unwrap();
-        assert_eq!(outcome, documented_outcomes(rule), "without {rule}");
+        (outcome != documented_outcomes(rule)).then_some((rule, outcome))
     });
     // Limit the concurrency, so that no case is starved of CPU time.
-    let mut all = stream::iter(all).buffer_unordered(6);
-    while all.next().await.is_some() {}
+    let all: Vec<_> = stream::iter(all).buffer_unordered(6).collect().await;
+    let undocumented: Vec<_> = all.into_iter().flatten().collect();
+    assert!(undocumented.is_empty(), "{undocumented:?}");
 }
 
 #[tokio::test]

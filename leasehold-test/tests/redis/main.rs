@@ -25,6 +25,7 @@ mod red_lock;
 mod red_lock_cases;
 mod red_lock_members;
 mod redis_store;
+mod round_trips;
 mod rw_format;
 mod scripts;
 mod shutdown;

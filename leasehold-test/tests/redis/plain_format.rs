@@ -7,8 +7,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use leasehold::testing::{self, Call, stats};
 use leasehold::{Client, Error, HoldId, Mutex, Wire};
+use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
-use leasehold_test::{Server, TTL, WAIT, eventually, step, waiters_parked, within};
+use leasehold_test::{
+    Proxy, Server, TTL, WAIT, eventually, long_timeouts, step, waiters_parked, within,
+};
 use redis::aio::MultiplexedConnection;
 use tokio::time::Instant;
 
@@ -466,4 +469,73 @@ async fn a_minimal_acl_is_sufficient() {
     let guard = fenced.lock().await.unwrap();
     assert!(guard.token().is_some());
     guard.release().await.unwrap();
+}
+
+/// Returns the command that deletes a string if it has a given value, if the server has one.
+async fn delete_if_equal(server: &Server) -> Option<&'static str> {
+    for command in ["delifeq", "delex"] {
+        let info: Vec<redis::Value> = server.query(&["COMMAND", "INFO", command]).await;
+        if info != [redis::Value::Nil] {
+            return Some(command);
+        }
+    }
+    None
+}
+
+#[tokio::test]
+async fn a_release_needs_no_script_if_the_user_may_delete_conditionally() {
+    for is_permitted in [true, false] {
+        let server = Server::start().await;
+        let native = delete_if_equal(&server).await;
+        if let Some(command) = native.filter(|_| !is_permitted) {
+            let deny = ["ACL", "SETUSER", "default", &format!("-{command}")];
+            server.query::<()>(&deny).await;
+        }
+        let client = Client::connect(&server.url()).await.unwrap();
+        let mutex = client.mutex("m").wire(Wire::Plain);
+        let cycle = async || mutex.lock().await.unwrap().release().await.unwrap();
+        // The first release starts the probe, which takes up to two round trips.
+        for _ in 0..3 {
+            cycle().await;
+        }
+        let mut subscriber = raw_subscriber(&server.url(), CHANNEL).await;
+        let scripts = server.calls("evalsha").await;
+        cycle().await;
+        let uses_script = native.is_none() || !is_permitted;
+        let scripts = server.calls("evalsha").await - scripts;
+        assert_eq!(scripts, u64::from(uses_script));
+        step("the notification", subscriber.next()).await.unwrap();
+        assert!(server.keys().await.is_empty());
+
+        let stale = mutex.lock().await.unwrap();
+        server.query::<()>(&["SET", "m", "another holder"]).await;
+        assert!(matches!(stale.release().await, Err(Error::Lost(_))));
+        assert_eq!(server.keys().await, ["m"]);
+    }
+}
+
+#[tokio::test]
+async fn a_retried_release_does_not_affect_the_next_holder() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts().connect(&proxy.url()).await.unwrap();
+    let mutex = client.mutex("m").wire(Wire::Plain);
+    for point in [
+        Point::BeforeExecution,
+        Point::HalfSent,
+        Point::AfterExecution,
+    ] {
+        // Let the probe finish, so that the fault hits a native release where there is one.
+        for _ in 0..3 {
+            mutex.lock().await.unwrap().release().await.unwrap();
+        }
+        let guard = mutex.lock().await.unwrap();
+        let id = guard.hold_id().to_string();
+        let release = Trigger::matching(move |args| args.contains(&id));
+        let fault = proxy.inject(release, point, Action::Disconnect);
+        let (released, next) = tokio::join!(guard.release(), mutex.lock());
+        released.unwrap();
+        assert!(fault.has_fired());
+        next.unwrap().release().await.unwrap();
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use leasehold::testing;
-use leasehold_test::{Backend, Kind, NO_SYNC_DELAY, Server};
+use leasehold_test::{NO_SYNC_DELAY, Server};
 
 use crate::support::raw_connection;
 
@@ -244,9 +244,7 @@ async fn a_missing_permission_is_not_busy_and_leaves_no_lock() {
     const HOLD: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1";
     let server = Server::start().await;
     let plain = &["get", "set", "incr", "time"][..];
-    let hash = &[
-        "hget", "exists", "hset", "pttl", "pexpire", "incr", "time", "set", "get",
-    ][..];
+    let hash = &["hset", "pttl", "pexpire", "incr", "time", "set", "get"][..];
     let read = &["hget", "pttl", "set", "pexpire", "hset"][..];
     let multi = &["hdel", "hget", "exists", "hset", "pttl", "pexpire"][..];
     for (script, commands, args) in [
@@ -322,21 +320,6 @@ async fn every_script_loads_on_a_server_under_its_digest() {
         let sum = ["EVAL", "return redis.sha1hex(ARGV[1])", "0", text];
         let expected: String = server.query(&sum).await;
         assert_eq!(digest, expected, "{name}");
-    }
-}
-
-#[tokio::test]
-async fn a_client_loads_every_script_when_it_connects() {
-    let store = Backend::start(Kind::Redis).await;
-    let _client = store.client().await;
-    let Backend::Redis(server) = &store else {
-        unreachable!("the backend is Redis");
-    };
-    for (name, text) in testing::scripts() {
-        let sum = ["EVAL", "return redis.sha1hex(ARGV[1])", "0", text];
-        let digest: String = server.query(&sum).await;
-        let known: Vec<u64> = server.query(&["SCRIPT", "EXISTS", &digest]).await;
-        assert_eq!(known, [1], "{name}");
     }
 }
 

@@ -1,12 +1,14 @@
 //! The acquire loop of every lock kind.
 //!
-//! 1. Wait to become the head of the client's local queue for the lock, if its kind has one.
-//! 2. Send an acquire request, and return if the store grants it.
-//! 3. Subscribe to the lock's channel and, once the subscription is active, go back to step 2: the
+//! 1. Wait until the client's local queue for the lock admits the call.
+//! 2. If the client's [turn](super::turns) is over, let the other clients go first.
+//! 3. Send an acquire request, and return if the store grants it.
+//! 4. Subscribe to the lock's channel and, once the subscription is active, go back to step 2: the
 //!    holder may have released the lock in between.
-//! 4. Sleep until a notification arrives or the holder's TTL expires, and go back to step 2.
+//! 5. Sleep until a notification arrives or the holder's TTL expires, and go back to step 2.
 //!
 //! An owner that already holds the lock skips the queue, and increments the hold count instead.
+//! A call that reaches its deadline without having seen the lock busy sends one last request.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,13 +23,13 @@ use super::owned_hold::OwnedHold;
 use super::reaper::InFlightGuard;
 use super::reentrancy::OwnerSlot;
 use super::release::release_in_background;
-use super::request::{AcquireRequest, WaitLimit};
+use super::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 use super::retry::Retry;
 use super::shared::Shared;
 use super::state::Engine;
 use super::subscriptions::Subscription;
 use super::trace::AcquireTrace;
-use super::wait_queue::{HeadGuard, QueueKey};
+use super::wait_queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
 use crate::model::{Backoff, HoldId, Name, Timestamp, Token};
 use crate::op::reply::Acquired;
@@ -47,7 +49,7 @@ const MAX_QUEUE_CHANGES: u32 = 8;
 /// Servers round a TTL down to milliseconds.
 const TTL_RESOLUTION: Duration = Duration::from_millis(1);
 
-/// Acquires a lock. Returns `None` if it stays busy for as long as `limit` allows.
+/// Acquires a lock. Returns `None` if it was seen busy, and not acquired within `limit`.
 ///
 /// A request with extra locks also returns `None` early if they are never all free at once. The
 /// future is boxed so that it is compiled once, not in every dependent crate.
@@ -83,14 +85,14 @@ pub(crate) fn acquire<'a>(
 ///
 /// Canceling the call drops its pending response and then its [`Attempt`], which submits the
 /// rollback. The order of the first four fields makes that happen before `close` stops waiting for
-/// `may_need_rollback`, and before the next waiter becomes the `head`.
+/// `may_need_rollback`, and before the next `waiter` becomes the head.
 struct Acquisition<'a> {
     /// `send_acquire` owns it while a request is in flight.
     attempt: Option<Attempt<'a>>,
     /// An entry in the owner's hold that the store has not confirmed yet.
     reentry: Option<OwnedHold>,
     may_need_rollback: Option<InFlightGuard>,
-    head: Option<HeadGuard<'a>>,
+    waiter: Option<Waiter<'a>>,
 
     engine: &'a Arc<Engine>,
     request: &'a AcquireRequest,
@@ -102,6 +104,9 @@ struct Acquisition<'a> {
     owner: Option<Arc<OwnerSlot>>,
     /// The write hold that the last read request named as its parent.
     parent_write_hold: Option<HoldId>,
+    has_seen_busy: bool,
+    /// The deadline has passed, so the next request is the last.
+    is_expired: bool,
     /// When the current series of failed requests began.
     failing_since: Option<Timestamp>,
     retry: Retry,
@@ -133,7 +138,7 @@ impl<'a> Acquisition<'a> {
             attempt: None,
             reentry: None,
             may_need_rollback: None,
-            head: None,
+            waiter: None,
             engine,
             request,
             limit,
@@ -146,6 +151,8 @@ impl<'a> Acquisition<'a> {
             blocked_on: &request.name,
             owner: request.owner.as_ref().map(slot),
             parent_write_hold: None,
+            has_seen_busy: false,
+            is_expired: false,
             failing_since: None,
             retry: Retry::default(),
             polls: 0,
@@ -158,27 +165,43 @@ impl<'a> Acquisition<'a> {
     }
 
     fn may_wait(&self) -> bool {
-        self.limit != WaitLimit::NoWait
+        self.limit != WaitLimit::NoWait && !self.is_expired
+    }
+
+    fn is_head(&self) -> bool {
+        self.waiter.as_ref().is_some_and(Waiter::is_head)
     }
 
     async fn run(&mut self) -> Result<Option<Grant>> {
         loop {
             if self.owner.as_ref().is_some_and(|owner| owner.is_held()) {
-                self.head = None;
-            } else if self.may_wait() && self.head.is_none() && !self.join_queue().await? {
+                self.waiter = None;
+            } else if self.may_wait() && !self.pass_queue().await? && self.on_deadline() {
                 break;
             }
-            let step = match self.step_without_request() {
-                Some(step) => step,
-                None => self.send_request().await?,
+            let step = match self.inherited_busy_until() {
+                Some(until) => NextStep::Wait(until),
+                None => {
+                    // The rare steps are boxed, so that an uncontended call allocates less.
+                    if self.must_yield() {
+                        Box::pin(self.yield_to_other_clients()).await;
+                    }
+                    self.send_request().await?
+                }
             };
             match step {
                 NextStep::Return(grant) => return Ok(Some(grant)),
-                // Boxed, because an uncontended call would otherwise allocate twice as much.
                 NextStep::Wait(until) if self.may_wait() && Box::pin(self.wait(until)).await => {}
-                NextStep::Retry => {}
+                NextStep::Wait(until) if self.on_deadline() => {
+                    // The next head continues this wait, and sees any later notification.
+                    if let Some(waiter) = &mut self.waiter {
+                        waiter.set_busy_until(until);
+                    }
+                    break;
+                }
+                NextStep::Wait(_) | NextStep::Retry => {}
                 NextStep::BackOff(error) => self.back_off(error).await?,
-                NextStep::Wait(_) | NextStep::GiveUp => break,
+                NextStep::GiveUp => break,
             }
         }
         if let Some(attempt) = self.attempt.take() {
@@ -187,44 +210,95 @@ impl<'a> Acquisition<'a> {
         Ok(None)
     }
 
-    /// Waits until this call is the head of the local queue, or its owner holds the lock. Returns
-    /// `false` at the deadline.
-    async fn join_queue(&mut self) -> Result<bool> {
-        let shared = self.shared();
-        let waiter = self.engine.wait_queues.join(QueueKey {
-            kind: self.request.kind,
-            name: self.blocked_on.clone(),
-            polling: self.request.polling.clone(),
+    /// Waits until the local queue admits this call, or its owner holds the lock. Returns `false`
+    /// at the deadline.
+    async fn pass_queue(&mut self) -> Result<bool> {
+        let (engine, shared, name) = (self.engine, self.shared(), self.blocked_on);
+        let waiter = self.waiter.get_or_insert_with(|| {
+            let key = QueueKey {
+                kind: self.request.kind,
+                name: name.clone(),
+                polling: self.request.polling.clone(),
+            };
+            (engine.wait_queues).join(key, || !shared.turns.is_yielding(name))
         });
-        let head = pin!(waiter.become_head(shared.clock, self.deadline, self.limit.outage()));
-        self.head = tokio::select! {
-            biased;
-            () = owner_acquired(self.owner.as_deref(), None) => return Ok(true),
-            head = shared.telemetry.waiting(self.blocked_on, head) => head?,
+        if !waiter.is_queued() {
+            return Ok(true);
+        }
+        let admitted = {
+            let mut admitted =
+                Box::pin(waiter.admitted(shared.clock, self.deadline, self.limit.outage()));
+            tokio::select! {
+                biased;
+                () = owner_acquired(self.owner.as_deref(), None) => None,
+                admitted = shared.telemetry.waiting(name, admitted.as_mut()) => Some(admitted),
+            }
         };
-        Ok(self.head.is_some())
+        admitted.unwrap_or_else(|| {
+            self.waiter = None;
+            Ok(true)
+        })
     }
 
-    /// Returns the next step if what the previous head has learned makes a request pointless.
-    fn step_without_request(&mut self) -> Option<NextStep> {
-        let clock = self.shared().clock;
-        let head = self.head.as_mut()?;
-        if let Some(busy_until) = head.take_busy_until(clock) {
-            return Some(NextStep::Wait(busy_until));
-        }
-        let is_too_late = head.is_too_late(clock, self.deadline);
-        is_too_late.then_some(NextStep::GiveUp)
+    /// Ends the wait. Returns `true` if the lock was seen busy during this call.
+    fn on_deadline(&mut self) -> bool {
+        self.is_expired = true;
+        let by_queue = |waiter: &Waiter<'_>| waiter.has_seen_busy_since(self.started);
+        self.has_seen_busy || self.waiter.as_ref().is_some_and(by_queue)
+    }
+
+    /// Returns the end of the holder's lease, if the previous head has made a request pointless.
+    fn inherited_busy_until(&mut self) -> Option<Timestamp> {
+        let (clock, may_wait) = (self.shared().clock, self.may_wait());
+        let waiter = self.waiter.as_mut().filter(|_| may_wait)?;
+        waiter.take_busy_until(clock)
+    }
+
+    fn must_yield(&self) -> bool {
+        // After a request without a reply, this call may already hold the lock.
+        (self.is_head() && self.may_wait() && self.failing_since.is_none())
+            && self.request.kind.queues_locally()
+            && self.shared().turns.is_yielding(self.blocked_on)
+    }
+
+    /// Waits until the other clients have had their turns, or have stopped releasing the lock.
+    async fn yield_to_other_clients(&mut self) {
+        let (shared, name, deadline) = (self.shared(), self.blocked_on, self.deadline);
+        let mut subscription = self.subscription();
+        let pauses = async {
+            while let Some(pause) = shared.turns.next_pause(name, shared.clock.now()) {
+                let end = shared.clock.now().after(pause).min(deadline);
+                let Some(subscription) = &mut subscription else {
+                    return shared.clock.sleep_until(end).await;
+                };
+                let released =
+                    (shared.clock).timeout_at(end, subscription.next_from_other_client());
+                if released.await.is_none() {
+                    return;
+                }
+            }
+        };
+        shared.telemetry.waiting(name, pin!(pauses)).await;
+    }
+
+    /// Returns the queue's subscription, unless this call polls or is not the head.
+    fn subscription(&mut self) -> Option<&mut Subscription> {
+        let (engine, request, name) = (self.engine, self.request, self.blocked_on);
+        let waiter = self.waiter.as_mut().filter(|_| request.polling.is_none())?;
+        let channel = (request.kind).channel(name, self.attempt.as_ref().map(Attempt::id));
+        waiter.subscription(channel, |channel| {
+            Subscription::new(&engine.shared, &engine.subscriptions, name, channel)
+        })
     }
 
     /// Sends one request: a first acquire, or an increment if the owner holds the lock.
     async fn send_request(&mut self) -> Result<NextStep> {
         let shared = self.shared();
         // An outage also counts for the time that this call spent behind the previous head.
-        let inherited = || Some(self.head.as_ref()?.failing_since()?.max(self.started));
+        let inherited = || Some(self.waiter.as_ref()?.failing_since()?.max(self.started));
         self.failing_since = self.failing_since.or_else(inherited);
         let now = shared.clock.now();
-        // Time out like any other call, so that the queued waiters learn of an unresponsive store.
-        let deadline = self.retry_deadline(now).min(now.after(shared.call_timeout));
+        let deadline = self.request_deadline(now);
         self.may_need_rollback = Some(self.engine.reaper.in_flight());
         shared.shutdown.check()?;
 
@@ -293,23 +367,30 @@ impl<'a> Acquisition<'a> {
             None => Attempt::new(self.engine, request, self.blocked_on, enqueue)?,
         };
         let sent_at = clock.now();
-        if let Some(head) = &mut self.head {
-            head.on_request(sent_at);
+        if let Some(waiter) = &mut self.waiter {
+            waiter.on_request(sent_at);
         }
         let outcome = attempt
             .send(self.parent_write_hold.as_ref(), deadline)
             .await;
-        let now = clock.now();
-        if let (Some(head), Outcome::Done(_)) = (&self.head, &outcome) {
-            head.on_reply(sent_at, now);
+        if let (Some(waiter), Outcome::Done(_)) = (&self.waiter, &outcome) {
+            waiter.on_reply();
         }
         let error = match outcome {
             Outcome::Done(Acquired::Held(token)) => return self.on_grant(attempt, sent_at, token),
             Outcome::Done(Acquired::Busy(remaining)) => {
                 (self.attempt, self.failing_since) = (Some(attempt), None);
-                self.retry = Retry::default();
+                (self.retry, self.has_seen_busy) = (Retry::default(), true);
+                let was_head = self.is_head();
+                if let Some(waiter) = &mut self.waiter {
+                    waiter.on_busy(sent_at);
+                }
+                // Only the head sees the notifications that follow its request.
+                if self.may_wait() && !was_head {
+                    return Ok(NextStep::Retry);
+                }
                 let remaining = remaining.map_or(NO_TTL_POLL_INTERVAL, |ttl| ttl + TTL_RESOLUTION);
-                return Ok(NextStep::Wait(now.after(remaining)));
+                return Ok(NextStep::Wait(clock.now().after(remaining)));
             }
             Outcome::Done(Acquired::OtherBusy(position)) => {
                 drop(attempt);
@@ -325,18 +406,12 @@ impl<'a> Acquisition<'a> {
                 return Err(Error::protocol(message));
             }
             // On this error, the multi-lock acquires its members one by one.
-            Outcome::NotExecuted(error) if !request.extra_locks.is_empty() && now < deadline => {
+            Outcome::NotExecuted(error)
+                if !request.extra_locks.is_empty() && clock.is_before(deadline) =>
+            {
                 return Err(Error::protocol(error.to_string()));
             }
             Outcome::NotExecuted(error) if !is_transient(&error) => return Err(error),
-            Outcome::Unknown(Error::Timeout(_))
-            | Outcome::NotExecuted(Error::Unavailable { .. })
-                if now >= self.deadline
-                    && (self.head.as_ref()).is_some_and(|head| head.on_deadline(sent_at, now)) =>
-            {
-                self.attempt = Some(attempt);
-                return Ok(NextStep::GiveUp);
-            }
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
         };
         self.attempt = Some(attempt);
@@ -345,8 +420,8 @@ impl<'a> Acquisition<'a> {
 
     /// Tells the queued waiters that acquire requests are failing.
     fn on_failure(&self, sent_at: Timestamp, error: Error) -> NextStep {
-        if let Some(head) = &self.head {
-            head.on_failure(error.clone(), self.failing_since.unwrap_or(sent_at));
+        if let Some(waiter) = &self.waiter {
+            waiter.on_failure(error.clone(), self.failing_since.unwrap_or(sent_at));
         }
         NextStep::BackOff(error)
     }
@@ -378,8 +453,9 @@ impl<'a> Acquisition<'a> {
             grant.hold.disarm();
             grant.hold = OwnedHold::entry(self.engine, owner.set(grant.hold.hold()));
         }
-        if let Some(head) = &mut self.head {
-            head.set_busy_until(sent_at.after(self.request.term.ttl().as_duration()));
+        if let Some(waiter) = &mut self.waiter {
+            waiter.on_grant(sent_at, self.request.term.ttl().as_duration());
+            self.engine.shared.turns.on_grant(self.blocked_on, sent_at);
         }
         Ok(NextStep::Return(grant))
     }
@@ -392,38 +468,48 @@ impl<'a> Acquisition<'a> {
         let mut others = self.request.names_except(self.blocked_on);
         self.blocked_on = others.nth(position - 1).unwrap_or(self.blocked_on);
         self.queue_changes += 1;
-        (self.head, self.failing_since, self.retry) = (None, None, Retry::default());
+        self.has_seen_busy = true;
+        (self.waiter, self.failing_since, self.retry) = (None, None, Retry::default());
         NextStep::Retry
     }
 
     /// Sleeps after a transient failure, or returns `error` if there is no time for a retry.
     async fn back_off(&mut self, error: Error) -> Result<()> {
         let clock = self.shared().clock;
-        let deadline = self.retry_deadline(clock.now());
+        let deadline = self.outage_end(clock.now()).min(self.deadline);
         self.retry.back_off(clock, deadline, error)?.await;
         Ok(())
     }
 
-    /// Returns until when failed requests are retried.
-    fn retry_deadline(&self, now: Timestamp) -> Timestamp {
-        let outage_end = self.failing_since.unwrap_or(now).after(self.limit.outage());
-        outage_end.min(self.deadline)
+    /// Returns when the store will have been failing for too long.
+    fn outage_end(&self, now: Timestamp) -> Timestamp {
+        self.failing_since.unwrap_or(now).after(self.limit.outage())
+    }
+
+    /// Returns how long to wait for the reply to a request that is sent `now`.
+    fn request_deadline(&self, now: Timestamp) -> Timestamp {
+        let shared = self.shared();
+        let (mut deadline, minimum) = (self.deadline, now.after(MIN_REQUEST_TIME));
+        // A wait that is shorter than a round trip must still acquire a free lock. A store that is
+        // known to be down gets no extra time.
+        if deadline < minimum && self.failing_since.is_none() && shared.store.is_connected() {
+            deadline = minimum;
+        }
+        // Time out like any other call, so that the queued waiters learn of an unresponsive store.
+        let limit = self.outage_end(now).min(now.after(shared.call_timeout));
+        deadline.min(limit)
     }
 
     /// Sleeps until the lock may be free. Returns `false` at the deadline.
     async fn wait(&mut self, busy_until: Timestamp) -> bool {
         let (engine, request, name) = (self.engine, self.request, self.blocked_on);
         let (shared, deadline) = (self.shared(), self.deadline);
+        if !shared.clock.is_before(deadline) {
+            return false;
+        }
         let next_poll = self.next_poll();
-        // A call that skipped the queue because its owner held the lock must join it first.
-        let Some(head) = &mut self.head else {
-            return true;
-        };
-        let channel = || (request.kind).channel(name, self.attempt.as_ref().map(Attempt::id));
-        let subscribe =
-            |channel| Subscription::new(&engine.shared, &engine.subscriptions, name, channel);
-        let subscription =
-            (request.polling.is_none()).then(|| head.subscription(channel(), subscribe));
+        let (owner, parent_write_hold) = (self.owner.clone(), self.parent_write_hold.clone());
+        let subscription = self.subscription();
         let released = async {
             let Some(subscription) = subscription else {
                 return shared.clock.sleep_until(next_poll.min(deadline)).await;
@@ -444,18 +530,12 @@ impl<'a> Acquisition<'a> {
         let wait = async {
             tokio::select! {
                 () = released => {}
-                () = owner_acquired(self.owner.as_deref(), None) => {}
-                () = owner_acquired(writer.as_deref(), self.parent_write_hold.as_ref()) => {}
+                () = owner_acquired(owner.as_deref(), None) => {}
+                () = owner_acquired(writer.as_deref(), parent_write_hold.as_ref()) => {}
             }
         };
         shared.telemetry.waiting(name, pin!(wait)).await;
-
-        let in_time = shared.clock.is_before(deadline);
-        if !in_time && let Some(head) = &mut self.head {
-            // The next head continues this wait, and sees any notification that has arrived since.
-            head.set_busy_until(busy_until);
-        }
-        in_time
+        shared.clock.is_before(deadline)
     }
 
     /// Returns when to check the lock if no notification arrives.
@@ -475,7 +555,8 @@ impl<'a> Acquisition<'a> {
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
         if planted(Fault::TurnLeavesToo) {
-            std::mem::forget(self.head.take_if(|head| !head.has_busy_until()));
+            let is_head = |waiter: &mut Waiter<'_>| waiter.is_head() && !waiter.has_busy_until();
+            std::mem::forget(self.waiter.take_if(is_head));
         }
     }
 }

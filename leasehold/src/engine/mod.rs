@@ -11,6 +11,7 @@ mod client_record;
 mod close;
 mod dispatch;
 mod fair;
+mod hand_off;
 mod hold;
 #[cfg(feature = "test-util")]
 pub(crate) mod introspect;
@@ -31,6 +32,7 @@ mod spec;
 mod state;
 mod subscriptions;
 mod trace;
+mod turns;
 mod wait_queue;
 mod watchdog;
 
@@ -38,6 +40,7 @@ pub(crate) use acquire::acquire;
 pub(crate) use client_record::client_info;
 pub(crate) use close::{LiveHolds, close};
 pub(crate) use dispatch::MutexHolder;
+pub(crate) use hand_off::add_permits;
 pub(crate) use hold::Hold;
 pub(crate) use kind::Kind;
 pub(crate) use lease::{adopt, downgrade, extend};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tracing::{Instrument, Span};
 
 use super::dispatch;
+use super::hand_off::HandOff;
 use super::hold::Hold;
 use super::reaper::PendingRelease;
 use super::reentrancy::ReentrantHold;
@@ -44,7 +45,7 @@ pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) 
         return (Err(lost), false);
     }
     let span = shared.telemetry.release_span(&spec.name, &spec.id);
-    let requests = pin!(send_release(shared, hold).instrument(span.clone()));
+    let requests = pin!(send_release(engine, hold).instrument(span.clone()));
     let result = shared.shutdown.while_open(requests).await;
     let outcome = match &result {
         Ok(()) => ReleaseOutcome::Freed,
@@ -60,23 +61,50 @@ pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) 
     (result, is_complete)
 }
 
-async fn send_release(shared: &Shared, hold: &Hold) -> Result<()> {
+/// Submits the release of a granted hold, for which the store may use native commands.
+///
+/// Retries use them too. A connection can end between the delete and the publish, and unlike the
+/// script, the native commands publish even if the hold is already gone.
+fn submit_granted(
+    shared: &Shared,
+    spec: &HoldSpec,
+    hand_off: Option<&HandOff>,
+    deadline: Timestamp,
+) -> Response<Released> {
+    let mut options = spec.options(deadline);
+    options.optimistic = true;
+    let response = dispatch::release(&shared.store, spec, options);
+    if let Some(hand_off) = hand_off {
+        hand_off.on_submitted();
+    }
+    response
+}
+
+async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
+    let shared = &*engine.shared;
     let (spec, call_deadline) = (&hold.spec, shared.call_deadline());
     // If a request loses its reply, the retry finds the lock gone. That is not a loss, provided
     // that the first request was sent while the lease was valid.
     let may_have_freed = AtomicBool::new(false);
+    let hand_off = HandOff::begin(engine, spec.kind, &spec.name);
     let attempt = || async {
         let lease_deadline = Some(hold.deadline()).filter(|&end| shared.clock.is_before(end));
         let deadline = lease_deadline.map_or(call_deadline, |end| end.min(call_deadline));
-        let outcome = dispatch::release(&shared.store, spec, spec.options(deadline)).await;
+        let outcome = submit_granted(shared, spec, hand_off.as_ref(), deadline).await;
         if lease_deadline.is_some() && matches!(outcome, Outcome::Unknown(_)) {
             may_have_freed.store(true, Ordering::Relaxed);
         }
         outcome
     };
-    match retry(shared.clock, call_deadline, attempt).await? {
-        Released::Freed { published: true } => Ok(()),
-        Released::Freed { published: false } => {
+    let reply = retry(shared.clock, call_deadline, attempt).await?;
+    if let Some(hand_off) = hand_off {
+        hand_off.on_reply(shared, &spec.name, reply);
+    }
+    match reply {
+        Released::Freed {
+            subscribers: Some(_),
+        } => Ok(()),
+        Released::Freed { subscribers: None } => {
             tracing::warn!(
                 lock = spec.name.as_str(),
                 "cannot publish the release notification, so waiters may be delayed; check the \
@@ -97,8 +125,10 @@ async fn send_release(shared: &Shared, hold: &Hold) -> Result<()> {
 pub(super) fn release_in_background(engine: &Engine, hold: &Hold) {
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
-    let release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
+    let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
     stop_renewal(engine, hold);
+    release.is_held = hold.loss().is_none();
+    release.hand_off = HandOff::begin(engine, hold.spec.kind, hold.name());
     release.start(engine);
 }
 
@@ -115,6 +145,9 @@ struct BackgroundRelease {
     spec: HoldSpec,
     /// How long the store can keep the hold. Later retries would be pointless.
     ttl: Duration,
+    /// `false` for a rollback or a lost hold, which must not publish unless it frees the lock.
+    is_held: bool,
+    hand_off: Option<HandOff>,
     pending: PendingRelease,
 }
 
@@ -124,6 +157,8 @@ impl BackgroundRelease {
             shared: Arc::clone(&engine.shared),
             spec,
             ttl: ttl.as_duration(),
+            is_held: false,
+            hand_off: None,
             pending: engine.reaper.pending_release(),
         }
     }
@@ -132,17 +167,21 @@ impl BackgroundRelease {
     fn start(self, engine: &Engine) {
         let (spec, deadline) = (&self.spec, self.shared.clock.now().after(self.ttl));
         let span = self.shared.telemetry.release_span(&spec.name, &spec.id);
-        let first = self.submit(deadline);
+        let first = self.submit(self.hand_off.as_ref(), deadline);
         let run = self.run(first, deadline, span.clone());
         engine.reaper.spawn(run.instrument(span));
     }
 
     async fn run(mut self, first: Response<Released>, deadline: Timestamp, span: Span) {
+        let hand_off = self.hand_off.take();
         let (shared, spec) = (&self.shared, &self.spec);
         let requests = async {
-            let confirmed = self.retry(first, deadline).await;
+            let reply = self.retry(first, deadline).await;
+            if let Some((hand_off, reply)) = hand_off.zip(reply) {
+                hand_off.on_reply(shared, &spec.name, reply);
+            }
             let repeated = spec.in_flight.is_pending() && self.repeat_for_delayed_acquire().await;
-            confirmed || repeated
+            reply.is_some() || repeated
         };
         let confirmed = tokio::select! {
             biased;
@@ -160,14 +199,18 @@ impl BackgroundRelease {
         telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
     }
 
-    fn submit(&self, deadline: Timestamp) -> Response<Released> {
-        dispatch::release(&self.shared.store, &self.spec, self.spec.options(deadline))
+    fn submit(&self, hand_off: Option<&HandOff>, deadline: Timestamp) -> Response<Released> {
+        if self.is_held {
+            submit_granted(&self.shared, &self.spec, hand_off, deadline)
+        } else {
+            dispatch::release(&self.shared.store, &self.spec, self.spec.options(deadline))
+        }
     }
 
-    /// Returns `true` once the store has replied to a release.
-    async fn retry(&self, first: Response<Released>, deadline: Timestamp) -> bool {
+    /// Retries until the store has replied to a release.
+    async fn retry(&self, first: Response<Released>, deadline: Timestamp) -> Option<Released> {
         let mut first = Some(first);
-        let attempt = || first.take().unwrap_or_else(|| self.submit(deadline));
+        let attempt = || first.take().unwrap_or_else(|| self.submit(None, deadline));
         let result = retry(self.shared.clock, deadline, attempt).await;
         if let Err(error) = &result
             && !error.is_retryable()
@@ -176,7 +219,7 @@ impl BackgroundRelease {
             tracing::warn!(lock = self.spec.name.as_str(), %error,
                 "release rejected; the lock may stay held until its lease expires");
         }
-        result.is_ok()
+        result.ok()
     }
 
     /// Repeats the release a few times, and returns `true` if the last one got a reply.
@@ -190,7 +233,7 @@ impl BackgroundRelease {
         let mut confirmed = false;
         for delay in [Duration::ZERO, step, (step * 3).min(self.ttl / 2)] {
             clock.sleep_until(started.after(delay)).await;
-            let outcome = self.submit(self.shared.call_deadline()).await;
+            let outcome = self.submit(None, self.shared.call_deadline()).await;
             confirmed = matches!(outcome, Outcome::Done(_));
         }
         confirmed

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::retry::retry;
 use super::shutdown::Shutdown;
+use super::turns::Turns;
 use crate::error::Result;
 use crate::model::Timestamp;
 use crate::store::{Clock, Outcome, RequestOptions, Response, Store};
@@ -22,6 +23,7 @@ pub(super) struct Shared {
     /// Limits a call that does not wait for a lock, including its retries.
     pub(super) call_timeout: Duration,
     pub(super) telemetry: Arc<Telemetry>,
+    pub(super) turns: Turns,
     pub(super) stats: Stats,
 }
 
@@ -33,6 +35,7 @@ impl Shared {
             store,
             shutdown: Shutdown::default(),
             call_timeout,
+            turns: Turns::default(),
             stats: Stats::default(),
         }
     }

@@ -33,9 +33,66 @@ struct Channel {
 struct ChannelState {
     /// The store has confirmed the subscription, and delivers every notification.
     active: bool,
+    /// The notifications of other clients.
     messages: u64,
+    /// The notifications of this client's releases, and how many more are on their way.
+    ///
+    /// Notifications do not name their sender, so another client's can be taken for one of these.
+    /// The expected one then counts as the other client's, and wakes the waiters in its place.
+    own_messages: u64,
+    expected_own_messages: u64,
+    /// How often this client has woken its waiters without waiting for the notification.
+    hand_offs: u64,
     /// How often notifications may have been lost.
     gaps: u64,
+}
+
+impl ChannelState {
+    fn add_message(&mut self) {
+        if self.expected_own_messages > 0 {
+            self.expected_own_messages -= 1;
+            self.own_messages += 1;
+        } else {
+            self.messages += 1;
+        }
+    }
+
+    fn add_gap(&mut self) {
+        self.gaps += 1;
+        self.expected_own_messages = 0;
+    }
+
+    fn has_release_since(&self, seen: &Self) -> bool {
+        self.messages > seen.messages
+            || self.own_messages > seen.own_messages
+            || self.hand_offs > seen.hand_offs
+    }
+}
+
+/// A release whose notification this client's own subscription will receive. Dropping it without
+/// [`confirm_published`](Self::confirm_published) makes the waiters check the lock.
+#[derive(Debug)]
+pub(super) struct OwnRelease {
+    state: watch::Sender<ChannelState>,
+    is_published: bool,
+}
+
+impl OwnRelease {
+    pub(super) fn wake_waiters(&self) {
+        self.state.send_modify(|state| state.hand_offs += 1);
+    }
+
+    pub(super) fn confirm_published(mut self) {
+        self.is_published = true;
+    }
+}
+
+impl Drop for OwnRelease {
+    fn drop(&mut self) {
+        if !self.is_published {
+            self.state.send_modify(ChannelState::add_gap);
+        }
+    }
 }
 
 impl Subscriptions {
@@ -50,6 +107,28 @@ impl Subscriptions {
         let channels = self.channels.lock();
         let is_active = |channel: &&Channel| channel.state.borrow().active;
         (channels.len(), channels.values().filter(is_active).count())
+    }
+
+    /// Announces a release that is about to be sent, if the subscription to `channel` is active.
+    pub(super) fn expect_own_release(
+        &self,
+        channel: impl FnOnce() -> String,
+    ) -> Option<OwnRelease> {
+        let channels = self.channels.lock();
+        if channels.is_empty() {
+            return None;
+        }
+        let state = &channels.get(&channel())?.state;
+        let mut is_active = false;
+        state.send_if_modified(|state| {
+            is_active = state.active;
+            state.expected_own_messages += u64::from(is_active);
+            false
+        });
+        is_active.then(|| OwnRelease {
+            state: state.clone(),
+            is_published: false,
+        })
     }
 
     fn lock_store_calls(&self) -> Option<MutexGuard<'_, ()>> {
@@ -69,14 +148,16 @@ impl EventHandler for Subscriptions {
             // If the channel is already active, that confirmation was for an earlier subscriber.
             // The store has unsubscribed since, and may have missed a notification.
             Event::Subscribed(channel) => self.update(channel, |state| {
-                state.gaps += u64::from(std::mem::replace(&mut state.active, true));
+                if std::mem::replace(&mut state.active, true) {
+                    state.add_gap();
+                }
             }),
-            Event::Message(channel) => self.update(channel, |state| state.messages += 1),
+            Event::Message(channel) => self.update(channel, ChannelState::add_message),
             Event::Interrupted(channel) => self.update(channel, |state| {
                 state.active = false;
-                state.gaps += 1;
+                state.add_gap();
             }),
-            Event::Lagged(channel) => self.update(channel, |state| state.gaps += 1),
+            Event::Lagged(channel) => self.update(channel, ChannelState::add_gap),
             Event::Reconnected => self.reconnects.send_replace(()),
         }
     }
@@ -142,17 +223,29 @@ impl Subscription {
         self.seen = *self.state.borrow_and_update();
     }
 
+    /// Also discards the notifications of the releases that this client sent before the last mark.
+    /// They are obsolete once a later request has acquired the lock exclusively.
+    pub(super) fn skip_own_notifications(&mut self) {
+        self.seen.own_messages += std::mem::take(&mut self.seen.expected_own_messages);
+    }
+
     /// Waits until a notification has arrived, or may have been lost, since the last mark.
     pub(crate) async fn notified(&mut self) -> WakeCause {
         let seen = self.seen;
-        let is_new = |now: &ChannelState| now.messages > seen.messages || now.gaps > seen.gaps;
+        let is_new = |now: &ChannelState| now.has_release_since(&seen) || now.gaps > seen.gaps;
         // The sender lives as long as any subscriber.
         let _ = self.state.wait_for(is_new).await;
-        if self.state.borrow().messages > seen.messages {
+        if self.state.borrow().has_release_since(&seen) {
             WakeCause::Message
         } else {
             WakeCause::Gap
         }
+    }
+
+    /// Waits for the next notification of another client. Leaves the mark unchanged.
+    pub(super) async fn next_from_other_client(&mut self) {
+        let known = self.state.borrow().messages;
+        let _ = self.state.wait_for(|now| now.messages > known).await;
     }
 }
 

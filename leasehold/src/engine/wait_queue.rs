@@ -1,12 +1,13 @@
-//! The local wait queues. Of a client's waiters for one lock, only the head sends requests.
+//! The local wait queues. Of a client's waiters for one busy lock, only the head sends requests.
 //!
-//! Readers, latch waiters and fair waiters must each send their own, so each has a private queue.
+//! Callers of a semaphore send their own requests until a reply says that it is exhausted. Readers,
+//! latch waiters and fair waiters always do, so each has a private queue.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::sync::Notify;
 
 use super::kind::Kind;
 use super::subscriptions::Subscription;
@@ -17,6 +18,8 @@ use crate::sync::Mutex;
 
 /// After this long without a reply, a waiter that times out reports an error instead of "busy".
 const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
+/// How many queued waiters a grant of permits admits. Their number doubles with each round trip.
+const ADMITTED_PER_GRANT: usize = 2;
 
 /// All wait queues of a client.
 #[derive(Debug, Default)]
@@ -31,19 +34,28 @@ pub(super) struct QueueKey {
     pub(super) polling: Option<Backoff>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Entry {
-    queue: Arc<WaitQueue>,
+    queue: Arc<Mutex<Queue>>,
     waiters: usize,
 }
 
+/// A waiter's position in its queue.
+type Ticket = u64;
+
 #[derive(Debug, Default)]
-struct WaitQueue {
-    /// Locked by the head. Tokio's mutex is FIFO and skips canceled waiters.
-    head: Arc<tokio::sync::Mutex<HeadState>>,
-    last_response: Mutex<LastResponse>,
-    /// Notified when requests start or stop failing.
-    outage_changed: Notify,
+struct Queue {
+    next_ticket: Ticket,
+    head: Option<Ticket>,
+    /// The head borrows this, and returns it when it leaves.
+    head_state: HeadState,
+    /// The waiters that may not send, each with the signal that wakes it.
+    queued: BTreeMap<Ticket, Arc<Notify>>,
+    head_request: HeadRequest,
+    /// When the latest request was sent that found the lock busy, or acquired it exclusively.
+    seen_busy_at: Option<Timestamp>,
+    /// The latest reply was "busy".
+    is_exhausted: bool,
 }
 
 /// What one head passes on to the next.
@@ -52,67 +64,100 @@ struct HeadState {
     subscription: Option<Subscription>,
     /// The previous head found the lock busy or acquired it, with a lease that ends at this time.
     busy_until: Option<Timestamp>,
-    /// The reply that preceded the current request.
-    previous_reply: Option<ReplyTiming>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct ReplyTiming {
-    received_at: Timestamp,
-    round_trip: Duration,
 }
 
 /// The state of the head's latest request, from which the other waiters infer the store's health.
-#[derive(Clone, Debug, Default)]
-enum LastResponse {
+#[derive(Debug, Default)]
+enum HeadRequest {
     #[default]
-    None,
+    Idle,
     Pending {
         since: Timestamp,
     },
-    Replied(ReplyTiming),
     Failing {
         since: Timestamp,
         error: Error,
     },
 }
 
-impl LastResponse {
+impl Queue {
     fn failing_since(&self) -> Option<Timestamp> {
-        match self {
-            Self::Failing { since, .. } => Some(*since),
-            Self::None | Self::Pending { .. } | Self::Replied(_) => None,
+        match self.head_request {
+            HeadRequest::Failing { since, .. } => Some(since),
+            HeadRequest::Idle | HeadRequest::Pending { .. } => None,
         }
     }
 
-    fn reply(&self) -> Option<ReplyTiming> {
-        match self {
-            Self::Replied(timing) => Some(*timing),
-            Self::None | Self::Pending { .. } | Self::Failing { .. } => None,
+    /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
+    fn store_error(&self, now: Timestamp) -> Option<Error> {
+        match &self.head_request {
+            HeadRequest::Failing { error, .. } => Some(error.clone()),
+            HeadRequest::Pending { since } if now.since(*since) >= MAX_REPLY_AGE => {
+                Some(Error::Timeout(now.since(*since)))
+            }
+            HeadRequest::Idle | HeadRequest::Pending { .. } => None,
         }
+    }
+
+    /// Wakes the queued waiters if requests start or stop failing.
+    fn set_head_request(&mut self, request: HeadRequest) {
+        let was_failing = self.failing_since().is_some();
+        self.head_request = request;
+        if self.failing_since().is_some() != was_failing {
+            self.queued.values().for_each(|signal| signal.notify_one());
+        }
+    }
+
+    /// Picks the next head, normally the oldest waiter.
+    ///
+    /// If callers with timeouts arrive faster than the lock can serve them, the oldest is always
+    /// about to be canceled, and every request would be rolled back. So after a head was canceled
+    /// with a request in flight, the newest waiter goes first.
+    fn promote_next(&mut self) {
+        let next = match self.head_request {
+            HeadRequest::Pending { .. } => {
+                self.head_request = HeadRequest::Idle;
+                self.queued.pop_last()
+            }
+            HeadRequest::Idle | HeadRequest::Failing { .. } => self.queued.pop_first(),
+        };
+        self.head = next.map(|(ticket, signal)| {
+            signal.notify_one();
+            ticket
+        });
     }
 }
 
 impl WaitQueues {
-    /// Adds a waiter to the queue for `key`.
-    pub(super) fn join(&self, key: QueueKey) -> Waiter<'_> {
+    /// Adds a waiter to the queue for `key`. If `may_overtake` returns `true`, a caller of a
+    /// semaphore that is not exhausted need not wait for the head.
+    pub(super) fn join(&self, key: QueueKey, may_overtake: impl FnOnce() -> bool) -> Waiter<'_> {
         let queue = if key.kind.queues_locally() {
             let mut queues = self.0.lock();
-            let entry = queues.entry(key.clone()).or_insert_with(|| Entry {
-                queue: Arc::default(),
-                waiters: 0,
-            });
+            let entry = queues.entry(key.clone()).or_default();
             entry.waiters += 1;
             Arc::clone(&entry.queue)
         } else {
             // A private queue, whose only waiter is always the head.
             Arc::default()
         };
-        Waiter {
+        let (ticket, finds_permits) = {
+            let mut queue = queue.lock();
+            queue.next_ticket += 1;
+            let is_shared = !key.kind.is_exclusive() && queue.head.is_some();
+            (queue.next_ticket, is_shared && !queue.is_exhausted)
+        };
+        let mut waiter = Waiter {
             queues: self,
             key,
             queue,
+            ticket,
+            role: Role::Admitted,
+        };
+        if !(finds_permits && may_overtake()) {
+            waiter.enqueue();
         }
+        waiter
     }
 
     #[cfg(feature = "test-util")]
@@ -126,37 +171,202 @@ impl WaitQueues {
 pub(super) struct Waiter<'a> {
     queues: &'a WaitQueues,
     key: QueueKey,
-    queue: Arc<WaitQueue>,
+    queue: Arc<Mutex<Queue>>,
+    ticket: Ticket,
+    role: Role,
 }
 
-impl<'a> Waiter<'a> {
-    /// Waits until this waiter is the head. Returns `None` at `deadline`.
+#[derive(Debug)]
+enum Role {
+    /// Sends requests, and waits for notifications on behalf of the queue.
+    Head(HeadState),
+    /// Sends requests beside the head, until one finds the semaphore exhausted.
+    Admitted,
+    Queued(Arc<Notify>),
+}
+
+impl Waiter<'_> {
+    /// Takes this waiter's position in the queue, or becomes the head if there is none.
+    fn enqueue(&mut self) {
+        let mut queue = self.queue.lock();
+        self.role = if queue.head.is_none() {
+            queue.head = Some(self.ticket);
+            Role::Head(std::mem::take(&mut queue.head_state))
+        } else {
+            let signal = Arc::new(Notify::new());
+            queue.queued.insert(self.ticket, Arc::clone(&signal));
+            Role::Queued(signal)
+        };
+    }
+
+    pub(super) fn is_queued(&self) -> bool {
+        matches!(self.role, Role::Queued(_))
+    }
+
+    pub(super) fn is_head(&self) -> bool {
+        matches!(self.role, Role::Head(_))
+    }
+
+    /// Waits until this waiter may send requests. Returns `false` at `deadline`.
     ///
     /// Fails instead if the store is not replying to the head at `deadline`, or if the head's
     /// requests have failed for the duration of `outage`.
-    pub(super) async fn become_head(
-        self,
+    pub(super) async fn admitted(
+        &mut self,
         clock: Clock,
         deadline: Timestamp,
         outage: Duration,
-    ) -> Result<Option<HeadGuard<'a>>> {
-        let queue = &self.queue;
-        let error = tokio::select! {
-            biased;
-            state = Arc::clone(&queue.head).lock_owned() => {
-                if clock.is_before(deadline) {
-                    return Ok(Some(HeadGuard { state, waiter: self }));
+    ) -> Result<bool> {
+        let joined_at = clock.now();
+        while let Role::Queued(signal) = &self.role {
+            let wake_at = {
+                let (now, mut queue) = (clock.now(), self.queue.lock());
+                if now >= deadline {
+                    return queue.store_error(now).map_or(Ok(false), Err);
+                } else if queue.head == Some(self.ticket) {
+                    self.role = Role::Head(std::mem::take(&mut queue.head_state));
+                    break;
+                } else if !queue.queued.contains_key(&self.ticket) {
+                    self.role = Role::Admitted;
+                    break;
                 }
-                queue.store_error(clock.now())
-            }
-            error = queue.timed_out(clock, deadline, outage) => error,
+                let failing_since = queue.failing_since().map(|since| since.max(joined_at));
+                let outage_end = failing_since.map_or(Timestamp::NEVER, |at| at.after(outage));
+                if let Some(error) = queue.store_error(now).filter(|_| now >= outage_end) {
+                    return Err(error);
+                }
+                outage_end.min(deadline)
+            };
+            clock.timeout_at(wake_at, signal.notified()).await;
+        }
+        Ok(true)
+    }
+
+    /// Returns `true` if a request that this queue sent at or after `time` saw the lock held.
+    pub(super) fn has_seen_busy_since(&self, time: Timestamp) -> bool {
+        self.queue.lock().seen_busy_at >= Some(time)
+    }
+
+    /// Returns the queue's subscription to `channel`, calling `subscribe` if it has none. Returns
+    /// `None` unless this waiter is the head.
+    pub(super) fn subscription(
+        &mut self,
+        channel: String,
+        subscribe: impl FnOnce(String) -> Subscription,
+    ) -> Option<&mut Subscription> {
+        let slot = &mut self.head_state()?.subscription;
+        // A fair lock's channel changes with the hold ID.
+        slot.take_if(|subscription| subscription.channel() != channel);
+        Some(slot.get_or_insert_with(|| subscribe(channel)))
+    }
+
+    fn head_state(&mut self) -> Option<&mut HeadState> {
+        match &mut self.role {
+            Role::Head(state) => Some(state),
+            Role::Admitted | Role::Queued(_) => None,
+        }
+    }
+
+    /// Tells the next head that it can wait for a notification without sending a request first.
+    pub(super) fn set_busy_until(&mut self, until: Timestamp) {
+        let is_exclusive = self.key.kind.is_exclusive();
+        if let Some(state) = self.head_state().filter(|_| is_exclusive) {
+            state.busy_until = Some(until);
+        }
+    }
+
+    pub(super) fn has_busy_until(&self) -> bool {
+        matches!(&self.role, Role::Head(state) if state.busy_until.is_some())
+    }
+
+    /// Takes what the previous head left with [`set_busy_until`](Self::set_busy_until). It only
+    /// applies if the subscription was already active then, or a release could have been missed.
+    pub(super) fn take_busy_until(&mut self, clock: Clock) -> Option<Timestamp> {
+        let state = self.head_state()?;
+        let until = state.busy_until.take()?;
+        let subscribed = state.subscription.as_ref()?.was_active();
+        (subscribed && clock.now() < until).then_some(until)
+    }
+
+    /// Returns when the head's requests started failing, if they are.
+    pub(super) fn failing_since(&self) -> Option<Timestamp> {
+        self.queue.lock().failing_since()
+    }
+
+    /// Records that a request is about to be sent. Its reply supersedes earlier notifications.
+    pub(super) fn on_request(&mut self, now: Timestamp) {
+        let Some(state) = self.head_state() else {
+            return;
         };
-        error.map_or(Ok(None), Err)
+        state.busy_until = None;
+        if let Some(subscription) = &mut state.subscription {
+            subscription.mark_seen();
+        }
+        let mut queue = self.queue.lock();
+        // A retry does not end an outage. Only a reply does.
+        if queue.failing_since().is_none() {
+            queue.head_request = HeadRequest::Pending { since: now };
+        }
+    }
+
+    pub(super) fn on_reply(&self) {
+        if self.is_head() {
+            self.queue.lock().set_head_request(HeadRequest::Idle);
+        }
+    }
+
+    pub(super) fn on_failure(&self, error: Error, since: Timestamp) {
+        if self.is_head() {
+            let failing = HeadRequest::Failing { since, error };
+            self.queue.lock().set_head_request(failing);
+        }
+    }
+
+    /// Records that the request sent at `sent_at` found the lock busy.
+    pub(super) fn on_busy(&mut self, sent_at: Timestamp) {
+        let mut queue = self.queue.lock();
+        queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
+        queue.is_exhausted = true;
+        drop(queue);
+        if matches!(self.role, Role::Admitted) {
+            self.enqueue();
+        }
+    }
+
+    /// Records that the request sent at `sent_at` acquired the lock for `ttl`.
+    pub(super) fn on_grant(&mut self, sent_at: Timestamp, ttl: Duration) {
+        let mut queue = self.queue.lock();
+        if self.key.kind.is_exclusive() {
+            queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
+            drop(queue);
+            self.set_busy_until(sent_at.after(ttl));
+            if let Some(subscription) = self.head_state().and_then(|s| s.subscription.as_mut()) {
+                subscription.skip_own_notifications();
+            }
+        } else if !std::mem::take(&mut queue.is_exhausted) {
+            // One grant usually means one released permit. Two in a row suggest more.
+            let admitted = std::iter::from_fn(|| queue.queued.pop_first());
+            for (_, signal) in admitted.take(ADMITTED_PER_GRANT) {
+                signal.notify_one();
+            }
+        }
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
+        let mut queue = self.queue.lock();
+        queue.queued.remove(&self.ticket);
+        if let Role::Head(state) = &mut self.role {
+            std::mem::swap(&mut queue.head_state, state);
+        }
+        if queue.head == Some(self.ticket) {
+            queue.promote_next();
+        }
+        drop(queue);
+        if !self.key.kind.queues_locally() {
+            return;
+        }
         let mut queues = self.queues.0.lock();
         if let Some(entry) = queues.get_mut(&self.key) {
             entry.waiters -= 1;
@@ -164,145 +374,6 @@ impl Drop for Waiter<'_> {
             if entry.waiters == 0 {
                 queues.remove(&self.key);
             }
-        }
-    }
-}
-
-impl WaitQueue {
-    /// Returns the error that keeps a waiter from concluding that the lock is busy, if any.
-    fn store_error(&self, now: Timestamp) -> Option<Error> {
-        match &*self.last_response.lock() {
-            LastResponse::Failing { error, .. } => Some(error.clone()),
-            LastResponse::Pending { since } if now.since(*since) >= MAX_REPLY_AGE => {
-                Some(Error::Timeout(now.since(*since)))
-            }
-            LastResponse::None | LastResponse::Pending { .. } | LastResponse::Replied(_) => None,
-        }
-    }
-
-    /// Waits until `deadline`, or until requests have failed for the duration of `outage`.
-    async fn timed_out(
-        &self,
-        clock: Clock,
-        deadline: Timestamp,
-        outage: Duration,
-    ) -> Option<Error> {
-        let joined_at = clock.now();
-        loop {
-            // Created before the check, so that a change in between is not missed.
-            let changed = self.outage_changed.notified();
-            let failing_since = self.last_response.lock().failing_since();
-            let end = failing_since.map_or(deadline, |since| {
-                since.max(joined_at).after(outage).min(deadline)
-            });
-            if clock.timeout_at(end, changed).await.is_none() {
-                let error = self.store_error(end);
-                if end == deadline || error.is_some() {
-                    return error;
-                }
-            }
-        }
-    }
-}
-
-/// The head position of a queue, which is the right to send requests.
-#[derive(Debug)]
-pub(super) struct HeadGuard<'a> {
-    state: OwnedMutexGuard<HeadState>,
-    waiter: Waiter<'a>,
-}
-
-impl HeadGuard<'_> {
-    /// Returns the queue's subscription to `channel`, calling `subscribe` if it has none.
-    pub(super) fn subscription(
-        &mut self,
-        channel: String,
-        subscribe: impl FnOnce(String) -> Subscription,
-    ) -> &mut Subscription {
-        let slot = &mut self.state.subscription;
-        // A fair lock's channel changes with the hold ID.
-        slot.take_if(|subscription| subscription.channel() != channel);
-        slot.get_or_insert_with(|| subscribe(channel))
-    }
-
-    /// Tells the next head that it can wait for a notification without sending a request first.
-    pub(super) fn set_busy_until(&mut self, until: Timestamp) {
-        if self.waiter.key.kind.is_exclusive() {
-            self.state.busy_until = Some(until);
-        }
-    }
-
-    pub(super) fn has_busy_until(&self) -> bool {
-        self.state.busy_until.is_some()
-    }
-
-    /// Takes what the previous head left with [`set_busy_until`](Self::set_busy_until). It only
-    /// applies if the subscription was already active then, or a release could have been missed.
-    pub(super) fn take_busy_until(&mut self, clock: Clock) -> Option<Timestamp> {
-        let until = self.state.busy_until.take()?;
-        let subscribed = self.state.subscription.as_ref()?.was_active();
-        (subscribed && clock.now() < until).then_some(until)
-    }
-
-    /// Returns when the queue's requests started failing, if they are.
-    pub(super) fn failing_since(&self) -> Option<Timestamp> {
-        self.waiter.queue.last_response.lock().failing_since()
-    }
-
-    /// Returns `true` if a request that is sent now would get its reply after `deadline`. Sending
-    /// it would only use up the time of the next waiter.
-    pub(super) fn is_too_late(&self, clock: Clock, deadline: Timestamp) -> bool {
-        let reply = self.waiter.queue.last_response.lock().reply();
-        reply.is_some_and(|reply| {
-            let now = clock.now();
-            now.since(reply.received_at) < MAX_REPLY_AGE && deadline.since(now) < reply.round_trip
-        })
-    }
-
-    /// Records that a request is about to be sent. Its reply supersedes earlier notifications.
-    pub(super) fn on_request(&mut self, now: Timestamp) {
-        let mut last = self.waiter.queue.last_response.lock();
-        self.state.previous_reply = last.reply();
-        // A retry does not end an outage. Only a reply does.
-        if last.failing_since().is_none() {
-            *last = LastResponse::Pending { since: now };
-        }
-        drop(last);
-        if let Some(subscription) = &mut self.state.subscription {
-            subscription.mark_seen();
-        }
-    }
-
-    pub(super) fn on_reply(&self, sent_at: Timestamp, received_at: Timestamp) {
-        self.set_last_response(LastResponse::Replied(ReplyTiming {
-            received_at,
-            round_trip: received_at.since(sent_at),
-        }));
-    }
-
-    pub(super) fn on_failure(&self, error: Error, since: Timestamp) {
-        self.set_last_response(LastResponse::Failing { since, error });
-    }
-
-    /// Handles a request that timed out at the caller's deadline. Returns `true` if it was merely
-    /// sent too late: the store had just replied, and this request had little time.
-    pub(super) fn on_deadline(&self, sent_at: Timestamp, now: Timestamp) -> bool {
-        let previous = self.state.previous_reply;
-        let Some(mut reply) = previous.filter(|_| now.since(sent_at) < MAX_REPLY_AGE) else {
-            return false;
-        };
-        // The estimate was too low, so make the next head more careful.
-        reply.round_trip *= 2;
-        self.set_last_response(LastResponse::Replied(reply));
-        true
-    }
-
-    fn set_last_response(&self, response: LastResponse) {
-        let queue = &self.waiter.queue;
-        let is_failing = response.failing_since().is_some();
-        let previous = std::mem::replace(&mut *queue.last_response.lock(), response);
-        if previous.failing_since().is_some() != is_failing {
-            queue.outage_changed.notify_waiters();
         }
     }
 }

@@ -43,7 +43,7 @@ use crate::model::{HoldId, Identity, LockKind, Wire};
 /// # Fairness
 ///
 /// Within a client, waiters with the same [wait strategy](Self::wait) are served in FIFO order.
-/// Across clients, the first request to arrive after a release wins. Use a
+/// Clients [take turns](crate::manual::choosing#waiting-and-fairness), so that none starves. Use a
 /// [`FairMutex`](crate::FairMutex) for FIFO order across clients.
 ///
 /// # Settings
@@ -273,8 +273,9 @@ impl<O: Order> Mutex<O> {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`lock`](Self::lock). If the store has not replied when `wait`
-    /// elapses, the result is an error, not `None`.
+    /// Returns the same errors as [`lock`](Self::lock). If the store does not reply, the result
+    /// is an error, not `None`. A request gets up to a second for its reply even if `wait` ends
+    /// earlier, so a very short wait still acquires a free lock.
     ///
     /// # Cancel safety
     ///

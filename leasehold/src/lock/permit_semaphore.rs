@@ -47,9 +47,10 @@ const COUNT_LIMIT: u64 = 1 << 53;
 ///
 /// # Fairness
 ///
-/// Waiters on the same client that request the same number of permits with the same settings are
-/// served in FIFO order. Other waiters are not ordered: a request for one permit can overtake a
-/// request for three.
+/// Free permits are granted concurrently. Once they run out, waiters on the same client that
+/// request the same number of permits with the same settings queue in FIFO order, and clients
+/// [take turns](crate::manual::choosing#waiting-and-fairness). A request for one permit can
+/// overtake a request for three.
 ///
 /// # Reentrancy
 ///

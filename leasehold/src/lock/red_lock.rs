@@ -56,8 +56,9 @@ const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 ///
 /// # Fairness
 ///
-/// A `RedLock` is not fair. A waiter waits for a release notification from the first server that
-/// reports the lock as busy, then tries the other servers again.
+/// A waiter waits for a release notification from the first server that reports the lock as busy,
+/// then tries the other servers again. Waiters are not served in FIFO order, but clients
+/// [take turns](crate::manual::choosing#waiting-and-fairness).
 ///
 /// # Reentrancy
 ///

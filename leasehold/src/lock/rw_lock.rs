@@ -45,7 +45,8 @@ use crate::op::rw;
 ///
 /// New readers can join existing readers even while a writer is waiting. Writers within one client
 /// are served in FIFO order. Releasing the write lock notifies all waiters, and the waiting readers
-/// then acquire the lock together unless another writer acquires it first.
+/// then acquire the lock together unless another writer acquires it first. The writers of different
+/// clients [take turns](crate::manual::choosing#waiting-and-fairness).
 ///
 /// # Examples
 ///

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::options::{LockOptions, WAIT_ENDED};
-use crate::engine::{Engine, Kind, WaitLimit};
+use crate::engine::{Engine, Kind, WaitLimit, add_permits};
 use crate::error::{Error, Result};
 use crate::model::Ttl;
 use crate::op::count::{Change, IdempotencyKey, Put, Read};
@@ -36,9 +36,10 @@ use crate::op::semaphore::Add;
 ///
 /// # Fairness
 ///
-/// Waiters on the same client that request the same number of permits are served in FIFO order.
-/// Otherwise, released permits go to the first request that reaches the store, so requests for a
-/// few permits can starve a request for many.
+/// Free permits are granted concurrently. Once they run out, waiters on the same client that
+/// request the same number of permits queue in FIFO order, and clients
+/// [take turns](crate::manual::choosing#waiting-and-fairness). Requests for a few permits can
+/// starve a request for many.
 ///
 /// # Retries
 ///
@@ -341,7 +342,7 @@ impl Semaphore {
             permits,
             if_exists,
         };
-        engine.execute_detached(op).await
+        add_permits(engine, op).await
     }
 
     async fn set(&self, permits: u32, ttl: Option<Ttl>) -> Result<bool> {

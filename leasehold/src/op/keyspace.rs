@@ -22,6 +22,9 @@ pub(crate) struct Keyspace {
     /// Notifications that the store has yet to deliver, in order.
     #[serde(skip)]
     outbox: Vec<Notification>,
+    /// The number of subscribers of each channel, if the store knows it.
+    #[serde(skip)]
+    subscribers: BTreeMap<String, u32>,
     /// A lower bound on all expiry times, which saves most operations a scan of the keys.
     #[serde(skip)]
     next_expiry: u64,
@@ -252,9 +255,22 @@ impl Keyspace {
         self.next_expiry = 0;
     }
 
-    pub(crate) fn publish(&mut self, channel: String, payload: impl Into<Cow<'static, str>>) {
-        let payload = payload.into();
+    /// Queues a notification. Like `PUBLISH`, returns the number of subscribers.
+    pub(crate) fn publish(
+        &mut self,
+        channel: String,
+        payload: impl Into<Cow<'static, str>>,
+    ) -> u32 {
+        let (payload, subscribers) = (payload.into(), self.subscribers.get(&channel).copied());
         self.outbox.push(Notification { channel, payload });
+        subscribers.unwrap_or(0)
+    }
+
+    pub(crate) fn set_subscribers(&mut self, channel: &str, count: usize) {
+        match u32::try_from(count).unwrap_or(u32::MAX) {
+            0 => self.subscribers.remove(channel),
+            count => self.subscribers.insert(channel.to_owned(), count),
+        };
     }
 
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {

@@ -6,13 +6,13 @@ use super::check::{self, Expected};
 use super::fence::{parse, token};
 use super::number::parse_integer;
 use super::reply::{Acquired, GONE, Released, remaining};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
 /// The payload that is published when a lock is released.
-pub(super) const UNLOCKED: &str = "0";
+pub(super) const UNLOCKED: &str = Native::PAYLOAD;
 
 /// Raises the hold count to `count`: 1 acquires the lock, and more re-enters it.
 #[derive(Clone, Debug)]
@@ -103,6 +103,14 @@ impl Operation for Release {
         out.text(self.name.mutex_channel()).publish();
     }
 
+    fn native(&self) -> Option<Native<'_>> {
+        (self.target == 0).then(|| Native::DeleteField {
+            key: self.name.as_str(),
+            field: self.hold.as_str(),
+            channel: self.name.mutex_channel(),
+        })
+    }
+
     fn parse(raw: Raw) -> Result<Released> {
         match raw {
             Raw::Int(0) => Ok(Released::StillHeld),
@@ -143,8 +151,7 @@ impl Release {
             return Ok(Released::StillHeld);
         }
         state.remove(key);
-        state.publish(channel, UNLOCKED);
-        Ok(Released::Freed { published: true })
+        Ok(Released::notified(state.publish(channel, UNLOCKED)))
     }
 }
 
@@ -171,7 +178,7 @@ impl Operation for ForceUnlock {
 
     fn parse(raw: Raw) -> Result<bool> {
         match raw.int()? {
-            1 | 2 => Ok(true),
+            1.. => Ok(true),
             0 => Ok(false),
             other => Err(Error::protocol(format!(
                 "the force-unlock script returned {other}"

@@ -4,7 +4,7 @@ use super::keyspace::Keyspace;
 use super::reply::Raw;
 use super::scripts::Script;
 use crate::error::Result;
-use crate::model::{Name, Now};
+use crate::model::{Name, Now, Ttl};
 
 /// One atomic request to a store.
 pub(crate) trait Operation: Clone + Send + Sync + 'static {
@@ -21,10 +21,11 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn args(&self, out: &mut Args<'_>);
     /// Parses the script's reply.
     fn parse(raw: Raw) -> Result<Self::Reply>;
-    /// Writes a Redis command that covers the script's common case at a lower cost, if there is
-    /// one. The reply `OK` must mean that the script would have had the same effect and replied
-    /// nil. After any other reply, the store runs the script, which must therefore be idempotent.
-    fn native_command(&self, _out: &mut Args<'_>) {}
+    /// Returns the native equivalent of the script's common case, if there is one. If that does not
+    /// apply, the store runs the script, which must therefore be idempotent.
+    fn native(&self) -> Option<Native<'_>> {
+        None
+    }
     /// Returns `true` if this write must reach the configured replicas before success is reported.
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         false
@@ -35,6 +36,34 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     }
     /// Applies the script's effect to an in-memory keyspace.
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Self::Reply>;
+}
+
+/// An effect that a server can have without a script.
+#[derive(Debug)]
+pub(crate) enum Native<'a> {
+    /// Acquires a free plain lock. The script's reply would be nil.
+    SetIfAbsent {
+        key: &'a str,
+        value: &'a str,
+        ttl: Ttl,
+    },
+    /// Releases a mutex and publishes. Only the hold's own field is deleted, and the key with it.
+    DeleteField {
+        key: &'a str,
+        field: &'a str,
+        channel: String,
+    },
+    /// Releases a plain lock and publishes.
+    DeleteIfEqual {
+        key: &'a str,
+        value: &'a str,
+        channel: String,
+    },
+}
+
+impl Native<'_> {
+    /// The payload that a release publishes.
+    pub(crate) const PAYLOAD: &'static str = "0";
 }
 
 /// Writes the arguments of a script call in order.

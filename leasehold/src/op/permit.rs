@@ -287,12 +287,12 @@ impl Operation for Release {
         }
         // Do not recreate a semaphore that was deleted.
         pool.available = pool.available.map(|available| available + returned);
-        if let Some(new_count) = pool.available {
-            state.publish(self.keys.name.semaphore_channel(), new_count.to_string());
-        }
+        let subscribers = pool.available.map_or(0, |new_count| {
+            state.publish(self.keys.name.semaphore_channel(), new_count.to_string())
+        });
         pool.write(state, &self.keys);
         if live == want {
-            Ok(Released::Freed { published: true })
+            Ok(Released::notified(subscribers))
         } else {
             Ok(Released::Gone)
         }

@@ -7,7 +7,7 @@ use super::fence::{parse, token};
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
@@ -38,13 +38,12 @@ impl Operation for Acquire {
         out.text(self.hold.as_str()).number(self.ttl.as_millis());
     }
 
-    fn native_command(&self, out: &mut Args<'_>) {
-        if self.token_key.is_none() {
-            out.text("SET")
-                .text(self.name.as_str())
-                .text(self.hold.as_str());
-            out.text("NX").text("PX").number(self.ttl.as_millis());
-        }
+    fn native(&self) -> Option<Native<'_>> {
+        self.token_key.is_none().then(|| Native::SetIfAbsent {
+            key: self.name.as_str(),
+            value: self.hold.as_str(),
+            ttl: self.ttl,
+        })
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -94,6 +93,14 @@ impl Operation for Release {
         out.text(self.name.plain_channel()).publish();
     }
 
+    fn native(&self) -> Option<Native<'_>> {
+        Some(Native::DeleteIfEqual {
+            key: self.name.as_str(),
+            value: self.hold.as_str(),
+            channel: self.name.plain_channel(),
+        })
+    }
+
     fn parse(raw: Raw) -> Result<Released> {
         Released::parse(&raw, "release")
     }
@@ -109,8 +116,8 @@ impl Operation for Release {
             return Ok(Released::Gone);
         }
         state.remove(key);
-        state.publish(self.name.plain_channel(), UNLOCKED);
-        Ok(Released::Freed { published: true })
+        let subscribers = state.publish(self.name.plain_channel(), UNLOCKED);
+        Ok(Released::notified(subscribers))
     }
 }
 

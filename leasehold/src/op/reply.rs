@@ -8,6 +8,11 @@ use crate::model::Token;
 /// The reply for a hold that does not exist, or does not have the expected count.
 pub(super) const GONE: i64 = -3;
 
+/// The reply of a release whose publish the ACL denied.
+const UNPUBLISHED: i64 = 1;
+/// The reply of a release, to which the number of notified subscribers is added.
+const PUBLISHED: i64 = 2;
+
 /// A script's reply, independent of the Redis client library.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raw {
@@ -66,8 +71,9 @@ impl Acquired {
 /// The result of a release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Released {
-    /// The hold has ended. `published` is `false` if the ACL denied notifying the waiters.
-    Freed { published: bool },
+    /// The hold has ended. Contains the number of clients that were notified, or `None` if the ACL
+    /// denied the publish.
+    Freed { subscribers: Option<u32> },
     /// The hold count is still greater than zero.
     StillHeld,
     /// There was no such hold.
@@ -75,11 +81,37 @@ pub(crate) enum Released {
 }
 
 impl Released {
+    pub(super) fn notified(subscribers: u32) -> Self {
+        Self::Freed {
+            subscribers: Some(subscribers),
+        }
+    }
+
+    pub(crate) fn subscribers(self) -> u32 {
+        match self {
+            Self::Freed { subscribers } => subscribers.unwrap_or(0),
+            Self::StillHeld | Self::Gone => 0,
+        }
+    }
+
+    /// Returns the reply with which a script reports this result.
+    pub(crate) fn to_raw(self) -> Raw {
+        Raw::Int(match self {
+            Self::Freed { subscribers } => {
+                subscribers.map_or(UNPUBLISHED, |count| PUBLISHED + i64::from(count))
+            }
+            Self::StillHeld => 0,
+            Self::Gone => GONE,
+        })
+    }
+
     /// Parses the reply of a script that releases a hold in full. `script` names it in an error.
     pub(super) fn parse(raw: &Raw, script: &str) -> Result<Self> {
         match raw.int()? {
-            2 => Ok(Self::Freed { published: false }),
-            1 => Ok(Self::Freed { published: true }),
+            UNPUBLISHED => Ok(Self::Freed { subscribers: None }),
+            reply @ PUBLISHED.. => Ok(Self::notified(
+                u32::try_from(reply - PUBLISHED).unwrap_or(u32::MAX),
+            )),
             GONE => Ok(Self::Gone),
             other => Err(Error::protocol(format!(
                 "the {script} script returned {other}"

@@ -291,10 +291,9 @@ impl Operation for Release {
             return Ok(Released::StillHeld);
         }
         check_mode(lock, &fields)?;
-        let reply = if is_expired {
-            Released::Gone
-        } else {
-            Released::Freed { published: true }
+        let reply = |subscribers| match is_expired {
+            true => Released::Gone,
+            false => Released::notified(subscribers),
         };
         let left = state.pttl(lock, now.mono_ms);
         fields.remove(field);
@@ -313,7 +312,7 @@ impl Operation for Release {
         }
         state.replace(lock, Value::Hash(fields));
         if !is_last && keeps_ttl {
-            return Ok(reply);
+            return Ok(reply(0));
         }
         let longest = if is_last {
             EXPIRED
@@ -328,12 +327,12 @@ impl Operation for Release {
                 state.set_ttl(key, longest.unsigned_abs(), now.mono_ms);
             }
         } else if is_reader {
-            return Ok(reply);
+            return Ok(reply(0));
         }
-        if is_reader || longest == EXPIRED || !planted(Fault::SilentDowngrade) {
-            state.publish(self.name.rw_channel(), self.payload());
+        if !is_reader && longest != EXPIRED && planted(Fault::SilentDowngrade) {
+            return Ok(reply(0));
         }
-        Ok(reply)
+        Ok(reply(state.publish(self.name.rw_channel(), self.payload())))
     }
 }
 

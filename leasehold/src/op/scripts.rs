@@ -6,6 +6,8 @@
 /// The name and source of a script.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Script {
+    /// The script's position in [`SCRIPTS`].
+    pub(crate) index: usize,
     pub(crate) name: &'static str,
     pub(crate) text: &'static str,
 }
@@ -61,9 +63,18 @@ macro_rules! shared {
 /// Defines a constant for each script, and the list of them all.
 macro_rules! scripts {
     ($($constant:ident = $name:literal: [$($part:expr),+ $(,)?];)+) => {
-        $(pub(super) const $constant: Script = Script { name: $name, text: concat!($($part),+) };)+
+        #[expect(non_camel_case_types, reason = "the variants are named after the constants")]
+        enum Index {
+            $($constant),+
+        }
 
-        /// Every script, for loading on a new connection.
+        $(pub(super) const $constant: Script = Script {
+            index: Index::$constant as usize,
+            name: $name,
+            text: concat!($($part),+),
+        };)+
+
+        /// Every script.
         pub(crate) const SCRIPTS: &[&Script] = &[$(&$constant),+];
     };
 }
@@ -133,7 +144,7 @@ scripts! {
         include_str!("lua/semaphore_undo.lua"),
     ];
     SEMAPHORE_ADD = "semaphore_add": [
-        fragments!(errors, damaged, blame, idempotency),
+        fragments!(errors, damaged, blame, idempotency, publish),
         include_str!("lua/semaphore_add.lua"),
     ];
     LATCH_COUNT_DOWN = "latch_count_down": [

@@ -108,8 +108,8 @@ impl Operation for Undo {
             return Ok(Released::Gone);
         };
         state.replace(key, Value::String(sum.to_string()));
-        state.publish(self.name.semaphore_channel(), sum.to_string());
-        Ok(Released::Freed { published: true })
+        let subscribers = state.publish(self.name.semaphore_channel(), sum.to_string());
+        Ok(Released::notified(subscribers))
     }
 }
 
@@ -126,8 +126,8 @@ pub(crate) struct Add {
 
 impl Operation for Add {
     const SCRIPT: Script = scripts::SEMAPHORE_ADD;
-    /// Whether the permits were added.
-    type Reply = bool;
+    /// `Gone` if the semaphore does not exist and was not created.
+    type Reply = Released;
 
     fn keys(&self) -> Vec<&str> {
         vec![self.name.as_str(), self.idempotency_key.key()]
@@ -139,23 +139,27 @@ impl Operation for Add {
         out.text(self.name.semaphore_channel()).publish();
     }
 
-    fn parse(raw: Raw) -> Result<bool> {
-        Ok(raw.text()? == "1")
+    fn parse(raw: Raw) -> Result<Released> {
+        Released::parse(&raw, "semaphore")
     }
 
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         self.permits < 0
     }
 
-    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
-        let added = |text: &str| matches!(text, "0" | "1").then_some(text == "1");
-        if let Some(stored) = self.idempotency_key.result(state, added)? {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
+        let reply = |text: &str| match text {
+            "0" => Some(Released::Gone),
+            "1" => Some(Released::notified(0)),
+            _ => None,
+        };
+        if let Some(stored) = self.idempotency_key.result(state, reply)? {
             return Ok(stored);
         }
         let key = self.name.as_str();
         if self.if_exists && state.value(key).is_none() {
             self.idempotency_key.store_result(state, "0", now);
-            return Ok(false);
+            return Ok(Released::Gone);
         }
         let sum = stored_integer(state, key)?
             .unwrap_or(0)
@@ -163,8 +167,8 @@ impl Operation for Add {
         let sum = sum.ok_or_else(|| overflow(key))?.to_string();
         self.idempotency_key.store_result(state, "1", now);
         state.replace(key, Value::String(sum.clone()));
-        state.publish(self.name.semaphore_channel(), sum);
-        Ok(true)
+        let subscribers = state.publish(self.name.semaphore_channel(), sum);
+        Ok(Released::notified(subscribers))
     }
 }
 

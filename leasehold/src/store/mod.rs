@@ -67,6 +67,15 @@ impl Store {
         Response::new(outcome, O::IDEMPOTENT)
     }
 
+    /// Returns `true` if the store normally executes requests in the order of submission, and tells
+    /// a release how many subscribers it notified.
+    pub(crate) fn supports_hand_off(&self) -> bool {
+        match self {
+            Self::Memory(_) | Self::Redis(_) => true,
+            Self::Local(_) => false,
+        }
+    }
+
     /// Delivers the notifications on `channel` until [`Store::unsubscribe`].
     pub(crate) fn subscribe(&self, name: &Name, channel: &str) {
         match self {

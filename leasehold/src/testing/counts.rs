@@ -7,6 +7,7 @@ use crate::model::{HoldId, Name, Ttl};
 use crate::op::count::{Change, IdempotencyKey, Put, Read};
 use crate::op::counter::{Add, AddFloat, Replace};
 use crate::op::latch::{CHANGED, Check, CountDown};
+use crate::op::reply::Released;
 use crate::op::semaphore;
 
 pub(super) async fn call(
@@ -47,7 +48,10 @@ pub(super) async fn call(
                 permits,
                 if_exists,
             };
-            return run(client, &op, debug_reply).await;
+            return run(client, &op, |reply| {
+                debug_reply(&(*reply != Released::Gone))
+            })
+            .await;
         }
         Count::CountDown => {
             return run(

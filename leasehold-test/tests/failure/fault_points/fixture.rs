@@ -123,7 +123,7 @@ impl Fixture {
             Operation::ReentrantRelease => {
                 (Some(lock(&self.mutex).await), Some(lock(&self.mutex).await))
             }
-            Operation::Release => (None, Some(lock(&self.mutex).await)),
+            Operation::Release | Operation::Publish => (None, Some(lock(&self.mutex).await)),
             Operation::Adopt => (None, Some(lock(&self.theirs).await)),
             Operation::ForceUnlock
             | Operation::Subscribe

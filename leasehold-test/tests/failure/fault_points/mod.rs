@@ -42,6 +42,8 @@ enum Operation {
     /// A renewal by the watchdog.
     Renew,
     Release,
+    /// The second command of a native release.
+    Publish,
     ForceUnlock,
     /// The `SUBSCRIBE` of a waiter.
     Subscribe,
@@ -213,6 +215,11 @@ async fn release_tolerates_any_connection_fault() {
 }
 
 #[tokio::test]
+async fn the_publish_of_a_release_tolerates_any_connection_fault() {
+    at_every_point(Operation::Publish, Variant::Default).await;
+}
+
+#[tokio::test]
 async fn plain_release_tolerates_any_connection_fault() {
     at_every_point(Operation::Release, Variant::Plain).await;
 }
@@ -353,6 +360,8 @@ impl Case {
             Operation::Heartbeat => Trigger::script("fair_attend"),
             Operation::Acquire if self.variant == Variant::Plain => Trigger::command("SET"),
             Operation::Acquire | Operation::ReentrantAcquire => Trigger::script(acquire),
+            Operation::Release if release == "mutex_release" => Trigger::command("HDEL"),
+            Operation::Publish => Trigger::command("PUBLISH"),
             Operation::ReentrantRelease | Operation::Release => Trigger::script(release),
             Operation::Adopt | Operation::Extend | Operation::Renew => Trigger::script(renew),
             Operation::ForceUnlock => Trigger::script(force_unlock),
@@ -372,7 +381,9 @@ async fn perform(
         Operation::Subscribe | Operation::Retry | Operation::Heartbeat => {
             mutex.lock().await.map(Some)
         }
-        Operation::ReentrantRelease | Operation::Release => guard().release().await.map(|()| None),
+        Operation::ReentrantRelease | Operation::Release | Operation::Publish => {
+            guard().release().await.map(|()| None)
+        }
         Operation::Adopt => mutex.adopt(guard().forget()).await.map(Some),
         Operation::Extend => guard().extend(LEASE).await.map(|()| None),
         Operation::Renew => wait_for_renewal(guard().lease()).await.map(|()| None),

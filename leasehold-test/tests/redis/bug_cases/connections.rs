@@ -44,12 +44,15 @@ impl Pair {
 
 #[tokio::test]
 async fn wd_01_renewal_stops_when_a_release_gets_no_reply() {
-    for point in [Point::BeforeExecution, Point::AfterExecution] {
+    for (command, point) in [
+        ("HDEL", Point::BeforeExecution),
+        ("PUBLISH", Point::AfterExecution),
+    ] {
         let builder = Client::builder().call_timeout(WAIT);
         let pair = Pair::start(builder).await;
         let guard = pair.a.mutex("x").ttl(TTL).lock().await.unwrap();
         pair.proxy
-            .inject(Trigger::script("mutex_release"), point, Action::Disconnect);
+            .inject(Trigger::command(command), point, Action::Disconnect);
         // Block reconnects, so that no retry can release the lock.
         pair.proxy.set_upstream(0);
         let renewal = pair.proxy.inject(
@@ -77,7 +80,7 @@ async fn re_03_a_release_retried_after_a_lost_reply_reports_no_loss() {
     for pause in [Duration::ZERO, Duration::from_secs(2)] {
         let pair = Pair::start(Client::builder().call_timeout(HANG)).await;
         let guard = pair.hold().await;
-        let release = Trigger::script("mutex_release");
+        let release = Trigger::command("HDEL");
         let fault = pair
             .proxy
             .inject(release, Point::AfterExecution, Action::Disconnect);
@@ -131,9 +134,9 @@ async fn ac_03_a_release_is_retried_after_a_disconnect() {
         for cancelled in [false, true] {
             let pair = Pair::start(Client::builder()).await;
             let guard = pair.hold().await;
-            let fault =
-                pair.proxy
-                    .inject(Trigger::script("mutex_release"), point, Action::Disconnect);
+            let fault = pair
+                .proxy
+                .inject(Trigger::command("HDEL"), point, Action::Disconnect);
             let releasing = tokio::spawn(guard.release());
             fault.fired().await;
             assert_eq!(testing::stats(&pair.a).watched, 0, "{point:?}");

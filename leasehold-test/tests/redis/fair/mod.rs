@@ -179,7 +179,7 @@ async fn every_queue_key_is_prefixed() {
 }
 
 #[tokio::test]
-async fn a_fair_handover_sends_as_many_commands_as_an_unfair_one() {
+async fn a_handover_takes_one_release_and_one_acquire() {
     const TURNS: u64 = 6;
     let fixture = Fixture::new().await;
     let other = Client::connect(&fixture.server.url()).await.unwrap();
@@ -206,7 +206,8 @@ async fn a_fair_handover_sends_as_many_commands_as_an_unfair_one() {
         guard.release().await.unwrap();
         commands.push(count);
     }
-    assert_eq!(commands, [2 * TURNS; 2]);
+    // The release of an unfair mutex needs no script.
+    assert_eq!(commands, [TURNS, 2 * TURNS]);
 }
 
 /// The cost of a handover grows by less than 0.1% per waiter.

@@ -92,7 +92,7 @@ async fn scripts_run(raw: &mut Raw) -> u64 {
 }
 
 #[tokio::test]
-async fn an_uncontended_lock_and_unlock_are_two_commands_and_no_subscription() {
+async fn an_uncontended_lock_and_unlock_are_two_requests_and_no_subscription() {
     let server = Server::start().await;
     let client = client(&server).await;
     let mut raw = raw(&server).await;
@@ -126,8 +126,9 @@ async fn an_uncontended_lock_and_unlock_are_two_commands_and_no_subscription() {
             ours.push(line);
         }
     }
-    let scripts = ours.iter().filter(|line| line.contains("\"EVALSHA\""));
-    assert!(scripts.count() == 2 && ours.len() == 2, "{ours:#?}");
+    let commands = ours.iter().filter_map(|line| line.split('"').nth(1));
+    let commands: Vec<_> = commands.collect();
+    assert_eq!(commands, ["SCRIPT", "EVALSHA", "HDEL", "PUBLISH"]);
     let list: String = raw.query("CLIENT LIST").await;
     assert_eq!(list.matches(" name=leasehold").count(), 1, "{list}");
 }

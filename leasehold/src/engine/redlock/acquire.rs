@@ -3,6 +3,7 @@
 //! A round requests the lock from all servers concurrently, and ends as soon as the remaining votes
 //! cannot change the result. After a failed round, the caller releases its grants and waits at one
 //! busy server. Every caller picks the same one, so the winner there usually finds the others free.
+//! While other clients are known to be waiting, a caller joins them there before its first round.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::fan_out::{finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
 use super::node::{Nodes, RoundSlot, Vote};
 use crate::engine::owned_hold::OwnedHold;
-use crate::engine::request::{WaitLimit, WaitTimer};
+use crate::engine::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::error::{Answer, Error, Result};
 use crate::model::{Backoff, Tally, Timestamp, Token, majority, tally};
 use crate::planted::{Fault, planted};
@@ -65,10 +66,16 @@ struct QuorumAcquisition<'a> {
 impl QuorumAcquisition<'_> {
     async fn run(mut self) -> Result<Option<Arc<QuorumHold>>> {
         let (mut first_grant, mut was_busy) = (None, false);
+        // A round would overtake the waiting clients, who need a notification and then a round.
+        if self.timer.limit != WaitLimit::NoWait
+            && let Some(contended) = self.nodes.all.iter().position(|node| node.is_contended())
+        {
+            first_grant = Box::pin(self.wait_at_one_node(&[contended])).await;
+        }
         loop {
             let has_waited = first_grant.is_some();
             let round = self.run_round(first_grant.take()).await;
-            let (voted, deadline) = (round.replied_ok(), self.timer.after(self.node_timeout));
+            let (voted, deadline) = (round.replied_ok(), self.round_deadline());
             if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
                 self.roll_back(round).await;
                 return Err(error);
@@ -109,6 +116,16 @@ impl QuorumAcquisition<'_> {
         }
     }
 
+    /// Returns when a round that starts now times out. The first one outlasts a very short wait.
+    fn round_deadline(&self) -> Timestamp {
+        let deadline = self.timer.after(self.node_timeout);
+        if self.failed_rounds > 0 {
+            return deadline;
+        }
+        let minimum = self.node_timeout.min(MIN_REQUEST_TIME);
+        deadline.max(self.nodes.clock.now().after(minimum))
+    }
+
     /// Collects votes until the round is decided or times out. `first_grant` is a vote that the
     /// caller already has from waiting at one server.
     async fn run_round(&self, mut first_grant: Option<(usize, Vote)>) -> Round {
@@ -119,7 +136,7 @@ impl QuorumAcquisition<'_> {
             }
         });
         let mut round = Round(slots.collect());
-        let (clock, deadline) = (self.nodes.clock, self.timer.after(self.node_timeout));
+        let (clock, deadline) = (self.nodes.clock, self.round_deadline());
         let decided = poll_fn(|context| round.poll_decided(context));
         if clock.timeout_at(deadline, decided).await.is_none() {
             for (slot, node) in round.0.iter().zip(&self.nodes.all) {

@@ -125,6 +125,12 @@ impl Node {
         self.engine.reaper.runtime()
     }
 
+    /// Returns `true` if other clients were recently waiting for the lock on this server.
+    pub(super) fn is_contended(&self) -> bool {
+        let shared = &self.engine.shared;
+        (shared.turns).is_contended(&self.request.name, || shared.clock.now())
+    }
+
     /// Requests the lock without waiting for it, once the future is polled.
     pub(super) fn vote(self: &Arc<Self>) -> PendingVote {
         let node = Arc::clone(self);

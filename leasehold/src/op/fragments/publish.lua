@@ -1,4 +1,6 @@
--- Notifies the waiters of a release. Returns the script's reply: 1, or 2 if the ACL denied it.
+-- Notifies the waiters of a release. Returns the script's reply: 2 plus the number of subscribers,
+-- or 1 if the ACL denied the publish.
 local function publish(command, channel, payload)
-    return is_error(redis.pcall(command, channel, payload)) and 2 or 1
+    local subscribers = redis.pcall(command, channel, payload)
+    return is_error(subscribers) and 1 or 2 + subscribers
 end

@@ -11,16 +11,17 @@
 local lock, token_key = KEYS[1], KEYS[2]
 local hold, target, ttl, mode = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 
-local stored = redis.pcall('hget', lock, hold)
-local unreadable = type(stored) == 'table'
--- Fail before the first write if the ACL denies PTTL. Otherwise the lock would never expire.
+-- This fails before the first write if the ACL denies PTTL. Otherwise the lock would never expire.
 local lock_ttl = redis.pcall('pttl', lock)
 if type(lock_ttl) == 'table' then
     return lock_ttl
 end
-local wanted = tonumber(target)
+local exists = lock_ttl ~= -2
+local stored = exists and redis.pcall('hget', lock, hold)
+local unreadable = stored and type(stored) == 'table'
+local wanted = target == '1' and 1 or tonumber(target)
 local count = not unreadable and hold_count(stored)
-local is_new = not unreadable and wanted == 1 and redis.call('exists', lock) == 0
+local is_new = wanted == 1 and not exists
 if is_new or (count and count > 0 and (count == wanted or count == wanted - 1)) then
     local token, key_failed = nil, nil
     if token_key then

@@ -6,8 +6,8 @@
 -- ARGV[3]  TTL in ms if the lock stays held; a longer TTL is kept
 -- ARGV[4]  channel
 -- ARGV[5]  PUBLISH or SPUBLISH
--- reply    1: released | 2: released, but the ACL denied the publish | 0: still held
---          | -3: no such hold
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
+--          | 0: still held | -3: no such hold
 local lock = KEYS[1]
 local hold, target, ttl, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 
@@ -42,4 +42,5 @@ if wanted > 0 then
     return 0
 end
 redis.call('del', lock)
-return type(redis.pcall(publish_command, channel, '0')) == 'table' and 2 or 1
+local subscribers = redis.pcall(publish_command, channel, '0')
+return type(subscribers) == 'table' and 1 or 2 + subscribers

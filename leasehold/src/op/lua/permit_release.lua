@@ -4,7 +4,7 @@
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH
 -- ARGV     from the third: the permit IDs, 16 bytes each
--- reply    1: released | 2: released, but the ACL denied the publish
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
 --          | -3: some were no longer held; all that were still in the set are released
 local count_key, permit_set = KEYS[1], KEYS[2]
 local channel, publish_command = ARGV[1], ARGV[2]
@@ -49,5 +49,5 @@ if is_error(removed) then
     end
     return removed
 end
-local reply = new_count and publish(publish_command, channel, new_count) or 1
+local reply = new_count and publish(publish_command, channel, new_count) or 2
 return live < #ids and -3 or reply

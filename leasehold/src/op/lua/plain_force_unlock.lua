@@ -2,7 +2,8 @@
 -- KEYS[1]  the lock
 -- ARGV[1]  channel
 -- ARGV[2]  PUBLISH or SPUBLISH
--- reply    1: unlocked | 2: unlocked, but the ACL denied the publish | 0: the lock was free
+-- reply    2 + subscribers: unlocked | 1: unlocked, but the ACL denied the publish
+--          | 0: the lock was free
 local lock = KEYS[1]
 local channel, publish_command = ARGV[1], ARGV[2]
 

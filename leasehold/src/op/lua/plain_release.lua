@@ -4,7 +4,8 @@
 -- ARGV[1]  hold ID
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- reply    1: released | 2: released, but the ACL denied the publish | -3: no such hold
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
+--          | -3: no such hold
 local lock = KEYS[1]
 local hold, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
 
@@ -12,6 +13,7 @@ local hold, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
 local holder = redis.pcall('getex', lock)
 if holder == hold then
     redis.call('del', lock)
-    return type(redis.pcall(publish_command, channel, '0')) == 'table' and 2 or 1
+    local subscribers = redis.pcall(publish_command, channel, '0')
+    return type(subscribers) == 'table' and 1 or 2 + subscribers
 end
 return type(holder) == 'table' and holder or -3

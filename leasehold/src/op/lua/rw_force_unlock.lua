@@ -3,7 +3,8 @@
 -- ARGV[1]  the prefix of the lease keys
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- reply    1: unlocked | 2: unlocked, but the ACL denied the publish | 0: the lock was free
+-- reply    2 + subscribers: unlocked | 1: unlocked, but the ACL denied the publish
+--          | 0: the lock was free
 local lock = KEYS[1]
 local prefix, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
 

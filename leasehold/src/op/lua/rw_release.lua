@@ -9,8 +9,8 @@
 -- ARGV[4]  channel
 -- ARGV[5]  PUBLISH or SPUBLISH
 -- ARGV[6]  payload: 0 for a reader, 1 for a writer
--- reply    1: released | 2: released, but the ACL denied the publish | 0: still held
---          | -3: no such hold
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
+--          | 0: still held | -3: no such hold
 local lock, first_key = KEYS[1], KEYS[2]
 local field, target, prefix = ARGV[1], ARGV[2], ARGV[3]
 local channel, publish_command, payload = ARGV[4], ARGV[5], ARGV[6]
@@ -100,7 +100,7 @@ if is_shared then
     redis.call('hdel', lock, field)
     longest = keeps_ttl and lock_ttl or required_ttl(lock_ttl)
     if is_reader and longest == lock_ttl then
-        return own_lease == EXPIRED and -3 or 1
+        return own_lease == EXPIRED and -3 or 2
     end
 end
 if longest == EXPIRED then

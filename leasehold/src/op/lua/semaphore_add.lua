@@ -6,7 +6,8 @@
 -- ARGV[3]  TTL of the idempotency key in ms
 -- ARGV[4]  channel
 -- ARGV[5]  PUBLISH or SPUBLISH
--- reply    a string, 1: added | 0: the semaphore does not exist
+-- reply    2 + subscribers: added | 1: added, but the ACL denied the publish
+--          | -3: the semaphore does not exist
 local semaphore, request_key = KEYS[1], KEYS[2]
 local permits, creates, request_ttl = ARGV[1], ARGV[2] == '0', ARGV[3]
 local channel, publish_command = ARGV[4], ARGV[5]
@@ -16,21 +17,20 @@ if is_error(stored) then
     return stored
 end
 if stored then
-    return (stored == '0' or stored == '1') and stored or damaged(request_key, 'result')
+    return stored == '1' and 2 or stored == '0' and -3 or damaged(request_key, 'result')
 end
 local adds = creates or redis.call('exists', semaphore) == 1
-local reply = adds and '1' or '0'
-local saved = redis.pcall('set', request_key, reply, 'PX', request_ttl)
+local saved = redis.pcall('set', request_key, adds and '1' or '0', 'PX', request_ttl)
 if is_error(saved) then
     return saved
 end
-if adds then
-    local sum = redis.pcall('incrby', semaphore, permits)
-    if is_error(sum) then
-        discard_result(request_key)
-        return blame(semaphore, sum)
-    end
-    -- Read the count back as a string, because a Lua number could lose digits.
-    redis.pcall(publish_command, channel, redis.call('get', semaphore))
+if not adds then
+    return -3
 end
-return reply
+local sum = redis.pcall('incrby', semaphore, permits)
+if is_error(sum) then
+    discard_result(request_key)
+    return blame(semaphore, sum)
+end
+-- Read the count back as a string, because a Lua number could lose digits.
+return publish(publish_command, channel, redis.call('get', semaphore))

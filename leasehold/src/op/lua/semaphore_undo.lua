@@ -4,7 +4,8 @@
 -- ARGV[1]  TTL of the idempotency key in ms
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- reply    1: released | 2: released, but the ACL denied the publish | -3: nothing to release
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
+--          | -3: nothing to release
 local semaphore, request_key = KEYS[1], KEYS[2]
 local request_ttl, channel, publish_command = ARGV[1], ARGV[2], ARGV[3]
 

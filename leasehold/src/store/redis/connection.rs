@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::error;
-use super::pipeline::{PendingReply, RequestQueue};
+use super::pipeline::{Commands, PendingReply, RequestQueue};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -86,14 +86,20 @@ impl Connection {
         self.driver.abort();
     }
 
-    /// Queues a command before returning. Pass the result to [`Connection::receive`].
-    pub(super) fn submit(&self, command: Cmd) -> PendingReply<Value> {
-        self.queue.submit(command)
+    /// Queues a request before returning. Pass the result to [`Connection::receive`].
+    pub(super) fn submit(&self, commands: Commands) -> PendingReply<Value> {
+        self.queue.submit(commands)
+    }
+
+    /// Queues a command whose reply is discarded.
+    pub(super) fn submit_detached(&self, command: Cmd) {
+        self.queue.submit_detached(command);
     }
 
     /// Sends a command and waits for its reply, which may be a server error.
     pub(super) async fn send(&self, command: Cmd, deadline: Timestamp) -> Result<Value> {
-        self.receive(self.submit(command), deadline).await
+        self.receive(self.submit(Commands::One(command)), deadline)
+            .await
     }
 
     /// Sends commands that no other request may separate, and waits for their replies.

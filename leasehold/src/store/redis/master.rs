@@ -140,11 +140,10 @@ async fn handshake(
     pipeline.cmd("ROLE");
     pipeline.cmd("CLIENT").arg("INFO");
     pipeline.cmd("CLIENT").arg("SETNAME").arg(&endpoint.name);
-    // If `SCRIPT LOAD` is rejected, the first script call reports the error.
-    script::load_all(&mut pipeline);
     let record = endpoint.client_info.record();
     if let Some(record) = &record {
-        pipeline.add_command(script::call(record, PubSubMode::Global)?);
+        pipeline.add_command(script::load(WriteRecord::SCRIPT));
+        pipeline.add_command(script::call(record, PubSubMode::Global));
     }
     let replies = handle
         .send_packed_commands(&pipeline, 0, pipeline.len())

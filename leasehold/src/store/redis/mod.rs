@@ -16,6 +16,7 @@ mod doctor;
 mod epoch;
 mod error;
 mod master;
+mod native;
 mod node;
 mod peers;
 mod pipeline;

@@ -26,8 +26,16 @@ const MAX_BATCH: usize = 128;
 #[derive(Debug)]
 pub(super) struct RequestQueue(mpsc::UnboundedSender<QueuedRequest>);
 
+/// The commands of one request.
+pub(super) enum Commands {
+    One(Cmd),
+    /// The reply is an array of both replies.
+    Two(Cmd, Cmd),
+}
+
 enum QueuedRequest {
-    Command(Cmd, ReplySender<Value>),
+    /// Without a sender, the reply is discarded.
+    Commands(Commands, Option<ReplySender<Value>>),
     /// Always a batch of its own, because it may end with a blocking `WAIT`.
     Pipeline(Pipeline, ReplySender<Vec<Value>>),
 }
@@ -54,9 +62,15 @@ impl RequestQueue {
         (Self(sender), run(handle, driver, receiver))
     }
 
-    /// Queues a command before returning. Needs no runtime.
-    pub(super) fn submit(&self, command: Cmd) -> PendingReply<Value> {
-        self.enqueue(|reply| QueuedRequest::Command(command, reply))
+    /// Queues a request before returning. Needs no runtime.
+    pub(super) fn submit(&self, commands: Commands) -> PendingReply<Value> {
+        self.enqueue(|reply| QueuedRequest::Commands(commands, Some(reply)))
+    }
+
+    /// Queues a command that cannot be canceled, and whose reply is discarded.
+    pub(super) fn submit_detached(&self, command: Cmd) {
+        let request = QueuedRequest::Commands(Commands::One(command), None);
+        let _ = self.0.send(request);
     }
 
     /// Queues commands that no other request may separate.
@@ -126,9 +140,9 @@ impl InFlightBatches {
         let mut commands = vec![];
         for request in requests {
             match request {
-                QueuedRequest::Command(_, reply) if reply.is_closed() => {}
+                QueuedRequest::Commands(_, Some(reply)) if reply.is_closed() => {}
                 QueuedRequest::Pipeline(_, reply) if reply.is_closed() => {}
-                QueuedRequest::Command(command, reply) => commands.push((command, reply)),
+                QueuedRequest::Commands(request, reply) => commands.push((request, reply)),
                 QueuedRequest::Pipeline(pipeline, reply) => {
                     self.send_commands(&mut commands);
                     self.send(pipeline, |replies| drop(reply.send(replies)));
@@ -141,26 +155,29 @@ impl InFlightBatches {
         self.send_commands(&mut commands);
     }
 
-    fn send_commands(&mut self, commands: &mut Vec<(Cmd, ReplySender<Value>)>) {
-        if commands.is_empty() {
+    fn send_commands(&mut self, requests: &mut Vec<(Commands, Option<ReplySender<Value>>)>) {
+        if requests.is_empty() {
             return;
         }
-        let mut pipeline = Pipeline::with_capacity(commands.len());
-        let mut senders = Vec::with_capacity(commands.len());
-        for (command, sender) in commands.drain(..) {
-            pipeline.add_command(command);
-            senders.push(sender);
+        let mut pipeline = Pipeline::with_capacity(2 * requests.len());
+        let mut senders = Vec::with_capacity(requests.len());
+        for (commands, sender) in requests.drain(..) {
+            senders.push((sender, matches!(commands, Commands::Two(..))));
+            match commands {
+                Commands::One(command) => pipeline.add_command(command),
+                Commands::Two(first, second) => pipeline.add_command(first).add_command(second),
+            };
         }
-        self.send(pipeline, |replies| match replies {
-            Ok(replies) => {
-                debug_assert_eq!(replies.len(), senders.len());
-                for (sender, reply) in senders.into_iter().zip(replies) {
-                    let _ = sender.send(Ok(reply));
-                }
-            }
-            Err(error) => {
-                for sender in senders {
-                    let _ = sender.send(Err(error.clone()));
+        self.send(pipeline, |replies| {
+            let mut replies = replies.map(Vec::into_iter);
+            for (sender, has_two) in senders {
+                let reply = match &mut replies {
+                    Ok(replies) if has_two => Ok(Value::Array(replies.take(2).collect())),
+                    Ok(replies) => Ok(replies.next().unwrap_or_default()),
+                    Err(error) => Err(error.clone()),
+                };
+                if let Some(sender) = sender {
+                    let _ = sender.send(reply);
                 }
             }
         });
@@ -226,12 +243,12 @@ mod tests {
     #[tokio::test]
     async fn a_lone_request_is_written_at_once_and_concurrent_ones_together() {
         let (queue, mut task, mut server) = connect().await;
-        let _first = queue.submit(redis::cmd("A"));
+        let _first = queue.submit(Commands::One(redis::cmd("A")));
         assert_eq!(written(&mut task, &mut server).await, ["A"]);
 
-        let _second = queue.submit(redis::cmd("B"));
+        let _second = queue.submit(Commands::One(redis::cmd("B")));
         assert_eq!(written(&mut task, &mut server).await, [""; 0]);
-        let _third = queue.submit(redis::cmd("C"));
+        let _third = queue.submit(Commands::One(redis::cmd("C")));
         assert_eq!(written(&mut task, &mut server).await, [""; 0]);
         assert_eq!(written(&mut task, &mut server).await, ["B", "C"]);
     }
@@ -239,8 +256,8 @@ mod tests {
     #[tokio::test]
     async fn a_canceled_request_is_not_written() {
         let (queue, mut task, mut server) = connect().await;
-        drop(queue.submit(redis::cmd("A")));
-        let _second = queue.submit(redis::cmd("B"));
+        drop(queue.submit(Commands::One(redis::cmd("A"))));
+        let _second = queue.submit(Commands::One(redis::cmd("B")));
         assert_eq!(written(&mut task, &mut server).await, ["B"]);
     }
 }

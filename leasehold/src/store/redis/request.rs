@@ -12,13 +12,13 @@ use futures_util::future::BoxFuture;
 use redis::{Cmd, Value};
 
 use super::error::{self, ErrorClass, Redirect};
-use super::pipeline::PendingReply;
+use super::pipeline::{Commands, PendingReply};
 use super::pubsub::PubSubMode;
 use super::session::Session;
 use super::topology::Topology;
-use super::{master, script};
+use super::{master, native, script};
 use crate::error::{Error, Result};
-use crate::op::{Operation, Raw, Script};
+use crate::op::{Native, Operation, Raw, Script};
 use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome, RequestOptions};
 
@@ -58,8 +58,8 @@ pub(super) fn submit<O: Operation>(
 trait Call: Send + Sync {
     fn script(&self) -> Script;
     fn keys(&self) -> Vec<&str>;
-    fn command(&self, mode: PubSubMode) -> Result<Cmd>;
-    fn native_command(&self, mode: PubSubMode) -> Option<Cmd>;
+    fn command(&self, mode: PubSubMode) -> Cmd;
+    fn native(&self) -> Option<Native<'_>>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks>;
 }
@@ -78,12 +78,12 @@ impl<O: Operation> Call for TypedCall<O> {
         self.op.keys()
     }
 
-    fn command(&self, mode: PubSubMode) -> Result<Cmd> {
+    fn command(&self, mode: PubSubMode) -> Cmd {
         script::call(&self.op, mode)
     }
 
-    fn native_command(&self, mode: PubSubMode) -> Option<Cmd> {
-        script::native(&self.op, mode)
+    fn native(&self) -> Option<Native<'_>> {
+        self.op.native()
     }
 
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks> {
@@ -130,12 +130,16 @@ struct Sent {
 impl Request {
     fn send(&self, call: &dyn Call, session: Arc<Session>, try_native: bool) -> Result<Sent> {
         let mode = self.topology.pubsub_mode();
-        let native = try_native.then(|| call.native_command(mode)).flatten();
+        let native = try_native.then(|| call.native()).flatten();
+        let native = native.and_then(|op| native::commands(&op, mode, &session.delete_if_equal));
         let is_native = native.is_some();
-        let command = native.map_or_else(|| call.command(mode), Ok)?;
+        let commands = native.unwrap_or_else(|| {
+            session.load_once(call.script());
+            Commands::One(call.command(mode))
+        });
         let target = self.mark_in_flight(session, false)?;
         Ok(Sent {
-            reply: target.session.connection.submit(command),
+            reply: target.session.connection.submit(commands),
             target,
             is_native,
         })
@@ -174,25 +178,27 @@ impl Request {
     }
 
     async fn receive(&self, call: &mut dyn Call, sent: Sent) -> Outcome<()> {
-        let connection = &sent.target.session.connection;
-        let reply = connection.receive(sent.reply, self.options.deadline).await;
-        match reply {
-            Ok(Value::Okay) if sent.is_native => self.accept(call, &sent.target, Value::Nil).await,
-            // The script handles every other case.
-            Ok(reply) if sent.is_native => {
-                debug_assert!(!sent.target.follows_pending, "a retry is never optimistic");
+        let (target, deadline) = (sent.target, self.options.deadline);
+        let connection = &target.session.connection;
+        let failure = match connection.receive(sent.reply, deadline).await {
+            Ok(reply) if sent.is_native => match native::script_reply(reply) {
+                Ok(raw) => return self.accept(call, &target, Ok(raw)).await,
                 // After an unknown error, such as a proxy's timeout, the command may have executed.
-                let is_uncertain = |error| !error::classify(error, "").no_effect;
-                if !matches!(&reply, Value::ServerError(error) if is_uncertain(error)) {
-                    self.options.in_flight.completed(connection.id);
+                Err(Value::ServerError(error)) if !error::classify(&error, "").no_effect => {
+                    Ok(Value::ServerError(error))
                 }
-                self.send_when_connected(call, false).await
-            }
-            Ok(Value::ServerError(_)) | Err(_) => {
-                Box::pin(self.recover(call, sent.target, reply)).await
-            }
-            Ok(reply) => self.accept(call, &sent.target, reply).await,
-        }
+                // The script handles a busy lock, and reports why a request is rejected.
+                Err(_) => {
+                    if !target.follows_pending {
+                        self.options.in_flight.completed(connection.id);
+                    }
+                    return self.send_when_connected(call, false).await;
+                }
+            },
+            failure @ (Ok(Value::ServerError(_)) | Err(_)) => failure,
+            Ok(reply) => return self.accept(call, &target, script::raw(reply)).await,
+        };
+        Box::pin(self.recover(call, target, failure)).await
     }
 
     /// Handles a missing reply or an error reply. Loads the script and follows redirects.
@@ -202,13 +208,10 @@ impl Request {
         mut target: Target,
         mut reply: Result<Value>,
     ) -> Outcome<()> {
-        let command = match call.command(self.topology.pubsub_mode()) {
-            Ok(command) => command,
-            Err(error) => return Outcome::Unknown(error),
-        };
+        let command = call.command(self.topology.pubsub_mode());
         for redirects in 0.. {
             let rejection = match self.load_if_missing(call, &command, &target, reply).await {
-                Ok(Ok(reply)) => return self.accept(call, &target, reply).await,
+                Ok(Ok(reply)) => return self.accept(call, &target, script::raw(reply)).await,
                 Ok(Err(rejection)) => rejection,
                 Err(error) => {
                     self.topology.mark_stale();
@@ -290,10 +293,15 @@ impl Request {
     }
 
     /// Parses a script's reply, and makes sure that the caller can rely on it.
-    async fn accept(&self, call: &mut dyn Call, target: &Target, reply: Value) -> Outcome<()> {
+    async fn accept(
+        &self,
+        call: &mut dyn Call,
+        target: &Target,
+        reply: Result<Raw>,
+    ) -> Outcome<()> {
         let (session, options) = (&target.session, &self.options);
         let (connection, in_flight) = (&session.connection, &options.in_flight);
-        let checks = match script::raw(reply).and_then(|raw| call.set_reply(raw)) {
+        let checks = match reply.and_then(|raw| call.set_reply(raw)) {
             Ok(checks) => checks,
             // A retry would get the same reply. The request stays in flight, so it is rolled back.
             Err(error) => return Outcome::NotExecuted(error),

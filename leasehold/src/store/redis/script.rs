@@ -1,8 +1,7 @@
 //! Calls scripts by their hash, and loads them on servers that lack them.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use redis::{Cmd, Pipeline, ServerError, ServerErrorKind, Value};
 
@@ -16,14 +15,8 @@ use crate::planted::{Fault, planted};
 const ARGS_CAPACITY: usize = 7;
 const BYTES_CAPACITY: usize = 256;
 
-/// The hash of every script, by its name.
-static HASHES: LazyLock<HashMap<&'static str, String>> = LazyLock::new(|| {
-    let hash = |script| redis::Script::new(&text(script)).get_hash().to_owned();
-    SCRIPTS
-        .iter()
-        .map(|script| (script.name, hash(script)))
-        .collect()
-});
+/// The hashes of the scripts that this process has used.
+static HASHES: [OnceLock<String>; SCRIPTS.len()] = [const { OnceLock::new() }; SCRIPTS.len()];
 
 /// The planted faults that patch a script: the fault, the script, a pattern and its replacement.
 const PATCHES: [(Fault, &str, &str, &str); 5] = [
@@ -69,40 +62,25 @@ fn text(script: &Script) -> Cow<'static, str> {
     script.text.into()
 }
 
-/// Appends a `SCRIPT LOAD` for every script.
-pub(super) fn load_all(pipeline: &mut Pipeline) {
-    for script in SCRIPTS {
-        pipeline.cmd("SCRIPT").arg("LOAD").arg(&*text(script));
-    }
+fn hash(script: &Script) -> &'static str {
+    HASHES[script.index].get_or_init(|| redis::Script::new(&text(script)).get_hash().to_owned())
+}
+
+/// Builds the `SCRIPT LOAD` for a script.
+pub(super) fn load(script: Script) -> Cmd {
+    let mut load = redis::cmd("SCRIPT");
+    load.arg("LOAD").arg(&*text(&script));
+    load
 }
 
 /// Builds the `EVALSHA` for an operation, whose script publishes as `kind` requires.
-pub(super) fn call<O: Operation>(op: &O, kind: PubSubMode) -> Result<Cmd> {
+pub(super) fn call<O: Operation>(op: &O, kind: PubSubMode) -> Cmd {
     pack(O::SCRIPT, &op.keys(), &|args| op.args(args), kind)
 }
 
-/// Returns the [native command](Operation::native_command) of `op`.
-pub(super) fn native<O: Operation>(op: &O, kind: PubSubMode) -> Option<Cmd> {
-    let mut command = None;
-    let mut take = |arg: &[u8]| {
-        let new = || Cmd::with_capacity(ARGS_CAPACITY, BYTES_CAPACITY / 2);
-        command.get_or_insert_with(new).arg(arg);
-    };
-    op.native_command(&mut Args::new(kind.publish(), &mut take));
-    command
-}
-
-fn pack(
-    script: Script,
-    keys: &[&str],
-    add: &dyn Fn(&mut Args<'_>),
-    kind: PubSubMode,
-) -> Result<Cmd> {
-    let hash = HASHES
-        .get(script.name)
-        .ok_or_else(|| Error::protocol(format!("script {} is not registered", script.name)))?;
+fn pack(script: Script, keys: &[&str], add: &dyn Fn(&mut Args<'_>), kind: PubSubMode) -> Cmd {
     let mut call = Cmd::with_capacity(ARGS_CAPACITY, BYTES_CAPACITY);
-    call.arg("EVALSHA").arg(hash).arg(keys.len());
+    call.arg("EVALSHA").arg(hash(&script)).arg(keys.len());
     for key in keys {
         call.arg(*key);
     }
@@ -110,7 +88,7 @@ fn pack(
         call.arg(arg);
     };
     add(&mut Args::new(kind.publish(), &mut take));
-    Ok(call)
+    call
 }
 
 /// Classifies the error of a call. Many servers do not say which permission is missing, so this
@@ -143,10 +121,10 @@ fn commands(script: &str) -> Vec<&str> {
 
 /// Prefixes a call with `SCRIPT LOAD` for a server that lacks the script, and with `ASKING` for a
 /// node that is importing the slot.
-pub(super) fn pipeline(load: Option<Script>, is_asking: bool, call: &Cmd) -> Pipeline {
+pub(super) fn pipeline(missing: Option<Script>, is_asking: bool, call: &Cmd) -> Pipeline {
     let mut pipeline = redis::pipe();
-    if let Some(script) = load {
-        pipeline.cmd("SCRIPT").arg("LOAD").arg(&*text(&script));
+    if let Some(script) = missing {
+        pipeline.add_command(load(script));
     }
     if is_asking {
         pipeline.cmd("ASKING");
@@ -216,13 +194,11 @@ mod tests {
     #[test]
     fn a_call_names_hash_keys_and_arguments() {
         let name = Name::new("a b").unwrap();
-        let packed = call(&Inspect { name }, PubSubMode::Global)
-            .unwrap()
-            .get_packed_command();
+        let packed = call(&Inspect { name }, PubSubMode::Global).get_packed_command();
         let packed = String::from_utf8(packed).unwrap();
-        let hash = &HASHES["mutex_inspect"];
+        let hash = hash(&Inspect::SCRIPT);
         assert_eq!(hash.len(), 40);
-        assert!(packed.contains(hash.as_str()) && packed.ends_with("$1\r\n1\r\n$3\r\na b\r\n"));
+        assert!(packed.contains(hash) && packed.ends_with("$1\r\n1\r\n$3\r\na b\r\n"));
     }
 
     #[test]

@@ -1,21 +1,26 @@
 //! A command connection to a master, with the state that lasts as long as it does.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::epoch;
+use super::native::DeleteIfEqualProbe;
 use super::peers::Peers;
 use super::replicas::Replication;
+use super::{epoch, script};
 use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
+use crate::op::{SCRIPTS, Script};
 
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) connection: Arc<Connection>,
     pub(super) replication: Replication,
+    pub(super) delete_if_equal: Arc<DeleteIfEqualProbe>,
+    /// Whether each script has been sent on this connection.
+    loaded_scripts: [Once; SCRIPTS.len()],
     /// Shared with the earlier sessions of the same node.
     peers: Arc<Peers>,
     /// A restart closes the connection, so the epoch never changes.
@@ -23,15 +28,25 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Creates a session, whose task is spawned on `tasks`.
+    /// Creates a session, whose tasks are spawned on `tasks`.
     pub(super) fn new(connection: Connection, peers: Arc<Peers>, tasks: &mut JoinSet<()>) -> Self {
         let connection = Arc::new(connection);
         Self {
             replication: Replication::start(&connection, tasks),
+            delete_if_equal: DeleteIfEqualProbe::start(&connection, tasks),
+            loaded_scripts: [const { Once::new() }; SCRIPTS.len()],
             connection,
             peers,
             epoch: OnceCell::new(),
         }
+    }
+
+    /// Queues `SCRIPT LOAD` ahead of a script's first call. Waiting for `NOSCRIPT` instead would
+    /// cost a round trip, in which later requests could overtake the call. If the server rejects
+    /// the load, the call reports that.
+    pub(super) fn load_once(&self, script: Script) {
+        let load = || self.connection.submit_detached(script::load(script));
+        self.loaded_scripts[script.index].call_once(load);
     }
 
     /// Keeps the server from executing requests that are delayed on connections from `oldest` on.

@@ -144,7 +144,8 @@ pub(super) async fn one_command_acquires_all_members_in_a_slot(kind: Kind) {
     let guard = client.multi_lock(NAMES).lock().await.unwrap();
     assert_eq!(store.lock_commands().await, Some(before + 1));
     guard.release().await.unwrap();
-    assert_eq!(store.lock_commands().await, Some(before + 4));
+    // The releases need no script.
+    assert_eq!(store.lock_commands().await, Some(before + 1));
 }
 
 pub(super) async fn members_on_different_stores_are_acquired_together(kind: Kind) {

@@ -112,7 +112,8 @@ pub(super) async fn an_uncontended_lock_never_subscribes(kind: Kind) {
         guard.release().await.unwrap();
     }
     if let (Some(before), Some(after)) = (before, store.lock_commands().await) {
-        assert_eq!(after - before, 40, "one command to lock, one to release");
+        // One request acquires and one releases, which may not need a script.
+        assert!((20..=40).contains(&(after - before)), "{}", after - before);
     }
     assert_no_leaks(&client);
 }

@@ -132,7 +132,7 @@ impl Access {
         probe: &AclProbe,
     ) -> Result<()> {
         let name = probe.name.clone();
-        let call = script::call(&Inspect { name }, probe.kind)?;
+        let call = script::call(&Inspect { name }, probe.kind);
         let pipeline = script::pipeline(Some(Inspect::SCRIPT), false, &call);
         let replies = connection.send_pipeline(&pipeline).await?;
         for (rule, reply) in ["script|load", "evalsha"].iter().zip(&replies) {

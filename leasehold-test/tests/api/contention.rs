@@ -1,0 +1,199 @@
+//! Clients that compete for one lock: none starves another, and a lone client never pauses.
+
+use std::time::Duration;
+
+use leasehold::{Client, Memory, RedLock, Wire};
+use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::{Backend, DURABLE, Kind, LONG, Proxy, Server, long_timeouts, step};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+const HOLD: Duration = Duration::from_millis(1);
+/// The holds that every client must get while all others keep competing.
+const HOLDS: u32 = 5;
+
+#[derive(Clone, Copy, Debug)]
+enum Lock {
+    Mutex,
+    /// A mutex whose guard is dropped, so that the next acquire shares a write with the release.
+    DroppedMutex,
+    Plain,
+    Write,
+    Permit,
+    Semaphore,
+    RedLock,
+}
+
+const SINGLE_STORE_LOCKS: [Lock; 6] = [
+    Lock::Mutex,
+    Lock::DroppedMutex,
+    Lock::Plain,
+    Lock::Write,
+    Lock::Permit,
+    Lock::Semaphore,
+];
+
+impl Lock {
+    async fn create(self, client: &Client) {
+        let created = match self {
+            Self::Permit => client.permit_semaphore("x").try_set_permits(1).await,
+            Self::Semaphore => client.semaphore("x").try_set_permits(1).await,
+            _ => return,
+        };
+        assert!(created.unwrap());
+    }
+
+    /// Acquires the lock on `stores`, holds it briefly and releases it.
+    async fn cycle(self, stores: &[Client]) -> leasehold::Result<()> {
+        let (client, hold) = (&stores[0], async |_| sleep(HOLD).await);
+        match self {
+            Self::Mutex => client.mutex("x").with(hold).await,
+            Self::Plain => client.mutex("x").wire(Wire::Plain).with(hold).await,
+            Self::Write => client.rw_lock("x").with_write(hold).await,
+            Self::Permit => client.permit_semaphore("x").with(hold).await,
+            Self::RedLock => {
+                let lock = RedLock::new(stores, "x").answer_timeout(LONG);
+                lock.with(hold).await
+            }
+            Self::DroppedMutex => {
+                let _guard = client.mutex("x").lock().await?;
+                sleep(HOLD).await;
+                Ok(())
+            }
+            Self::Semaphore => {
+                client.semaphore("x").acquire().await?;
+                sleep(HOLD).await;
+                client.semaphore("x").release().await
+            }
+        }
+    }
+}
+
+/// Lets `tasks` tasks of each competitor loop over the lock until each has had [`HOLDS`] holds.
+async fn compete(lock: Lock, competitors: Vec<Vec<Client>>, tasks: usize) {
+    lock.create(&competitors[0][0]).await;
+    let (holds, mut workers) = (
+        watch::Sender::new(vec![0; competitors.len()]),
+        JoinSet::new(),
+    );
+    for (index, stores) in competitors.iter().enumerate() {
+        for _ in 0..tasks {
+            let (stores, holds) = (stores.clone(), holds.clone());
+            workers.spawn(async move {
+                loop {
+                    lock.cycle(&stores).await.unwrap();
+                    holds.send_modify(|holds| holds[index] += 1);
+                }
+            });
+        }
+    }
+    let mut holds = holds.subscribe();
+    let all_served = holds.wait_for(|holds| holds.iter().all(|&count| count >= HOLDS));
+    let goal = format!("every client to get {lock:?}");
+    tokio::select! {
+        _ = step(&goal, all_served) => {}
+        failed = workers.join_next() => panic!("{failed:?}"),
+    }
+}
+
+async fn no_client_starves_on(kind: Kind) {
+    for lock in SINGLE_STORE_LOCKS {
+        for tasks in [1, 4] {
+            let (store, mut competitors) = (Backend::start(kind).await, vec![]);
+            for _ in 0..3 {
+                competitors.push(vec![store.client().await]);
+            }
+            compete(lock, competitors, tasks).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_client_starves_on_the_memory_store() {
+    no_client_starves_on(Kind::Memory).await;
+}
+
+#[tokio::test]
+async fn no_client_starves_on_the_local_store() {
+    no_client_starves_on(Kind::Local).await;
+}
+
+/// Runs three competitors next to `servers`, and one whose replies take 10 ms longer.
+async fn compete_with_a_distant_client(lock: Lock, servers: &[Server], tasks: usize) {
+    let (mut competitors, mut proxies) = (vec![vec![]; 4], vec![]);
+    for server in servers {
+        let proxy = Proxy::start(server.port()).await;
+        proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_millis(10)));
+        let urls = [server.url(), server.url(), server.url(), proxy.url()];
+        for (stores, url) in competitors.iter_mut().zip(urls) {
+            stores.push(long_timeouts().connect(&url).await.unwrap());
+        }
+        proxies.push(proxy);
+    }
+    compete(lock, competitors, tasks).await;
+}
+
+#[tokio::test]
+async fn nearby_clients_do_not_starve_a_distant_one() {
+    for lock in SINGLE_STORE_LOCKS {
+        for tasks in [1, 4] {
+            compete_with_a_distant_client(lock, &[Server::start().await], tasks).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn nearby_clients_do_not_starve_a_distant_one_of_a_red_lock() {
+    for tasks in [1, 4] {
+        let start = || Server::start_with(&DURABLE);
+        let servers = [start().await, start().await, start().await];
+        compete_with_a_distant_client(Lock::RedLock, &servers, tasks).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_without_competitors_never_pauses() {
+    for lock in SINGLE_STORE_LOCKS {
+        let (client, mut workers) = (Client::builder().memory(&Memory::new()), JoinSet::new());
+        lock.create(&client).await;
+        let started = Instant::now();
+        for stores in vec![[client]; 4] {
+            workers.spawn(async move {
+                for _ in 0..100 {
+                    lock.cycle(&stores).await.unwrap();
+                }
+            });
+        }
+        workers.join_all().await;
+        assert_eq!(started.elapsed(), 400 * HOLD, "{lock:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
+    let memory = Memory::new();
+    let [busy, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
+    let mut worker = JoinSet::new();
+    worker.spawn(async move {
+        let stores = [busy];
+        while Lock::Mutex.cycle(&stores).await.is_ok() {}
+    });
+    sleep(Duration::from_secs(1)).await;
+    let started = Instant::now();
+    let _guard = waiter.mutex("x").lock().await.unwrap();
+    assert!(started.elapsed() <= 52 * HOLD, "{:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_is_not_polled_does_not_make_a_free_lock_look_busy() {
+    let memory = Memory::new();
+    let [holder, client] = [(); 2].map(|()| Client::builder().memory(&memory));
+    let held = holder.mutex("x").lock().await.unwrap();
+    let mutex = client.mutex("x");
+    let mut head = Box::pin(mutex.lock());
+    assert!(futures_util::poll!(&mut head).is_pending());
+    sleep(HOLD).await;
+    held.release().await.unwrap();
+    assert!(mutex.try_lock_for(HOLD).await.unwrap().is_some());
+}

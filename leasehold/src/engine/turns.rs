@@ -1,0 +1,235 @@
+//! Bounds how long a client keeps a lock among its own tasks while other clients wait.
+//!
+//! A local waiter's acquire reaches the store right behind the release, so it beats every other
+//! client. The reply to a release tells how many other clients are subscribed. While there are any,
+//! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
+//! client that yields sends a request only after a pause without notifications, so it takes the
+//! lock only if no other client wants it. Clients therefore rotate, whatever their latency.
+//!
+//! None of this affects mutual exclusion, and the store keeps no state for it.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use crate::model::{Name, Timestamp};
+use crate::sync::Mutex;
+
+const MIN_TURN: Duration = Duration::from_millis(50);
+/// The time that a yielding client gives the others, beyond two of its own round trips.
+const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
+/// The allowance doubles at most this often, to 128 ms.
+const MAX_DOUBLINGS: u32 = 6;
+/// A turn lasts at least this many allowances, which limits the cost of a subscriber that never
+/// acquires the lock.
+const ALLOWANCES_PER_TURN: u32 = 8;
+/// A lock counts as contended for this long after a release that other clients waited for.
+const CONTENTION_TTL: Duration = Duration::from_secs(1);
+/// An entry that was not used for this long may be evicted.
+const ENTRY_TTL: Duration = Duration::from_secs(10);
+
+/// The locks for which other clients were waiting at this client's last release.
+#[derive(Debug, Default)]
+pub(super) struct Turns(Mutex<HashMap<Name, Turn>>);
+
+#[derive(Debug)]
+struct Turn {
+    /// When the current turn began, whichever client has it.
+    started: Timestamp,
+    last_used: Timestamp,
+    other_clients: u32,
+    round_trip: Duration,
+    /// Rises when no client takes the lock during a yield: the waiters may be far away.
+    doublings: u32,
+    yielding: Option<Yield>,
+}
+
+#[derive(Debug)]
+struct Yield {
+    since: Timestamp,
+    /// The turns that other clients have completed.
+    turns: u32,
+    /// The first pause follows this client's release. Each further one follows another client's.
+    pauses: u32,
+}
+
+impl Turn {
+    fn allowance(&self) -> Duration {
+        MIN_ALLOWANCE * (1 << self.doublings)
+    }
+
+    fn length(&self) -> Duration {
+        MIN_TURN.max(self.allowance() * ALLOWANCES_PER_TURN)
+    }
+
+    /// Starts the next turn and returns `true` if the current one is over. The holder and the
+    /// yielding clients call this at the same releases, so they agree on the turns.
+    fn advance(&mut self, now: Timestamp) -> bool {
+        let is_over = now.since(self.started) >= self.length();
+        if is_over {
+            self.started = now;
+        }
+        is_over
+    }
+
+    fn is_yielding(&self) -> bool {
+        (self.yielding.as_ref()).is_some_and(|yielding| yielding.turns < self.other_clients)
+    }
+}
+
+impl Turns {
+    /// Records that a release is about to be sent. Returns `false` if this client's turn is over.
+    pub(super) fn on_release(&self, name: &Name, now: Timestamp) -> bool {
+        let mut turns = self.0.lock();
+        let Some(turn) = turns.get_mut(name) else {
+            return true;
+        };
+        turn.last_used = now;
+        if turn.yielding.is_none() && turn.advance(now) {
+            turn.yielding = Some(Yield {
+                since: now,
+                turns: 0,
+                pauses: 0,
+            });
+        }
+        !turn.is_yielding()
+    }
+
+    /// Records that the release sent at `sent_at` notified `other_clients`.
+    pub(super) fn on_notified(
+        &self,
+        name: &Name,
+        other_clients: u32,
+        sent_at: Timestamp,
+        now: impl FnOnce() -> Timestamp,
+    ) {
+        let mut turns = self.0.lock();
+        if other_clients == 0 {
+            if !turns.is_empty() {
+                turns.remove(name);
+            }
+            return;
+        }
+        let now = now();
+        if turns.len() == turns.capacity() {
+            turns.retain(|_, turn| now.since(turn.last_used) < ENTRY_TTL);
+            // Leave room for as many new entries as this scan kept, which amortizes the next one.
+            let kept = turns.len();
+            turns.reserve(kept + 1);
+        }
+        let turn = turns.entry(name.clone()).or_insert(Turn {
+            started: sent_at,
+            last_used: sent_at,
+            other_clients,
+            round_trip: Duration::ZERO,
+            doublings: 0,
+            yielding: None,
+        });
+        // A reply may be read late, so one sample raises the estimate only gradually.
+        let limit = turn.round_trip * 2 + MIN_ALLOWANCE;
+        turn.round_trip = now.since(sent_at).min(limit);
+        turn.other_clients = other_clients;
+    }
+
+    /// Records that a waiter's request, sent at `sent_at`, acquired the lock.
+    pub(super) fn on_grant(&self, name: &Name, sent_at: Timestamp) {
+        let mut turns = self.0.lock();
+        let Some(turn) = turns.get_mut(name) else {
+            return;
+        };
+        let ended = turn.yielding.take_if(|yielding| sent_at >= yielding.since);
+        if ended.is_some() || sent_at.since(turn.last_used) >= turn.length() {
+            turn.started = sent_at;
+        }
+        match ended.map(|yielding| yielding.pauses) {
+            None | Some(0) => {}
+            Some(1) => turn.doublings = (turn.doublings + 1).min(MAX_DOUBLINGS),
+            Some(_) => turn.doublings = turn.doublings.saturating_sub(1),
+        }
+    }
+
+    /// Returns how long a waiter must pause, now that the lock may have been released.
+    pub(super) fn next_pause(&self, name: &Name, now: Timestamp) -> Option<Duration> {
+        let mut turns = self.0.lock();
+        let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
+        turn.last_used = now;
+        let completed = turn.advance(now);
+        let yielding = turn.yielding.as_mut()?;
+        yielding.turns += u32::from(completed);
+        yielding.pauses = yielding.pauses.saturating_add(1);
+        let pause = turn.round_trip * 2 + turn.allowance();
+        turn.is_yielding().then_some(pause)
+    }
+
+    pub(super) fn is_yielding(&self, name: &Name) -> bool {
+        self.0.lock().get(name).is_some_and(Turn::is_yielding)
+    }
+
+    /// Returns `true` if other clients were recently waiting for the lock.
+    pub(super) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
+        let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
+        self.0.lock().get(name).is_some_and(is_recent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Timestamp {
+        Timestamp::from_origin(Duration::from_millis(millis))
+    }
+
+    /// Releases at `millis` with an immediate reply. Returns `true` if the turn continues.
+    fn release(turns: &Turns, name: &Name, millis: u64, other_clients: u32) -> bool {
+        let continues = turns.on_release(name, at(millis));
+        turns.on_notified(name, other_clients, at(millis), || at(millis));
+        continues
+    }
+
+    #[test]
+    fn a_client_yields_for_one_turn_of_each_other_client() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        assert!(release(&turns, &name, 0, 2));
+        assert!(release(&turns, &name, 49, 2));
+        assert!(!release(&turns, &name, 50, 2));
+        // One long hold is one turn, and many short ones are another.
+        for millis in [50, 5_000, 5_010, 5_049] {
+            assert_eq!(turns.next_pause(&name, at(millis)), Some(MIN_ALLOWANCE));
+        }
+        assert_eq!(turns.next_pause(&name, at(5_050)), None);
+    }
+
+    #[test]
+    fn a_client_does_not_yield_once_the_others_have_left() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        assert!(!release(&turns, &name, 60, 0));
+        assert_eq!(turns.next_pause(&name, at(60)), None);
+        assert!(turns.0.lock().is_empty());
+    }
+
+    #[test]
+    fn the_pause_grows_up_to_a_limit_while_no_client_takes_the_lock() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        let pauses = (1..10).map(|round| {
+            let now = round * 2_000;
+            release(&turns, &name, now, 1);
+            let pause = turns.next_pause(&name, at(now)).unwrap();
+            turns.on_grant(&name, at(now).after(pause));
+            pause.as_millis()
+        });
+        let pauses: Vec<_> = pauses.collect();
+        assert_eq!(pauses, [2, 4, 8, 16, 32, 64, 128, 128, 128]);
+    }
+
+    #[test]
+    fn unused_entries_are_evicted() {
+        let turns = Turns::default();
+        for second in 0..10_000 {
+            let name = Name::new(&format!("lock {second}")).unwrap();
+            release(&turns, &name, second * 1_000, 1);
+        }
+        assert!(turns.0.lock().len() < 100);
+    }
+}
