@@ -2,44 +2,65 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, FairMutex, Mutex};
-use redis::aio::MultiplexedConnection;
+use leasehold::{Client, FairMutex, PermitSemaphore, RedLock, RwLock, Wire};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::run::Failure;
-use crate::server::Server;
+use crate::figures::Timing;
+use crate::process;
+use crate::run::BoxError;
 
 /// A lock implementation, bound to one lock name.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Contender {
-    /// Leasehold's acquire and release scripts, called directly with `EVALSHA`.
-    Raw(Raw),
-    /// Leasehold's mutex.
-    Mutex(Mutex),
-    /// Leasehold's fair mutex.
+    /// A client, the name of a mutex and its key format. Each op creates a new handle.
+    Mutex(Client, String, Wire),
     Fair(FairMutex),
-    /// Leasehold's quorum lock.
-    #[cfg(feature = "masters")]
-    RedLock(leasehold::RedLock),
+    /// A read-write lock in write mode.
+    Write(RwLock),
+    /// One permit of a semaphore.
+    Permit(PermitSemaphore),
+    RedLock(RedLock),
     /// An rslock manager and the lock name.
     #[cfg(feature = "rivals")]
     Rslock(rslock::LockManager, String),
 }
 
 impl Contender {
+    /// Returns a mutex in the hash key format.
     pub(crate) fn mutex(client: &Client, name: &str) -> Self {
-        Self::Mutex(client.mutex(name))
+        Self::Mutex(client.clone(), name.to_owned(), Wire::Redisson)
     }
 
-    /// Runs ops until `duration` has passed since `start`. Returns each op's latency in µs.
-    pub(crate) async fn run(
-        &mut self,
-        start: Instant,
-        duration: Duration,
-    ) -> Result<Vec<f64>, Failure> {
+    /// Acquires the lock, runs `work` and releases the lock.
+    pub(crate) async fn hold(&self, work: impl AsyncFnOnce()) -> Result<(), BoxError> {
+        // The guards have no common trait.
+        macro_rules! hold {
+            ($acquire:expr) => {{
+                let guard = $acquire.await?;
+                work().await;
+                guard.release().await
+            }};
+        }
+        match self {
+            Self::Mutex(client, name, wire) => hold!(client.mutex(name).wire(*wire).lock())?,
+            Self::Fair(mutex) => hold!(mutex.lock())?,
+            Self::Write(lock) => hold!(lock.write())?,
+            Self::Permit(semaphore) => hold!(semaphore.acquire())?,
+            Self::RedLock(lock) => hold!(lock.lock())?,
+            #[cfg(feature = "rivals")]
+            Self::Rslock(manager, name) => {
+                hold!(manager.acquire(name.as_str(), Duration::from_secs(30)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs ops until `end`. Returns each op's latency in µs.
+    async fn run(self, end: Instant) -> Result<Vec<f64>, BoxError> {
         let mut latencies = vec![];
         let mut before = Instant::now();
-        while before - start < duration {
+        while before < end {
             self.hold(async || ()).await?;
             let after = Instant::now();
             latencies.push((after - before).as_secs_f64() * 1e6);
@@ -47,137 +68,27 @@ impl Contender {
         }
         Ok(latencies)
     }
-
-    /// Acquires the lock, runs `work` and releases the lock.
-    pub(crate) async fn hold(&mut self, work: impl AsyncFnOnce()) -> Result<(), Failure> {
-        match self {
-            Self::Raw(raw) => raw.hold(work).await,
-            Self::Mutex(mutex) => {
-                let guard = mutex.lock().await?;
-                work().await;
-                Ok(guard.release().await?)
-            }
-            Self::Fair(mutex) => {
-                let guard = mutex.lock().await?;
-                work().await;
-                Ok(guard.release().await?)
-            }
-            #[cfg(feature = "masters")]
-            Self::RedLock(lock) => {
-                let guard = lock.lock().await?;
-                work().await;
-                Ok(guard.release().await?)
-            }
-            #[cfg(feature = "rivals")]
-            Self::Rslock(manager, name) => {
-                let lease = Duration::from_secs(30);
-                let guard = manager.acquire(name.as_str(), lease).await?;
-                work().await;
-                guard.release().await;
-                Ok(())
-            }
-        }
-    }
 }
 
-/// The baseline: script calls through the `redis` crate, which Leasehold also uses.
-#[derive(Clone)]
-pub(crate) struct Raw {
-    connection: MultiplexedConnection,
-    acquire: String,
-    release: String,
-    name: String,
-    channel: String,
-    /// The command that publishes the release notification.
-    publish: &'static str,
-    serial: u64,
+/// Runs ops for `duration`, in one spawned task per contender.
+pub(crate) async fn run_tasks(
+    contenders: &[Contender],
+    duration: Duration,
+) -> Result<Timing, BoxError> {
+    let (start, cpu_before) = (Instant::now(), process::cpu_time());
+    let spawn = |contender: &Contender| contender.clone().run(start + duration);
+    let latencies = join_all(contenders.iter().map(spawn).collect()).await?;
+    let (elapsed, cpu) = (start.elapsed(), process::cpu_time() - cpu_before);
+    Ok(Timing::of(latencies.concat(), elapsed, cpu))
 }
 
-impl Raw {
-    pub(crate) async fn new(server: &Server) -> Result<Self, Failure> {
-        let mut connection = server.connection();
-        let mut sha = async |name: &str| -> Result<String, Failure> {
-            let mut scripts = leasehold::testing::scripts();
-            let (_, text) = scripts
-                .find(|(found, _)| *found == name)
-                .ok_or_else(|| format!("the library has no script {name}"))?;
-            let mut load = redis::cmd("SCRIPT");
-            load.arg("LOAD").arg(text);
-            Ok(load.query_async(&mut connection).await?)
-        };
-        let (acquire, release) = (sha("mutex_acquire").await?, sha("mutex_release").await?);
-        Ok(Self {
-            connection,
-            acquire,
-            release,
-            name: String::new(),
-            channel: String::new(),
-            publish: "PUBLISH",
-            serial: 0,
-        })
+/// Returns the results of all tasks in completion order, or the first error.
+pub(crate) async fn join_all<T: 'static, E: Into<BoxError> + 'static>(
+    mut tasks: JoinSet<Result<T, E>>,
+) -> Result<Vec<T>, BoxError> {
+    let mut results = Vec::with_capacity(tasks.len());
+    while let Some(result) = tasks.join_next().await {
+        results.push(result?.map_err(Into::into)?);
     }
-
-    /// Returns a baseline for the lock `name` that shares this connection.
-    pub(crate) fn of(&self, name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            channel: format!("redisson_lock__channel:{{{name}}}"),
-            ..self.clone()
-        }
-    }
-
-    /// Switches to sharded pub/sub, so that notifications are not broadcast to the cluster.
-    #[cfg(feature = "masters")]
-    pub(crate) fn in_a_cluster(self) -> Self {
-        Self {
-            publish: "SPUBLISH",
-            ..self
-        }
-    }
-
-    /// Returns the command that acquires the lock.
-    pub(crate) fn acquire<'a>(&'a self, hold: &'a str) -> [&'a str; 7] {
-        let Self { acquire, name, .. } = self;
-        ["EVALSHA", acquire, "1", name, hold, "1", "30000"]
-    }
-
-    /// Returns the command that lowers the hold count to `leave`. Zero releases the lock.
-    pub(crate) fn release<'a>(&'a self, hold: &'a str, leave: &'a str) -> [&'a str; 9] {
-        let Self { release, name, .. } = self;
-        let (channel, publish) = (&self.channel, self.publish);
-        [
-            "EVALSHA", release, "1", name, hold, leave, "30000", channel, publish,
-        ]
-    }
-
-    async fn hold(&mut self, work: impl AsyncFnOnce()) -> Result<(), Failure> {
-        self.serial += 1;
-        let hold = format!("00000000-0000-4000-8000-000000000000:{}", self.serial);
-        let acquire = command(&self.acquire(&hold));
-        let held: Option<i64> = acquire.query_async(&mut self.connection).await?;
-        if held.is_some() {
-            return Err(format!("lock {:?} is already held", self.name).into());
-        }
-        work().await;
-        let release = command(&self.release(&hold, "0"));
-        let freed: i64 = release.query_async(&mut self.connection).await?;
-        if freed != 1 {
-            return Err(format!("release script returned {freed}, expected 1").into());
-        }
-        Ok(())
-    }
-}
-
-fn command(words: &[&str]) -> redis::Cmd {
-    let mut command = redis::Cmd::new();
-    for word in words {
-        command.arg(word);
-    }
-    command
-}
-
-impl std::fmt::Debug for Raw {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Raw").finish_non_exhaustive()
-    }
+    Ok(results)
 }

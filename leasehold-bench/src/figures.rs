@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// The table cell for a value that was not measured.
-const MISSING: &str = "–";
+pub(crate) const MISSING: &str = "–";
 /// With fewer samples, the 99th percentile would just be the maximum.
 const MIN_P99_SAMPLES: usize = 100;
 
@@ -33,18 +33,28 @@ impl Latency {
 /// The throughput and latency of one variant in one round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
+    pub(crate) ops: usize,
     pub(crate) ops_per_second: f64,
+    /// The CPU time of this process in microseconds.
+    pub(crate) cpu: f64,
     /// In microseconds.
     pub(crate) latency: Latency,
 }
 
 impl Timing {
-    pub(crate) const COLUMNS: [&str; 3] = ["ops/s (min–max)", "p50 (µs)", "p99 (µs)"];
+    pub(crate) const COLUMNS: [&str; 4] = [
+        "ops/s (min–max)",
+        "p50 (µs)",
+        "p99 (µs)",
+        "Client CPU (µs/op)",
+    ];
 
     /// Summarizes the latencies of all ops that completed in `elapsed`.
-    pub(crate) fn of(latencies: Vec<f64>, elapsed: Duration) -> Self {
+    pub(crate) fn of(latencies: Vec<f64>, elapsed: Duration, cpu: f64) -> Self {
         Self {
+            ops: latencies.len(),
             ops_per_second: latencies.len() as f64 / elapsed.as_secs_f64(),
+            cpu,
             latency: Latency::of(latencies),
         }
     }
@@ -52,24 +62,23 @@ impl Timing {
     /// Formats the medians over `rounds` as the cells for [`Self::COLUMNS`].
     pub(crate) fn cells(rounds: &[Self]) -> Vec<String> {
         vec![
-            spread_cell(&throughputs(rounds)),
+            spread_cell(&column(rounds, |round| round.ops_per_second)),
             median_cell(rounds.iter().filter_map(|round| round.latency.p50)),
             median_cell(rounds.iter().filter_map(|round| round.latency.p99)),
+            median_cell(rounds.iter().map(|round| round.cpu / round.ops as f64)),
         ]
     }
 }
 
-/// Returns the ops/s of each round.
-pub(crate) fn throughputs(rounds: &[Timing]) -> Vec<f64> {
-    rounds.iter().map(|round| round.ops_per_second).collect()
+/// Returns one value from each round.
+pub(crate) fn column<T, V>(rounds: &[T], value: impl Fn(&T) -> V) -> Vec<V> {
+    rounds.iter().map(value).collect()
 }
 
-/// Returns the p50 of each round's samples.
-pub(crate) fn p50s(rounds: &[Vec<f64>]) -> Vec<f64> {
-    rounds
-        .iter()
-        .filter_map(|samples| Latency::of(samples.clone()).p50)
-        .collect()
+/// Returns the smallest count relative to the mean: 1 if all are equal, 0 if one is zero.
+pub(crate) fn smallest_share(counts: &[f64]) -> f64 {
+    let smallest = counts.iter().copied().fold(f64::INFINITY, f64::min);
+    smallest * counts.len() as f64 / counts.iter().sum::<f64>().max(1.0)
 }
 
 /// Pools the samples of all rounds and formats their p50, p99 and count as table cells.
@@ -146,6 +155,7 @@ pub(crate) fn figure(number: f64) -> String {
 }
 
 /// Divides each value in `above` by the value from the same round in `below`.
+#[cfg(feature = "rivals")]
 pub(crate) fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
     let pairs = above.iter().zip(below);
     pairs.map(|(above, below)| above / below).collect()
@@ -153,7 +163,15 @@ pub(crate) fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Latency, Spread, figure};
+    use super::{Latency, Spread, figure, smallest_share};
+
+    #[test]
+    fn the_smallest_share_is_relative_to_an_equal_share() {
+        assert_eq!(smallest_share(&[5.0, 5.0, 5.0, 5.0]), 1.0);
+        assert_eq!(smallest_share(&[30.0, 10.0, 20.0, 20.0]), 0.5);
+        assert_eq!(smallest_share(&[80.0, 0.0, 0.0, 0.0]), 0.0);
+        assert_eq!(smallest_share(&[0.0, 0.0]), 0.0);
+    }
 
     #[test]
     fn percentiles_use_the_nearest_rank_and_need_enough_samples() {

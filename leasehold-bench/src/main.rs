@@ -1,22 +1,21 @@
 //! Closed-loop benchmarks for Leasehold. See this crate's README for the method.
 
 mod beside;
-mod ceiling;
 mod contender;
 mod figures;
 mod hand_over;
 #[cfg(feature = "masters")]
 mod majority;
-mod many;
 #[cfg(feature = "masters")]
 mod masters;
+mod process;
 mod queue;
 mod readers;
-mod renewals;
 mod report;
 mod run;
 mod server;
-mod uncontended;
+mod stores;
+mod targets;
 mod waiters;
 
 use std::path::PathBuf;
@@ -26,9 +25,9 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 
 use report::Report;
-use run::{Failure, Run};
+use run::{BoxError, Run};
 
-/// Benchmark Leasehold against raw Redis commands and other lock libraries.
+/// Benchmark Leasehold against its performance targets and other lock libraries.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Cli {
@@ -47,7 +46,31 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Run waiters, uncontended, many, hand-over, queue, renewals and readers.
+    /// Run renewals, contention, throughput, permits and scaling, and check all targets.
+    #[cfg(feature = "rivals")]
+    Targets {
+        /// Replace the "Targets" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+    },
+    /// Measure fairness between four clients that contend for one lock.
+    Contention {
+        /// Measure only the table rows that contain this text, such as "mutex".
+        filter: Option<String>,
+    },
+    /// Compare uncontended throughput and server CPU time with rslock.
+    #[cfg(feature = "rivals")]
+    Throughput,
+    /// Measure 200 tasks acquiring free permits over a slow network.
+    Permits,
+    /// Measure the CPU time for ten times the readers, waiters, members and semaphore ops.
+    Scaling {
+        /// Measure only the table rows that contain this text, such as "readers, local".
+        filter: Option<String>,
+    },
+    /// Renew 100,000 holds for three TTLs.
+    Renewals,
+    /// Run waiters, stores, hand-over, queue and readers.
     All {
         /// Replace the "Single server" section of this Markdown file with the results.
         #[arg(long)]
@@ -64,16 +87,12 @@ enum What {
     },
     /// Measure the cost of 10,000 tasks waiting for one lock.
     Waiters,
-    /// Measure one task acquiring and releasing an uncontended lock.
-    Uncontended,
-    /// Measure 256 concurrent tasks, each with its own lock.
-    Many,
+    /// Measure uncontended locks on each store, with one task and with 256.
+    Stores,
     /// Measure lock hand-off latency between two processes.
     HandOver,
     /// Measure a fair mutex with 10 and with 1,000 waiters.
     Queue,
-    /// Measure the cost of renewing 10,000 leases.
-    Renewals,
     /// Measure 64 readers of one read-write lock in four processes.
     Readers,
     /// Measure recovery after a failover, and Redis Cluster throughput.
@@ -106,29 +125,24 @@ enum What {
         /// Lock implementation.
         #[arg(long)]
         by: hand_over::By,
-        /// Number of contending tasks.
-        #[arg(long)]
-        tasks: usize,
     },
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let cli = Cli::parse();
-    let turn = match Duration::try_from_secs_f64(cli.seconds) {
-        Ok(turn) if !turn.is_zero() && cli.rounds > 0 => turn,
+    let duration = match Duration::try_from_secs_f64(cli.seconds) {
+        Ok(duration) if !duration.is_zero() && cli.rounds > 0 => duration,
         _ => {
             eprintln!("leasehold-bench: --rounds and --seconds must be greater than zero");
             return ExitCode::from(64);
         }
     };
     let done = match (cli.what, cli.url) {
-        (What::Contend { by, tasks }, Some(url)) => {
-            hand_over::contend_and_tell(&url, by, tasks, turn).await
-        }
+        (What::Contend { by }, Some(url)) => hand_over::contend_and_print(&url, by, duration).await,
         (What::Drive, _) => beside::drive().await,
-        (What::Read { apart }, Some(url)) => readers::read(&url, apart, turn).await,
-        (what, url) => measure(what, url, cli.rounds, turn).await,
+        (What::Read { apart }, Some(url)) => readers::read(&url, apart, duration).await,
+        (what, url) => measure(what, url, cli.rounds, duration).await,
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -143,55 +157,66 @@ async fn measure(
     what: What,
     url: Option<String>,
     rounds: u32,
-    turn: Duration,
-) -> Result<(), Failure> {
-    let run = Run::begin(url, rounds, turn).await?;
+    duration: Duration,
+) -> Result<(), BoxError> {
+    let (page, section) = match &what {
+        #[cfg(feature = "rivals")]
+        What::Targets { page } => (page, "Targets"),
+        What::All { page } => (page, "Single server"),
+        What::Beside { page, .. } => (page, "Other libraries"),
+        #[cfg(feature = "masters")]
+        What::Masters { page } => (page, "Sentinel and Cluster"),
+        #[cfg(feature = "masters")]
+        What::Majority { page } => (page, "RedLock"),
+        _ => (&None, ""),
+    };
+    if let Some(page) = page {
+        // Fail before the measurement if the section is missing.
+        report::page_with_section(page, section, "")?;
+    }
+    let run = Run::begin(url, rounds, duration).await?;
     let mut report = Report::begin(&run).await?;
-    let all = matches!(what, What::All { .. });
-    // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
-    if all || matches!(what, What::Waiters) {
-        waiters::measure(&run, &mut report).await?;
-        report.move_tables_to_end();
-    }
-    if all || matches!(what, What::Uncontended) {
-        uncontended::measure(&run, &mut report).await?;
-    }
-    if all || matches!(what, What::Many) {
-        many::measure(&run, &mut report).await?;
-    }
-    if all || matches!(what, What::HandOver) {
-        hand_over::measure(&run, &mut report).await?;
-    }
-    if all || matches!(what, What::Queue) {
-        queue::measure(&run, &mut report).await?;
-    }
-    if all || matches!(what, What::Renewals) {
-        renewals::measure(&run, &mut report).await?;
-    }
-    if all || matches!(what, What::Readers) {
-        readers::measure(&run, &mut report).await?;
-    }
-    if let What::Beside { drivers, .. } = &what {
-        beside::measure(&run, &mut report, drivers).await?;
-    }
-    #[cfg(feature = "masters")]
-    if let What::Masters { .. } = &what {
-        masters::measure(&run, &mut report).await?;
-    }
-    #[cfg(feature = "masters")]
-    if let What::Majority { .. } = &what {
-        majority::measure(&run, &mut report).await?;
-    }
+    run_scenarios(&what, &run, &mut report).await?;
     report.print();
+    page.as_ref()
+        .map_or(Ok(()), |page| report.write_section(page, section))
+}
+
+async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<(), BoxError> {
     match what {
+        #[cfg(feature = "rivals")]
+        What::Targets { .. } => targets::measure(run, report).await,
+        What::Contention { filter } => {
+            targets::contention::measure(run, report, filter.as_deref().unwrap_or("")).await
+        }
+        #[cfg(feature = "rivals")]
+        What::Throughput => targets::throughput::measure(run, report).await,
+        What::Permits => targets::permits::measure(run, report).await,
+        What::Scaling { filter } => {
+            targets::scaling::measure(run, report, filter.as_deref().unwrap_or("")).await
+        }
+        What::Renewals => targets::renewals::measure(run, report).await,
+        What::All { .. } => {
+            // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
+            waiters::measure(run, report).await?;
+            report.move_to_end();
+            stores::measure(run, report).await?;
+            hand_over::measure(run, report).await?;
+            queue::measure(run, report).await?;
+            readers::measure(run, report).await
+        }
+        What::Waiters => waiters::measure(run, report).await,
+        What::Stores => stores::measure(run, report).await,
+        What::HandOver => hand_over::measure(run, report).await,
+        What::Queue => queue::measure(run, report).await,
+        What::Readers => readers::measure(run, report).await,
+        What::Beside { drivers, .. } => beside::measure(run, report, drivers).await,
         #[cfg(feature = "masters")]
-        What::Masters { page: Some(page) } => report.put_into(&page, "Sentinel and Cluster"),
+        What::Masters { .. } => masters::measure(run, report).await,
         #[cfg(feature = "masters")]
-        What::Majority { page: Some(page) } => report.put_into(&page, "RedLock"),
-        What::All { page: Some(page) } => report.put_into(&page, "Single server"),
-        What::Beside {
-            page: Some(page), ..
-        } => report.put_into(&page, "Other libraries"),
-        _ => Ok(()),
+        What::Majority { .. } => majority::measure(run, report).await,
+        What::Drive | What::Read { .. } | What::Contend { .. } => {
+            Err("this subcommand requires --url".into())
+        }
     }
 }

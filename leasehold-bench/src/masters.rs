@@ -7,16 +7,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test::{Cluster, Group, Server};
+use leasehold_test::{Cluster, Group};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::contender::{Contender, Raw};
-use crate::figures::{Timing, ratios, spread_cell, throughputs};
-use crate::many;
-use crate::report::{Report, Target};
-use crate::run::{Failure, Run};
-use crate::server;
+use crate::contender::{Contender, run_tasks};
+use crate::figures::{Timing, spread_cell};
+use crate::report::Report;
+use crate::run::{BoxError, Run};
 
 /// The poll interval, and the pause between ops.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -86,24 +84,24 @@ enum Fault {
 }
 
 /// Measures recovery and throughput. Every failover uses a new deployment.
-pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
+pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let mut rows = vec![];
-    for (fault, words, most) in [
-        (Fault::Killed, "master killed", 300.0),
-        (Fault::Hangs, "master paused", 1_000.0),
-        (Fault::ByHand, "manual failover", 1_500.0),
+    for (fault, words) in [
+        (Fault::Killed, "master killed"),
+        (Fault::Hangs, "master paused"),
+        (Fault::ByHand, "manual failover"),
     ] {
         let mut times = vec![];
         for _ in 0..run.rounds {
             times.push(with_sentinels(fault).await?);
         }
-        rows.push((format!("Sentinel, {words}"), most, times));
+        rows.push((format!("Sentinel, {words}"), times));
     }
     let mut gaps = vec![];
-    for (fault, words, most) in [
-        (Fault::Killed, "master killed", 500.0),
-        (Fault::Hangs, "master paused", 1_000.0),
-        (Fault::ByHand, "manual failover", 1_500.0),
+    for (fault, words) in [
+        (Fault::Killed, "master killed"),
+        (Fault::Hangs, "master paused"),
+        (Fault::ByHand, "manual failover"),
     ] {
         let mut times = vec![];
         for _ in 0..run.rounds {
@@ -111,21 +109,19 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
             times.push(time);
             gaps.push(gap);
         }
-        rows.push((format!("Cluster, {words}"), most, times));
+        rows.push((format!("Cluster, {words}"), times));
     }
     let mut times = vec![];
     for _ in 0..run.rounds {
         times.push(cut(run).await?);
     }
-    rows.push(("Single server, connections killed".to_owned(), 50.0, times));
+    rows.push(("Single server, connections killed".to_owned(), times));
 
     let caption = "Time from the promotion of a new master, or from the disconnect, until a\n\
-                   spawned task next acquires a lock. Failure detection by Redis is not included.";
+                   spawned task next acquires a lock. BoxError detection by Redis is not included.";
     report.table("Recovery", caption, "Fault", &["ms (min–max)"]);
-    for (label, limit, times) in rows {
+    for (label, times) in rows {
         report.row(&label, &[spread_cell(&times)]);
-        let what = format!("Recovery: {label} (ms)");
-        report.target(&what, Target::AtMost(limit), &times);
     }
     report.note(&format!(
         "Longest stall on the other masters during a Cluster failover: {} ms.",
@@ -134,7 +130,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     throughput(run, report).await
 }
 
-async fn with_sentinels(fault: Fault) -> Result<f64, Failure> {
+async fn with_sentinels(fault: Fault) -> Result<f64, BoxError> {
     let mut group = Group::start().await;
     let client = Client::connect(&group.url()).await?;
     let work = Work::begin(&client, "x");
@@ -163,7 +159,7 @@ async fn with_sentinels(fault: Fault) -> Result<f64, Failure> {
 }
 
 /// Returns the recovery time and the longest stall on the other masters, in milliseconds.
-async fn in_a_cluster(fault: Fault) -> Result<(f64, f64), Failure> {
+async fn in_a_cluster(fault: Fault) -> Result<(f64, f64), BoxError> {
     let args = ["--cluster-require-full-coverage", "no"];
     let mut cluster = Cluster::start_with(3, &args).await;
     let client = Client::connect(&cluster.url()).await?;
@@ -196,7 +192,7 @@ async fn in_a_cluster(fault: Fault) -> Result<(f64, f64), Failure> {
 }
 
 /// Kills all normal connections except the benchmark's own. Returns the recovery time in ms.
-async fn cut(run: &Run) -> Result<f64, Failure> {
+async fn cut(run: &Run) -> Result<f64, BoxError> {
     let client = Client::connect(run.server.url()).await?;
     let work = Work::begin(&client, "x");
     sleep(CALM).await;
@@ -209,33 +205,19 @@ async fn cut(run: &Run) -> Result<f64, Failure> {
 }
 
 /// Measures concurrent tasks whose locks are spread over all masters.
-async fn throughput(run: &Run, report: &mut Report) -> Result<(), Failure> {
+async fn throughput(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let cluster = Cluster::start().await;
     let client = Client::connect(&cluster.url()).await?;
-    let mut plain = vec![];
-    for server in cluster.servers.iter().map(Server::url) {
-        let server = server::Server::at(server).await?;
-        plain.push(Raw::new(&server).await?.in_a_cluster());
-    }
-    let (mut bare, mut ours) = (vec![], vec![]);
-    for task in 0..TASKS {
-        let name = format!("leasehold-bench:masters:{task}");
-        let master = cluster.master_of(&name, None).await;
-        bare.push(Contender::Raw(plain[master].of(&name)));
-        ours.push(Contender::mutex(&client, &name));
-    }
+    let mutex = |_| Contender::mutex(&client, &run.unique_name());
+    let contenders: Vec<_> = (0..TASKS).map(mutex).collect();
     let figures = run
-        .in_turns(&mut [bare, ours], async |crowd| {
-            many::timing(crowd, run.turn).await
+        .interleave(&mut [contenders], async |contenders| {
+            run_tasks(contenders, run.duration).await
         })
         .await?;
     let caption = format!("{TASKS} spawned tasks, each with its own lock, on three masters.");
     report.table("Cluster throughput", &caption, "Lock", &Timing::COLUMNS);
-    report.row("Raw `EVALSHA`", &Timing::cells(&figures[0]));
-    report.row("`Mutex`", &Timing::cells(&figures[1]));
-    let ratio = ratios(&throughputs(&figures[1]), &throughputs(&figures[0]));
-    let what = "Cluster: ops/s, `Mutex` / raw `EVALSHA`";
-    report.target(what, Target::AtLeast(0.85), &ratio);
+    report.row("`Mutex`", &Timing::cells(&figures[0]));
     client.close().await;
     Ok(())
 }

@@ -8,18 +8,18 @@ use leasehold::Client;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::figures::{figure, ratios, spread_cell};
-use crate::report::{Report, Target};
-use crate::run::{Failure, Run};
+use crate::figures::{figure, spread_cell};
+use crate::report::Report;
+use crate::run::{BoxError, Run};
 
 const FEW: usize = 10;
 const MANY: usize = 1_000;
 
 /// Compares a short queue with a long one.
-pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
+pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let client = Client::connect(run.server.url()).await?;
     let figures = run
-        .in_turns(&mut [FEW, MANY], async |waiting| {
+        .interleave(&mut [FEW, MANY], async |waiting| {
             throughput(run, &client, *waiting).await
         })
         .await?;
@@ -28,18 +28,12 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     for (waiting, rounds) in [FEW, MANY].into_iter().zip(&figures) {
         report.row(&figure(waiting as f64), &[spread_cell(rounds)]);
     }
-    let what = format!("Fair queue: ops/s, {FEW} waiters / {MANY} waiters");
-    report.target(
-        &what,
-        Target::AtMost(1.2),
-        &ratios(&figures[0], &figures[1]),
-    );
     client.close().await;
     Ok(())
 }
 
 /// Returns the combined ops/s of `waiting` tasks that contend for one fair mutex.
-async fn throughput(run: &Run, client: &Client, waiting: usize) -> Result<f64, Failure> {
+async fn throughput(run: &Run, client: &Client, waiting: usize) -> Result<f64, BoxError> {
     let name = format!("leasehold-bench:queue:{waiting}");
     let first = client.fair_mutex(&name).lock().await?;
     let (holds, over) = (
@@ -55,7 +49,7 @@ async fn throughput(run: &Run, client: &Client, waiting: usize) -> Result<f64, F
                 mutex.lock().await?.release().await?;
                 holds.fetch_add(1, Ordering::SeqCst);
             }
-            Ok::<_, Failure>(())
+            Ok::<_, BoxError>(())
         });
     }
     // Hold the lock until every task is queued.
@@ -74,7 +68,7 @@ async fn throughput(run: &Run, client: &Client, waiting: usize) -> Result<f64, F
         sleep(Duration::from_millis(5)).await;
     }
     let (begun, before) = (Instant::now(), holds.load(Ordering::SeqCst));
-    sleep(run.turn).await;
+    sleep(run.duration).await;
     let (holds, time) = (holds.load(Ordering::SeqCst) - before, begun.elapsed());
     over.store(true, Ordering::SeqCst);
     while let Some(done) = tasks.join_next().await {

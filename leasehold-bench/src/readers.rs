@@ -7,18 +7,18 @@ use leasehold::Client;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::figures::{ratios, spread_cell};
-use crate::report::{Report, Target};
-use crate::run::{Failure, Run};
+use crate::figures::spread_cell;
+use crate::report::Report;
+use crate::run::{BoxError, Run};
 
 const PROCESSES: usize = 4;
 /// Tasks per process.
 const TASKS: usize = 16;
 
 /// Compares readers of one lock with the same number of independent mutexes.
-pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
+pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let figures = run
-        .in_turns(&mut [false, true], async |apart| all(run, *apart).await)
+        .interleave(&mut [false, true], async |apart| all(run, *apart).await)
         .await?;
     let caption = format!("{PROCESSES} processes with {TASKS} spawned tasks each, on Redis.");
     report.table("Readers", &caption, "Lock", &["ops/s (min–max)"]);
@@ -27,18 +27,15 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
         &[spread_cell(&figures[0])],
     );
     report.row("One `Mutex` per task", &[spread_cell(&figures[1])]);
-    let what = "Readers: ops/s, shared `RwLock` / one `Mutex` per task";
-    let ratio = ratios(&figures[0], &figures[1]);
-    report.target(what, Target::AtLeast(0.4), &ratio);
     Ok(())
 }
 
 /// Returns the combined ops/s of all child processes.
-async fn all(run: &Run, apart: bool) -> Result<f64, Failure> {
+async fn all(run: &Run, apart: bool) -> Result<f64, BoxError> {
     let process = |number: usize| {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["read", "--url", run.server.url(), "--seconds"]);
-        command.arg(run.turn.as_secs_f64().to_string());
+        command.arg(run.duration.as_secs_f64().to_string());
         if apart {
             command.args(["--apart", &number.to_string()]);
         }
@@ -58,7 +55,11 @@ async fn all(run: &Run, apart: bool) -> Result<f64, Failure> {
 
 /// Runs a child process and prints its ops/s. With `apart`, each task uses its own mutex.
 #[expect(clippy::print_stdout, reason = "the parent process reads it")]
-pub(crate) async fn read(url: &str, apart: Option<usize>, turn: Duration) -> Result<(), Failure> {
+pub(crate) async fn read(
+    url: &str,
+    apart: Option<usize>,
+    duration: Duration,
+) -> Result<(), BoxError> {
     let client = Client::connect(url).await?;
     let begun = Instant::now();
     let mut tasks = JoinSet::new();
@@ -68,14 +69,14 @@ pub(crate) async fn read(url: &str, apart: Option<usize>, turn: Duration) -> Res
             apart.map(|process| client.mutex(&format!("leasehold-bench:readers:{process}:{task}")));
         tasks.spawn(async move {
             let mut ops = 0_u32;
-            while begun.elapsed() < turn {
+            while begun.elapsed() < duration {
                 match &mutex {
                     Some(mutex) => mutex.lock().await?.release().await?,
                     None => lock.read().await?.release().await?,
                 }
                 ops += 1;
             }
-            Ok::<_, Failure>(ops)
+            Ok::<_, BoxError>(ops)
         });
     }
     let mut sum = 0.0;

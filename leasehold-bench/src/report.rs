@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use crate::figures::{Spread, figure};
-use crate::run::{Failure, Run};
+use crate::figures::{MISSING, Spread, figure};
+use crate::run::{BoxError, Run};
 
 /// A bound that the median over all rounds should meet.
 #[derive(Clone, Copy, Debug)]
@@ -21,27 +21,27 @@ impl Target {
         }
     }
 
-    fn met(self, measured: f64) -> &'static str {
-        let met = match self {
+    fn is_met(self, measured: f64) -> bool {
+        match self {
             Self::AtMost(most) => measured <= most,
             Self::AtLeast(least) => measured >= least,
-        };
-        if met { "yes" } else { "no" }
+        }
     }
 }
 
-/// The results of a run. Targets are printed to the terminal but not written to the page.
+/// The results of a run.
 #[derive(Debug)]
 pub(crate) struct Report {
     tables: String,
     last_tables: String,
     environment: String,
     targets: String,
+    last_targets: String,
 }
 
 impl Report {
     /// Creates a report that records the hardware, server version and load average.
-    pub(crate) async fn begin(run: &Run) -> Result<Self, Failure> {
+    pub(crate) async fn begin(run: &Run) -> Result<Self, BoxError> {
         let info = run.server.info("server").await?;
         let version = |name: &str| {
             let mut lines = info.lines();
@@ -52,9 +52,9 @@ impl Report {
             None => format!("Redis {}", version("redis_version:").unwrap_or_default()),
         };
         let cores = std::thread::available_parallelism()?;
-        let (rounds, turn) = (run.rounds, run.turn.as_secs_f64());
+        let (rounds, duration) = (run.rounds, run.duration.as_secs_f64());
         let environment = format!(
-            "Measured on {cores} vCPUs ({}) with {server}, `--rounds {rounds} --seconds {turn}`.\n\
+            "Measured on {cores} vCPUs ({}) with {server}, `--rounds {rounds} --seconds {duration}`.\n\
              Load average at the start: {}.\n",
             processor(),
             load(),
@@ -64,6 +64,7 @@ impl Report {
             last_tables: String::new(),
             environment,
             targets: String::new(),
+            last_targets: String::new(),
         })
     }
 
@@ -85,40 +86,57 @@ impl Report {
         let _ = writeln!(self.tables, "\n{text}");
     }
 
-    /// Shows the tables added so far after any that are added later.
-    pub(crate) fn move_tables_to_end(&mut self) {
+    /// Shows the tables and targets added so far after any that are added later.
+    pub(crate) fn move_to_end(&mut self) {
         self.last_tables += &std::mem::take(&mut self.tables);
+        self.last_targets += &std::mem::take(&mut self.targets);
     }
 
-    /// Compares the median of `rounds` with a target.
+    /// Compares the median of `rounds` with a target. Without any rounds, the target is missed.
     pub(crate) fn target(&mut self, metric: &str, target: Target, rounds: &[f64]) {
-        if let Some(spread) = Spread::of(rounds) {
-            let (bound, met) = (target.words(), target.met(spread.median));
-            let _ = writeln!(self.targets, "| {metric} | {bound} | {spread} | {met} |");
-        }
+        let spread = Spread::of(rounds);
+        let measured = spread.map_or_else(|| MISSING.to_owned(), |spread| spread.to_string());
+        let met = spread.is_some_and(|spread| target.is_met(spread.median));
+        let (bound, result) = (target.words(), if met { "met" } else { "**missed**" });
+        let _ = writeln!(
+            self.targets,
+            "| {metric} | {measured} | {bound} | {result} |"
+        );
     }
 
-    /// Prints the results and the targets.
+    /// Prints the results.
     #[expect(clippy::print_stdout, reason = "the report is the program's output")]
     pub(crate) fn print(&self) {
-        println!("{}\n### Targets\n", self.results());
-        println!("| Metric | Target | Median (min–max) | Met |\n|---|---:|---:|---|");
-        print!("{}", self.targets);
+        print!("{}", self.results());
     }
 
     /// Replaces a section of a Markdown file with the results.
-    pub(crate) fn put_into(&self, page: &Path, section: &str) -> Result<(), Failure> {
-        let text = std::fs::read_to_string(page)
-            .map_err(|error| format!("cannot read {page:?}: {error}"))?;
-        let replaced = replace(&text, section, &self.results())
-            .ok_or_else(|| format!("{page:?} has no \"## {section}\" heading"))?;
+    pub(crate) fn write_section(&self, page: &Path, section: &str) -> Result<(), BoxError> {
+        let replaced = page_with_section(page, section, &self.results())?;
         Ok(std::fs::write(page, replaced)?)
     }
 
     fn results(&self) -> String {
-        let tables = format!("{}{}", self.tables, self.last_tables);
-        format!("{}\n{}", tables.trim_start(), self.environment)
+        let mut text = format!("{}{}", self.targets, self.last_targets);
+        if !text.is_empty() {
+            let header = "| Metric | Median (min–max) | Target | Result |\n|---|---:|---:|---|\n";
+            text.insert_str(0, header);
+        }
+        text.extend([self.tables.as_str(), &self.last_tables]);
+        format!("{}\n{}", text.trim_start(), self.environment)
     }
+}
+
+/// Returns the text of `page` with `body` as the content of `section`.
+pub(crate) fn page_with_section(
+    page: &Path,
+    section: &str,
+    body: &str,
+) -> Result<String, BoxError> {
+    let text =
+        std::fs::read_to_string(page).map_err(|error| format!("cannot read {page:?}: {error}"))?;
+    replace(&text, section, body)
+        .ok_or_else(|| format!("{page:?} has no \"## {section}\" heading").into())
 }
 
 /// Replaces the body of a level-2 section. Returns `None` if the heading is missing.

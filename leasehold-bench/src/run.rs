@@ -1,5 +1,6 @@
 //! State shared by all scenarios.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::Client;
@@ -7,24 +8,26 @@ use tempfile::TempDir;
 
 use crate::server::Server;
 
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The server, local store directory and settings of one benchmark run.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) server: Server,
     folder: TempDir,
+    /// The number of lock names generated so far.
+    names: AtomicU64,
     pub(crate) rounds: u32,
     /// How long each variant runs in a round.
-    pub(crate) turn: Duration,
+    pub(crate) duration: Duration,
 }
 
 impl Run {
     pub(crate) async fn begin(
         url: Option<String>,
         rounds: u32,
-        turn: Duration,
-    ) -> Result<Self, Failure> {
+        duration: Duration,
+    ) -> Result<Self, BoxError> {
         let server = match url {
             Some(url) => Server::at(url).await?,
             None => Server::start().await?,
@@ -33,9 +36,16 @@ impl Run {
         Ok(Self {
             server,
             folder,
+            names: AtomicU64::new(0),
             rounds,
-            turn,
+            duration,
         })
+    }
+
+    /// Returns a lock name that no other measurement uses.
+    pub(crate) fn unique_name(&self) -> String {
+        let serial = self.names.fetch_add(1, Ordering::Relaxed);
+        format!("leasehold-bench:{}:{serial:05}", std::process::id())
     }
 
     /// Returns the URL of this run's local store.
@@ -44,7 +54,7 @@ impl Run {
     }
 
     /// Returns a labeled new client for each store: Redis, in-memory and local, in that order.
-    pub(crate) async fn clients(&self) -> Result<Vec<(&'static str, Client)>, Failure> {
+    pub(crate) async fn clients(&self) -> Result<Vec<(&'static str, Client)>, BoxError> {
         Ok(vec![
             ("Redis", Client::connect(self.server.url()).await?),
             ("in-memory store", Client::memory()),
@@ -53,21 +63,21 @@ impl Run {
     }
 
     /// Measures the variants in interleaved rounds. Returns each variant's results by round.
-    pub(crate) async fn in_turns<T, F>(
+    pub(crate) async fn interleave<T, F>(
         &self,
         contenders: &mut [T],
-        measure: impl AsyncFnMut(&mut T) -> Result<F, Failure>,
-    ) -> Result<Vec<Vec<F>>, Failure> {
-        in_turns(self.rounds, contenders, measure).await
+        measure: impl AsyncFnMut(&mut T) -> Result<F, BoxError>,
+    ) -> Result<Vec<Vec<F>>, BoxError> {
+        interleave(self.rounds, contenders, measure).await
     }
 }
 
-/// Like [`Run::in_turns`], with an explicit number of rounds.
-pub(crate) async fn in_turns<T, F>(
+/// Like [`Run::interleave`], with an explicit number of rounds.
+pub(crate) async fn interleave<T, F>(
     rounds: u32,
     contenders: &mut [T],
-    mut measure: impl AsyncFnMut(&mut T) -> Result<F, Failure>,
-) -> Result<Vec<Vec<F>>, Failure> {
+    mut measure: impl AsyncFnMut(&mut T) -> Result<F, BoxError>,
+) -> Result<Vec<Vec<F>>, BoxError> {
     let mut figures: Vec<_> = contenders.iter().map(|_| vec![]).collect();
     for round in 0..=rounds {
         for (at, contender) in contenders.iter_mut().enumerate() {
@@ -79,4 +89,19 @@ pub(crate) async fn in_turns<T, F>(
         }
     }
     Ok(figures)
+}
+
+/// Returns the variants whose label contains `filter`, ignoring case.
+pub(crate) fn select<T>(
+    variants: impl IntoIterator<Item = T>,
+    label: impl Fn(&T) -> &str,
+    filter: &str,
+) -> Result<Vec<T>, BoxError> {
+    let normalize = |text: &str| text.replace('`', "").to_lowercase();
+    let matches = |variant: &T| normalize(label(variant)).contains(&normalize(filter));
+    let selected: Vec<_> = variants.into_iter().filter(matches).collect();
+    if selected.is_empty() {
+        return Err(format!("no table row contains {filter:?}").into());
+    }
+    Ok(selected)
 }

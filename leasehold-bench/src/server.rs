@@ -5,20 +5,22 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
+use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::run::Failure;
+use crate::run::BoxError;
 
 /// A Redis server. If the benchmark started it, it is killed on drop.
 pub(crate) struct Server {
     url: String,
     connection: MultiplexedConnection,
-    child: Option<Child>,
+    /// The process and its data directory.
+    child: Option<(Child, TempDir)>,
 }
 
 impl Server {
     /// Connects to a running server.
-    pub(crate) async fn at(url: String) -> Result<Self, Failure> {
+    pub(crate) async fn at(url: String) -> Result<Self, BoxError> {
         let connection = connect(&url).await?;
         let child = None;
         Ok(Self {
@@ -29,13 +31,26 @@ impl Server {
     }
 
     /// Starts a redis-server on a free port of the loopback interface.
-    pub(crate) async fn start() -> Result<Self, Failure> {
+    pub(crate) async fn start() -> Result<Self, BoxError> {
+        Self::start_with(&["--appendonly", "no"]).await
+    }
+
+    /// Starts a server that persists every write, so that `RedLock` counts it immediately.
+    pub(crate) async fn start_durable() -> Result<Self, BoxError> {
+        Self::start_with(&["--appendonly", "yes", "--appendfsync", "always"]).await
+    }
+
+    async fn start_with(args: &[&str]) -> Result<Self, BoxError> {
+        // Prefer tmpfs, to exclude disk latency.
+        let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
             .local_addr()?
             .port();
         let mut child = Command::new("redis-server")
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
-            .args(["--save", "", "--appendonly", "no"])
+            .args(["--save", ""])
+            .args(args)
+            .current_dir(&directory)
             .stdout(Stdio::null())
             .spawn()
             .map_err(|error| format!("cannot start redis-server: {error}"))?;
@@ -43,7 +58,7 @@ impl Server {
         let url = format!("redis://127.0.0.1:{port}/");
         loop {
             if let Ok(mut server) = Self::at(url.clone()).await {
-                server.child = Some(child);
+                server.child = Some((child, directory));
                 return Ok(server);
             }
             if begun.elapsed() > Duration::from_secs(10) || child.try_wait()?.is_some() {
@@ -58,20 +73,26 @@ impl Server {
         &self.url
     }
 
-    /// Returns the connection used for statistics and for the raw `EVALSHA` baseline.
+    /// Returns the connection used for statistics.
     pub(crate) fn connection(&self) -> MultiplexedConnection {
         self.connection.clone()
     }
 
+    pub(crate) async fn ping(&self) -> Result<(), BoxError> {
+        Ok(redis::cmd("PING")
+            .query_async(&mut self.connection())
+            .await?)
+    }
+
     /// Returns one section of `INFO`.
-    pub(crate) async fn info(&self, section: &str) -> Result<String, Failure> {
+    pub(crate) async fn info(&self, section: &str) -> Result<String, BoxError> {
         let mut info = redis::cmd("INFO");
         info.arg(section);
         Ok(info.query_async(&mut self.connection()).await?)
     }
 
     /// Returns the server's total CPU time in microseconds.
-    pub(crate) async fn processor_time(&self) -> Result<f64, Failure> {
+    pub(crate) async fn cpu_time(&self) -> Result<f64, BoxError> {
         let info = self.info("cpu").await?;
         let of = |name: &str| {
             let seconds = info.lines().find_map(|line| line.strip_prefix(name));
@@ -81,28 +102,9 @@ impl Server {
         let seconds = system.zip(user).map(|(system, user)| system + user);
         Ok(seconds.ok_or("INFO cpu lacks used_cpu_sys or used_cpu_user")? * 1e6)
     }
-
-    /// Returns the total calls of the commands that `counted` selects, including calls from
-    /// scripts.
-    pub(crate) async fn calls(&self, counted: impl Fn(&str) -> bool) -> Result<u64, Failure> {
-        let stats = self.info("commandstats").await?;
-        let mut sum = 0;
-        for line in stats.lines() {
-            let Some((command, rest)) = line
-                .strip_prefix("cmdstat_")
-                .and_then(|line| line.split_once(":calls="))
-            else {
-                continue;
-            };
-            if counted(command) {
-                sum += rest.split(',').next().unwrap_or("0").parse::<u64>()?;
-            }
-        }
-        Ok(sum)
-    }
 }
 
-async fn connect(url: &str) -> Result<MultiplexedConnection, Failure> {
+async fn connect(url: &str) -> Result<MultiplexedConnection, BoxError> {
     let client = redis::Client::open(url)?;
     // Use a long timeout so that a load spike does not abort the run.
     let patient =
@@ -113,7 +115,7 @@ async fn connect(url: &str) -> Result<MultiplexedConnection, Failure> {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
+        if let Some((child, _)) = &mut self.child {
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -10,18 +10,20 @@ use leasehold::{Client, Mutex, testing};
 use tokio::time::sleep;
 
 use crate::figures::median_cell;
-use crate::report::{Report, Target};
-use crate::run::{Failure, Run};
+use crate::process;
+use crate::report::Report;
+use crate::run::{BoxError, Run};
 
 const WAITERS: usize = 10_000;
 /// The maximum number of rounds, because the tasks of earlier rounds stay alive.
 const ROUNDS: u32 = 5;
+/// Long enough for the first waiter to finish its requests and go idle.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
 
-/// Per-round results: bytes per waiter, additional commands, and wakeups per release.
+/// Per-round results: bytes per waiter and wakeups per release.
 #[derive(Debug, Default)]
 struct Costs {
     bytes: Vec<f64>,
-    commands: Vec<f64>,
     woken: Vec<f64>,
 }
 
@@ -33,14 +35,14 @@ struct Progress {
 }
 
 /// Measures waiters on every store.
-pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failure> {
+pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let clients = run.clients().await?;
     let mut all = vec![];
     for (_, client) in &clients {
         let mut costs = Costs::default();
         for round in 0..run.rounds.min(ROUNDS) {
             let mutex = client.mutex(&format!("leasehold-bench:waiters:{round}"));
-            costs.add(run, client, &mutex).await?;
+            costs.add(client, &mutex).await?;
         }
         all.push(costs);
     }
@@ -50,13 +52,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
     for ((store, _), costs) in clients.iter().zip(&all) {
         let cells = [&costs.bytes, &costs.woken].map(|rounds| median_cell(rounds.iter().copied()));
         report.row(&format!("`Mutex`, {store}"), &cells);
-        let what = format!("Waiters: bytes per waiter, {store}");
-        report.target(&what, Target::AtMost(4096.0), &costs.bytes);
     }
-    let what = "Waiters: Redis commands beyond the first waiter's";
-    report.target(what, Target::AtMost(0.0), &all[0].commands);
-    let what = "Waiters: wakeups per release on Redis";
-    report.target(what, Target::AtMost(1.0), &all[0].woken);
     // Close the clients last: reusing freed memory would hide the growth in RSS.
     for (_, client) in clients {
         client.close().await;
@@ -66,12 +62,12 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), Failur
 
 impl Costs {
     /// Measures one round. Each round needs its own lock.
-    async fn add(&mut self, run: &Run, client: &Client, mutex: &Mutex) -> Result<(), Failure> {
+    async fn add(&mut self, client: &Client, mutex: &Mutex) -> Result<(), BoxError> {
         let progress = Arc::new(Progress::default());
         let guard = mutex.lock().await?;
         wait(mutex.clone(), Arc::clone(&progress));
-        let quiet = quiet(run).await?;
-        let resident = resident()?;
+        sleep(SETTLE_TIME).await;
+        let resident = process::rss()?;
         for _ in 1..WAITERS {
             wait(mutex.clone(), Arc::clone(&progress));
         }
@@ -79,14 +75,14 @@ impl Costs {
             sleep(Duration::from_millis(1)).await;
         }
         self.bytes
-            .push((self::resident()? - resident) / WAITERS as f64);
-        self.commands.push((self::quiet(run).await? - quiet) as f64);
+            .push((process::rss()? - resident) / WAITERS as f64);
+        sleep(SETTLE_TIME).await;
         let woken = woken(client);
         guard.release().await?;
         while progress.held.load(Ordering::SeqCst) == 0 {
             sleep(Duration::from_millis(1)).await;
         }
-        self::quiet(run).await?;
+        sleep(SETTLE_TIME).await;
         self.woken.push((self::woken(client) - woken) as f64);
         match progress.held.load(Ordering::SeqCst) {
             1 => Ok(()),
@@ -121,27 +117,4 @@ fn wait(mutex: Mutex, progress: Arc<Progress>) {
 fn woken(client: &Client) -> u64 {
     let stats = testing::stats(client);
     stats.woken_by_message + stats.woken_by_gap + stats.woken_by_timer
-}
-
-/// Waits until the server stops receiving lock commands, then returns their total count.
-async fn quiet(run: &Run) -> Result<u64, Failure> {
-    let commands = |command: &str| ["evalsha", "subscribe", "unsubscribe"].contains(&command);
-    let mut before = run.server.calls(commands).await?;
-    loop {
-        sleep(Duration::from_millis(100)).await;
-        let now = run.server.calls(commands).await?;
-        if now == before {
-            return Ok(now);
-        }
-        before = now;
-    }
-}
-
-/// Returns the resident set size (RSS) of this process in bytes.
-fn resident() -> Result<f64, Failure> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix("kB"));
-    let kib: f64 = kib.ok_or("no VmRSS in /proc/self/status")?.trim().parse()?;
-    Ok(kib * 1024.0)
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::library::Library;
-use crate::run::Failure;
+use crate::run::BoxError;
 
 /// Added to a request's expected duration to get its timeout. Some libraries occasionally hang.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -47,7 +47,7 @@ impl Driver {
         library: &Library,
         folder: &Path,
         url: &str,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, BoxError> {
         let mut command = match library.folder {
             Some(language) => Command::new(folder.join(language).join("driver")),
             None => {
@@ -84,7 +84,7 @@ impl Driver {
     }
 
     /// Sends a request. Only one may be in flight at a time.
-    pub(crate) fn send(&mut self, mut request: Value) -> Result<(), Failure> {
+    pub(crate) fn send(&mut self, mut request: Value) -> Result<(), BoxError> {
         self.requests += 1;
         request["id"] = self.requests.into();
         request["library"] = self.word.into();
@@ -95,7 +95,7 @@ impl Driver {
     }
 
     /// Waits for the reply to the last request, which should take about `expected`.
-    pub(crate) async fn answer(&mut self, expected: Duration) -> Result<Answer, Failure> {
+    pub(crate) async fn answer(&mut self, expected: Duration) -> Result<Answer, BoxError> {
         let line = timeout(expected + PATIENCE, self.answers.recv()).await;
         let line = line.map_err(|_| format!("{} driver timed out", self.word))?;
         let line = line.ok_or_else(|| format!("{} driver exited", self.word))?;
@@ -110,13 +110,13 @@ impl Driver {
     }
 
     /// Sends a request that should complete immediately and returns the reply.
-    pub(crate) async fn ask(&mut self, request: Value) -> Result<Answer, Failure> {
+    pub(crate) async fn ask(&mut self, request: Value) -> Result<Answer, BoxError> {
         self.send(request)?;
         self.answer(Duration::ZERO).await
     }
 
     /// Returns the total CPU time of all the driver's threads in microseconds.
-    pub(crate) fn processor_time(&self) -> Result<f64, Failure> {
+    pub(crate) fn cpu_time(&self) -> Result<f64, BoxError> {
         let clock: ClockId = clock_getcpuclockid(Pid::from_raw(self.child.id().try_into()?))?;
         Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)
     }

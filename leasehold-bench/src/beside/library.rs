@@ -13,8 +13,6 @@ pub(crate) struct Library {
     pub(crate) folder: Option<&'static str>,
     /// The manifest that pins the version, and the text that precedes the version in it.
     pinned: (&'static str, &'static str),
-    /// Whether waiters are notified of a release instead of polling.
-    pub(crate) wakes: bool,
     /// Whether the library renews leases automatically.
     pub(crate) renews: bool,
     /// The warm-up time before the first measurement.
@@ -27,14 +25,12 @@ const PYTHON: &str = include_str!("../../../leasehold-test/interop/python/requir
 const NODE: &str = include_str!("../../../leasehold-test/interop/node/package.json");
 const RUST: &str = include_str!("../../../Cargo.lock");
 
-/// The targets rely on Leasehold being first and Redisson second.
 pub(crate) const LIBRARIES: [Library; 8] = [
     Library {
         word: "leasehold",
         name: "Leasehold",
         folder: None,
         pinned: (RUST, "name = \"leasehold\"\nversion = \""),
-        wakes: true,
         renews: true,
         warm_up: Duration::ZERO,
     },
@@ -43,7 +39,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "Redisson",
         folder: Some("java"),
         pinned: (MAVEN, "<artifactId>redisson</artifactId>\n      <version>"),
-        wakes: true,
         renews: true,
         warm_up: Duration::from_secs(30),
     },
@@ -52,7 +47,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "redsync",
         folder: Some("go"),
         pinned: (GO, "redsync/v4 v"),
-        wakes: false,
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -61,7 +55,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "redislock",
         folder: Some("go"),
         pinned: (GO, "redislock v"),
-        wakes: false,
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -70,7 +63,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "redis-py",
         folder: Some("python"),
         pinned: (PYTHON, "redis=="),
-        wakes: false,
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -79,7 +71,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "pottery",
         folder: Some("python"),
         pinned: (PYTHON, "pottery=="),
-        wakes: false,
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -88,7 +79,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "node-redlock",
         folder: Some("node"),
         pinned: (NODE, "\"redlock\": \""),
-        wakes: false,
         renews: true,
         warm_up: Duration::ZERO,
     },
@@ -97,7 +87,6 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "rslock",
         folder: None,
         pinned: (RUST, "name = \"rslock\"\nversion = \""),
-        wakes: false,
         renews: false,
         warm_up: Duration::ZERO,
     },

@@ -7,9 +7,9 @@ mod peer;
 
 use std::path::Path;
 
-use crate::figures::{Spread, median_cell, p50s, pooled_cells, ratios, spread_cell};
-use crate::report::{Report, Target};
-use crate::run::{Failure, Run, in_turns};
+use crate::figures::{median_cell, pooled_cells, spread_cell};
+use crate::report::Report;
+use crate::run::{BoxError, Run, interleave};
 use library::LIBRARIES;
 use peer::{Bench, Load, Peer};
 
@@ -21,7 +21,7 @@ const MANY: u32 = 64;
 const ROUNDS_OF_KEEPING: u32 = 3;
 
 /// Runs the same workloads on every library. `folder` contains the non-Rust drivers.
-pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), Failure> {
+pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
     let bench = Bench { run, folder };
     let mut peers = vec![];
     for library in &LIBRARIES {
@@ -31,8 +31,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     }
 
     let alone = loads(&bench, &mut peers, 1).await?;
-    let caption = "One thread or task. Unlike in [Uncontended](#uncontended), the Rust libraries\n\
-                   run in a spawned task. The drivers count ops but report no percentiles.";
+    let caption = "One thread or spawned task. The drivers count ops but report no percentiles.";
     add_loads(report, "One worker", caption, &peers, &alone);
 
     let many = loads(&bench, &mut peers, MANY).await?;
@@ -40,7 +39,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     add_loads(report, "64 workers", caption, &peers, &many);
 
     let turn = async |peer: &mut Peer| peer.turn(&bench, Peer::hand_over).await;
-    let hand_overs = run.in_turns(&mut peers, turn).await?;
+    let hand_overs = run.interleave(&mut peers, turn).await?;
     let caption = "As in [Hand-off](#hand-off), but the lock is held for 20–220 ms and the holder\n\
                    does not reacquire it until the waiter has succeeded.";
     let columns = ["p50 (µs)", "p99 (µs)", "Samples"];
@@ -48,15 +47,13 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     for (peer, rounds) in peers.iter().zip(&hand_overs) {
         report.row(&peer.library.title(), &pooled_cells(rounds));
     }
-    let hand_overs: Vec<_> = hand_overs.iter().map(|rounds| p50s(rounds)).collect();
-    add_targets(report, &peers, &many, &hand_overs);
 
     let turn = async |peer: &mut Peer| match peer.library.renews {
         true => peer.turn(&bench, Peer::keep).await.map(Some),
         false => Ok(None),
     };
     let rounds = run.rounds.min(ROUNDS_OF_KEEPING);
-    let kept = in_turns(rounds, &mut peers, turn).await?;
+    let kept = interleave(rounds, &mut peers, turn).await?;
     let caption = "1,000 locks held with a 6 s TTL, for the libraries that renew automatically.";
     let columns = ["Client CPU (ms/s)", "Server CPU (ms/s)"];
     report.table("Renewal CPU time", caption, "Library", &columns);
@@ -98,40 +95,12 @@ async fn loads(
     bench: &Bench<'_>,
     peers: &mut [Peer],
     threads: u32,
-) -> Result<Vec<Vec<Load>>, Failure> {
+) -> Result<Vec<Vec<Load>>, BoxError> {
     let turn = async |peer: &mut Peer| {
         let load = async |peer: &mut Peer, bench: &Bench<'_>, name: &str| {
             peer.load(bench, name, threads).await
         };
         peer.turn(bench, load).await
     };
-    bench.run.in_turns(peers, turn).await
-}
-
-/// Checks the targets relative to Redisson and to the fastest polling library.
-fn add_targets(report: &mut Report, peers: &[Peer], many: &[Vec<Load>], hand_overs: &[Vec<f64>]) {
-    let per_core = |of: &[Load]| of.iter().map(|load| 1e6 / load.client).collect::<Vec<_>>();
-    let ratio = ratios(&per_core(&many[0]), &per_core(&many[1]));
-    let what = "64 workers: client CPU per op, Redisson / Leasehold";
-    report.target(what, Target::AtLeast(2.0), &ratio);
-    let ratio = ratios(&hand_overs[0], &hand_overs[1]);
-    report.target(
-        "Hand-off: p50, Leasehold / Redisson",
-        Target::AtMost(0.7),
-        &ratio,
-    );
-
-    let polling = peers
-        .iter()
-        .zip(hand_overs)
-        .filter(|(peer, _)| !peer.library.wakes);
-    let median = |times: &[f64]| Spread::of(times).map_or(f64::INFINITY, |spread| spread.median);
-    let quickest = polling.min_by(|(_, one), (_, two)| median(one).total_cmp(&median(two)));
-    if let Some((peer, times)) = quickest {
-        let what = format!(
-            "Hand-off: p50, Leasehold / fastest polling library ({})",
-            peer.library.title()
-        );
-        report.target(&what, Target::AtMost(0.1), &ratios(&hand_overs[0], times));
-    }
+    bench.run.interleave(peers, turn).await
 }

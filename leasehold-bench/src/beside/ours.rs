@@ -15,9 +15,8 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::driver::Answer;
-use crate::contender::Contender;
-use crate::many;
-use crate::run::Failure;
+use crate::contender::{Contender, run_tasks};
+use crate::run::BoxError;
 
 #[derive(Debug, Deserialize)]
 struct Request {
@@ -58,12 +57,12 @@ enum Connection {
 struct Held {
     give_back: oneshot::Sender<()>,
     /// Returns the start and end time of the release.
-    task: JoinHandle<Result<(u64, u64), Failure>>,
+    task: JoinHandle<Result<(u64, u64), BoxError>>,
 }
 
 /// Serves requests until stdin is closed.
 #[expect(clippy::print_stdout, reason = "the parent process reads the replies")]
-pub(crate) async fn drive() -> Result<(), Failure> {
+pub(crate) async fn drive() -> Result<(), BoxError> {
     let mut driver = Driver::default();
     // Blocking is safe here: the main thread runs no spawned tasks.
     for line in std::io::stdin().lines() {
@@ -95,7 +94,7 @@ enum Done {
 }
 
 impl Driver {
-    async fn serve(&mut self, request: &Request) -> Result<Done, Failure> {
+    async fn serve(&mut self, request: &Request) -> Result<Done, BoxError> {
         match request.verb.as_str() {
             "connect" => {
                 let connection = Connection::new(request).await?;
@@ -113,11 +112,11 @@ impl Driver {
             }
             "load" => {
                 let one = |task| self.contender(request, &format!("{}:{task}", request.name));
-                let mut crowd = (0..request.threads)
+                let crowd = (0..request.threads)
                     .map(one)
                     .collect::<Result<Vec<_>, _>>()?;
-                let turn = Duration::try_from_secs_f64(request.seconds)?;
-                let pairs = many::latencies(&mut crowd, turn).await?.len();
+                let duration = Duration::try_from_secs_f64(request.seconds)?;
+                let pairs = run_tasks(&crowd, duration).await?.ops;
                 return Ok(Done::Value(json!({ "pairs": pairs })));
             }
             "keep" => return self.keep(request).await,
@@ -126,7 +125,7 @@ impl Driver {
         Ok(Done::Value(Value::Null))
     }
 
-    fn contender(&self, request: &Request, name: &str) -> Result<Contender, Failure> {
+    fn contender(&self, request: &Request, name: &str) -> Result<Contender, BoxError> {
         let connection = self.connections.get(&request.client);
         Ok(match connection.ok_or("not connected")? {
             Connection::Leasehold(client, _) => Contender::mutex(client, name),
@@ -135,8 +134,8 @@ impl Driver {
         })
     }
 
-    async fn lock(&mut self, request: &Request) -> Result<Done, Failure> {
-        let mut contender = self.contender(request, &request.name)?;
+    async fn lock(&mut self, request: &Request) -> Result<Done, BoxError> {
+        let contender = self.contender(request, &request.name)?;
         let (taken, had) = oneshot::channel();
         let (give_back, told) = oneshot::channel();
         let began = now();
@@ -163,7 +162,7 @@ impl Driver {
         }
     }
 
-    async fn keep(&self, request: &Request) -> Result<Done, Failure> {
+    async fn keep(&self, request: &Request) -> Result<Done, BoxError> {
         let connection = self.connections.get(&request.client);
         let Some(Connection::Leasehold(client, Some(ttl))) = connection else {
             return Err("unsupported: keep without a TTL".into());
@@ -186,7 +185,7 @@ impl Driver {
 }
 
 impl Connection {
-    async fn new(request: &Request) -> Result<Self, Failure> {
+    async fn new(request: &Request) -> Result<Self, BoxError> {
         match request.library.as_str() {
             "leasehold" => {
                 let client = Client::connect(&request.url).await?;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::driver::Driver;
 use super::library::Library;
-use crate::run::{Failure, Run};
+use crate::run::{BoxError, Run};
 
 /// The maximum number of attempts at a measurement that fails or times out.
 const ATTEMPTS: u32 = 3;
@@ -50,7 +50,7 @@ impl Peer {
     pub(crate) async fn start(
         bench: &Bench<'_>,
         library: &'static Library,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, BoxError> {
         Ok(Self {
             library,
             troubles: vec![],
@@ -64,8 +64,8 @@ impl Peer {
     pub(crate) async fn turn<F>(
         &mut self,
         bench: &Bench<'_>,
-        work: impl AsyncFn(&mut Self, &Bench<'_>, &str) -> Result<F, Failure>,
-    ) -> Result<F, Failure> {
+        work: impl AsyncFn(&mut Self, &Bench<'_>, &str) -> Result<F, BoxError>,
+    ) -> Result<F, BoxError> {
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -87,15 +87,15 @@ impl Peer {
         bench: &Bench<'_>,
         name: &str,
         threads: u32,
-    ) -> Result<Load, Failure> {
+    ) -> Result<Load, BoxError> {
         let [driver, _] = &mut self.drivers;
-        let turn = bench.run.turn;
-        let server = bench.run.server.processor_time().await?;
-        let client = driver.processor_time()?;
+        let turn = bench.run.duration;
+        let server = bench.run.server.cpu_time().await?;
+        let client = driver.cpu_time()?;
         driver.send(load(name, threads, turn, true))?;
         let answer = driver.answer(turn).await?;
-        let client = driver.processor_time()? - client;
-        let server = bench.run.server.processor_time().await? - server;
+        let client = driver.cpu_time()? - client;
+        let server = bench.run.server.cpu_time().await? - server;
         let pairs = answer.value["pairs"].as_f64().filter(|pairs| *pairs > 0.0);
         let pairs = pairs.ok_or("no op completed; increase --seconds")?;
         Ok(Load {
@@ -110,7 +110,7 @@ impl Peer {
         &mut self,
         _: &Bench<'_>,
         name: &str,
-    ) -> Result<Vec<f64>, Failure> {
+    ) -> Result<Vec<f64>, BoxError> {
         let ask = |verb| json!({ "do": verb, "name": name });
         let [holder, waiter] = &mut self.drivers;
         let (mut holder, mut waiter) = (holder, waiter);
@@ -133,7 +133,7 @@ impl Peer {
     }
 
     /// Holds many locks for one TTL and returns the CPU time per second.
-    pub(crate) async fn keep(&mut self, bench: &Bench<'_>, name: &str) -> Result<Load, Failure> {
+    pub(crate) async fn keep(&mut self, bench: &Bench<'_>, name: &str) -> Result<Load, BoxError> {
         let [driver, _] = &mut self.drivers;
         let server = &bench.run.server;
         let ttl = u64::try_from(TTL.as_millis())?;
@@ -146,11 +146,11 @@ impl Peer {
         driver.send(keep)?;
         bench.all_held(name).await?;
 
-        let (begun, before) = (Instant::now(), server.processor_time().await?);
-        let client = driver.processor_time()?;
+        let (begun, before) = (Instant::now(), server.cpu_time().await?);
+        let client = driver.cpu_time()?;
         sleep(TTL).await;
-        let client = driver.processor_time()? - client;
-        let server = server.processor_time().await? - before;
+        let client = driver.cpu_time()? - client;
+        let server = server.cpu_time().await? - before;
         let seconds = begun.elapsed().as_secs_f64();
         let answer = driver.answer(time).await?;
         if answer.value["lost"] != 0 {
@@ -170,7 +170,7 @@ impl Peer {
 
 impl Bench<'_> {
     /// Waits until all locks of the renewal scenario exist.
-    async fn all_held(&self, name: &str) -> Result<(), Failure> {
+    async fn all_held(&self, name: &str) -> Result<(), BoxError> {
         let mut exists = redis::cmd("EXISTS");
         for hold in 0..KEPT {
             exists.arg(format!("{name}:{hold}"));
@@ -191,7 +191,7 @@ impl Bench<'_> {
 }
 
 /// Starts two drivers and warms them up.
-async fn start(bench: &Bench<'_>, library: &'static Library) -> Result<[Driver; 2], Failure> {
+async fn start(bench: &Bench<'_>, library: &'static Library) -> Result<[Driver; 2], BoxError> {
     let url = bench.run.server.url();
     let begin = || Driver::start(library, bench.folder, url);
     let mut drivers = [begin().await?, begin().await?];

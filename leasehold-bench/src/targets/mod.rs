@@ -1,0 +1,27 @@
+//! The scenarios that have performance targets.
+
+pub(crate) mod contention;
+pub(crate) mod permits;
+mod proxy;
+pub(crate) mod renewals;
+pub(crate) mod scaling;
+#[cfg(feature = "rivals")]
+pub(crate) mod throughput;
+
+#[cfg(feature = "rivals")]
+use crate::{
+    report::Report,
+    run::{BoxError, Run},
+};
+
+/// Runs every scenario that has a target.
+#[cfg(feature = "rivals")]
+pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
+    // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
+    renewals::measure(run, report).await?;
+    report.move_to_end();
+    contention::measure(run, report, "").await?;
+    throughput::measure(run, report).await?;
+    permits::measure(run, report).await?;
+    scaling::measure(run, report, "").await
+}
