@@ -274,7 +274,10 @@ impl Operation for Inspect {
                 let fields = state.hash(key)?;
                 found.mode = fields.get("mode").cloned();
                 found.size = fields.len() as u64;
-                found.fields = fields.into_iter().take(MAX_ENTRIES).collect();
+                let first = fields.iter().take(MAX_ENTRIES);
+                found.fields = first
+                    .map(|(field, count)| (field.clone(), count.clone()))
+                    .collect();
             }
         }
         let line = state.list(&self.queue)?;

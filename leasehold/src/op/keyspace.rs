@@ -1,13 +1,16 @@
 //! The data of the in-memory and local stores: the same keys, types and TTLs as on a server.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
 use super::check::{Expected, hold_count, wrong_type};
 use crate::error::Result;
 use crate::planted::{Fault, planted};
+
+/// How far ahead a scan of the keys looks for expiry times, in ms.
+const SCAN_INTERVAL_MS: u64 = 1_000;
 
 /// The fields of a hash.
 pub(crate) type Fields = BTreeMap<String, String>;
@@ -22,9 +25,13 @@ pub(crate) struct Keyspace {
     /// Notifications that the store has yet to deliver, in order.
     #[serde(skip)]
     outbox: Vec<Notification>,
-    /// A lower bound on all expiry times, which saves most operations a scan of the keys.
+    /// The time of the next scan of all keys.
     #[serde(skip)]
-    next_expiry: u64,
+    next_scan: u64,
+    /// The keys that expire before the next scan. Their TTLs may have changed since they were
+    /// added.
+    #[serde(skip)]
+    expiring: BTreeSet<(u64, String)>,
 }
 
 /// Compares only the keys, because the other fields are not persisted.
@@ -67,13 +74,21 @@ pub(crate) enum Value {
 impl Keyspace {
     /// Removes all expired keys.
     pub(crate) fn expire(&mut self, now_ms: u64) {
-        if now_ms < self.next_expiry {
-            return;
+        if now_ms >= self.next_scan {
+            self.next_scan = now_ms.saturating_add(SCAN_INTERVAL_MS);
+            let expiring = self.keys.iter().filter_map(|(key, entry)| {
+                let at = entry.expires.filter(|at| *at < self.next_scan)?;
+                Some((at, key.clone()))
+            });
+            self.expiring = expiring.collect();
         }
-        self.keys
-            .retain(|_, entry| entry.expires.is_none_or(|at| now_ms < at));
-        let ends = self.keys.values().filter_map(|entry| entry.expires);
-        self.next_expiry = ends.min().unwrap_or(u64::MAX);
+        while self.expiring.first().is_some_and(|(at, _)| *at <= now_ms)
+            && let Some((_, key)) = self.expiring.pop_first()
+        {
+            if self.pttl(&key, now_ms) == 0 {
+                self.remove(&key);
+            }
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -89,15 +104,16 @@ impl Keyspace {
     }
 
     /// Returns the hash at `key`, which is empty if the key is missing.
-    pub(crate) fn hash(&self, key: &str) -> Result<BTreeMap<String, String>> {
+    pub(crate) fn hash(&self, key: &str) -> Result<&Fields> {
+        static EMPTY: Fields = Fields::new();
         match self.value(key) {
-            None => Ok(BTreeMap::new()),
-            Some(Value::Hash(fields)) => Ok(fields.clone()),
+            None => Ok(&EMPTY),
+            Some(Value::Hash(fields)) => Ok(fields),
             Some(_) => Err(wrong_type(key)),
         }
     }
 
-    /// Returns the list at `key`, which is empty if the key is missing.
+    /// Returns a copy of the list at `key`, which is empty if the key is missing.
     pub(crate) fn list(&self, key: &str) -> Result<VecDeque<String>> {
         match self.value(key) {
             None => Ok(VecDeque::new()),
@@ -106,7 +122,7 @@ impl Keyspace {
         }
     }
 
-    /// Returns the sorted set at `key`, which is empty if the key is missing.
+    /// Returns a copy of the sorted set at `key`, which is empty if the key is missing.
     pub(crate) fn sorted(&self, key: &str) -> Result<BTreeMap<String, i64>> {
         match self.value(key) {
             None => Ok(BTreeMap::new()),
@@ -117,9 +133,7 @@ impl Keyspace {
 
     /// Returns the hold count in a field of the hash at `key`, or 0 if it is missing.
     pub(crate) fn count(&self, key: &str, field: &str) -> Result<u64> {
-        let Some(Value::Hash(fields)) = self.value(key) else {
-            return self.hash(key).map(|_| 0);
-        };
+        let fields = self.hash(key)?;
         let count = fields.get(field).map_or(Some(0), |count| hold_count(count));
         count.ok_or_else(|| Expected::HoldCount.at(key))
     }
@@ -156,6 +170,16 @@ impl Keyspace {
                 Ok(())
             }
             _ => Err(wrong_type(key)),
+        }
+    }
+
+    /// Removes a field like `HDEL`, and deletes the hash with its last field.
+    pub(crate) fn remove_field(&mut self, key: &str, field: &str) {
+        if let Some(Value::Hash(fields)) = self.keys.get_mut(key).map(|entry| &mut entry.value) {
+            fields.remove(field);
+            if fields.is_empty() {
+                self.remove(key);
+            }
         }
     }
 
@@ -200,6 +224,16 @@ impl Keyspace {
         );
     }
 
+    /// Copies a key with its expiry time, if `source` has it.
+    pub(crate) fn copy_from(&mut self, source: &Self, key: &str) {
+        if let Some(entry) = source.keys.get(key) {
+            self.put(key, entry.value.clone());
+            if let Some(end) = entry.expires {
+                self.set_expiry(key, end);
+            }
+        }
+    }
+
     /// Removes a key. Returns `true` if it existed.
     pub(crate) fn remove(&mut self, key: &str) -> bool {
         self.keys.remove(key).is_some()
@@ -218,21 +252,24 @@ impl Keyspace {
 
     /// Raises the TTL to at least `ttl_ms`, or sets it if the key has none.
     pub(crate) fn extend_ttl(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
-        if let Some(entry) = self.keys.get_mut(key) {
-            let end = now_ms.saturating_add(ttl_ms);
-            let before = entry.expires.filter(|_| !planted(Fault::LeaseIsCutShort));
-            let end = before.map_or(end, |at| at.max(end));
-            entry.expires = Some(end);
-            self.next_expiry = self.next_expiry.min(end);
+        let end = now_ms.saturating_add(ttl_ms);
+        let before = self.keys.get(key).and_then(|entry| entry.expires);
+        if before.is_none_or(|at| at < end) || planted(Fault::LeaseIsCutShort) {
+            self.set_expiry(key, end);
         }
     }
 
     /// Sets the TTL, even if that shortens it.
     pub(crate) fn set_ttl(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
+        self.set_expiry(key, now_ms.saturating_add(ttl_ms));
+    }
+
+    fn set_expiry(&mut self, key: &str, end: u64) {
         if let Some(entry) = self.keys.get_mut(key) {
-            let end = now_ms.saturating_add(ttl_ms);
             entry.expires = Some(end);
-            self.next_expiry = self.next_expiry.min(end);
+            if end < self.next_scan {
+                self.expiring.insert((end, key.to_owned()));
+            }
         }
     }
 
@@ -249,7 +286,7 @@ impl Keyspace {
                 members.values_mut().for_each(|at| *at -= delta);
             }
         }
-        self.next_expiry = 0;
+        self.next_scan = 0;
     }
 
     pub(crate) fn publish(&mut self, channel: String, payload: impl Into<Cow<'static, str>>) {
@@ -259,5 +296,32 @@ impl Keyspace {
 
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
         std::mem::take(&mut self.outbox)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_expire_on_time_between_and_across_scans() {
+        let mut state = Keyspace::default();
+        state.expire(0);
+        let ends = [1, 2, SCAN_INTERVAL_MS, SCAN_INTERVAL_MS + 1, 2_500];
+        for end in ends {
+            let key = end.to_string();
+            state.set_string(&key, "");
+            state.set_ttl(&key, 1, 0);
+            state.extend_ttl(&key, end, 0);
+        }
+        state.set_string("persistent", "");
+        state.set_ttl("persistent", 1, 0);
+        state.set_string("persistent", "");
+        for now in 0..3_000 {
+            state.expire(now);
+            let live = ends.iter().filter(|end| **end > now).count();
+            assert_eq!(state.names().count(), live + 1, "at {now}");
+            assert_eq!(state.next_scan % SCAN_INTERVAL_MS, 0, "an early scan");
+        }
     }
 }

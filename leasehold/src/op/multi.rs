@@ -65,7 +65,7 @@ impl Operation for Acquire {
         }
         if let Some(index) = first.filter(|_| !planted(Fault::OneFreeIsAll)) {
             let key = self.locks[index].0.as_str();
-            if !is_mutex(&state.hash(key)?) {
+            if !is_mutex(state.hash(key)?) {
                 return Err(Expected::Mutex.at(key));
             }
             return Ok(busy(index, state.pttl(key, now.mono_ms)));

@@ -72,7 +72,7 @@ impl Operation for Acquire {
         if stored > 0 || self.count > 1 {
             return Ok(Acquired::Gone);
         }
-        if !is_mutex(&state.hash(key)?) {
+        if !is_mutex(state.hash(key)?) {
             return Err(Expected::Mutex.at(key));
         }
         Ok(Acquired::Busy(remaining(state.pttl(key, now.mono_ms))))
@@ -192,7 +192,7 @@ impl ForceUnlock {
         if fields.is_empty() {
             return Ok(false);
         }
-        if !is_mutex(&fields) {
+        if !is_mutex(fields) {
             return Err(Expected::Mutex.at(key));
         }
         state.remove(key);
@@ -264,12 +264,12 @@ impl Operation for Inspect {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
         let key = self.name.as_str();
         let fields = state.hash(key)?;
-        if !fields.is_empty() && !is_mutex(&fields) {
+        if !fields.is_empty() && !is_mutex(fields) {
             return Err(Expected::Mutex.at(key));
         }
         Ok(Inspected {
             pttl: state.pttl(key, now.mono_ms),
-            fields: fields.into_iter().collect(),
+            fields: fields.clone().into_iter().collect(),
         })
     }
 }

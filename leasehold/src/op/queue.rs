@@ -123,6 +123,11 @@ impl<'a> Queue<'a> {
         self.heartbeats.values().filter(is_live).count()
     }
 
+    /// Estimates the number of Redisson waiters. Dead Leasehold waiters count too.
+    fn foreign_waiters(&self) -> usize {
+        self.scores.len().saturating_sub(self.live_heartbeats())
+    }
+
     fn remove_scores(&mut self, waiter: &str) {
         self.scores.remove(waiter);
         self.heartbeats.remove(waiter);
@@ -181,7 +186,12 @@ impl<'a> Queue<'a> {
             return;
         }
         if let Some(at) = self.waiters.iter().position(|waiter| waiter == hold) {
-            self.remove(at);
+            let next = self.waiters.get(at + 1);
+            if next.is_none_or(|next| self.has_heartbeat(next)) || self.foreign_waiters() == 0 {
+                self.waiters.remove(at);
+            } else {
+                self.remove(at);
+            }
         }
         self.remove_scores(hold);
     }
@@ -258,22 +268,21 @@ impl<'a> Queue<'a> {
 
     /// Estimates the margin of a waiter that joins the queue. Its next heartbeat corrects it.
     fn initial_margin(&self, waiter_ttl: i64) -> i64 {
-        let foreign = self.scores.len().saturating_sub(self.live_heartbeats());
-        let max =
-            skew_margin(waiter_ttl) + i64::try_from(foreign).unwrap_or(i64::MAX) * REDISSON_WAIT;
+        let min = skew_margin(waiter_ttl);
         let last = self.waiters.back();
-        let Some((last, score)) = last.and_then(|last| Some((last, self.scores.get(last)?))) else {
-            return max;
-        };
-        let all = if self.has_heartbeat(last) {
-            self.margin_of(last).max(skew_margin(waiter_ttl))
-        } else {
-            score
+        let inherited = match last.and_then(|last| Some((last, self.scores.get(last)?))) {
+            None => i64::MAX,
+            Some((last, _)) if self.has_heartbeat(last) => self.margin_of(last),
+            Some((_, score)) => score
                 .saturating_sub(self.now + waiter_ttl)
-                .max(skew_margin(waiter_ttl))
-                + REDISSON_WAIT
+                .max(min)
+                .saturating_add(REDISSON_WAIT),
         };
-        all.min(max)
+        if inherited <= min {
+            return min;
+        }
+        let foreign = i64::try_from(self.foreign_waiters()).unwrap_or(i64::MAX);
+        inherited.min(min + foreign * REDISSON_WAIT)
     }
 
     /// Removes the waiter at index `at`. The Redisson waiters directly behind it get the scores

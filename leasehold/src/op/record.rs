@@ -175,9 +175,9 @@ impl Operation for ReadRecord {
     }
 
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Record> {
-        let mut hash = state.hash(&self.0)?;
+        let hash = state.hash(&self.0)?;
         Ok(Record::of(
-            FIELDS.map(|field| hash.remove(field).unwrap_or_default()),
+            FIELDS.map(|field| hash.get(field).cloned().unwrap_or_default()),
         ))
     }
 }

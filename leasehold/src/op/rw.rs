@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use self::leases::{EXPIRED, MAX_LEASES, MODE, NO_TTL, READING, TOLERANCE, UNKNOWN, lease_key};
 use super::check::{self, Expected};
-use super::keyspace::{Fields, Value};
+use super::keyspace::Fields;
 use super::mutex;
 use super::renew::{self, Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining, unexpected};
@@ -19,6 +19,8 @@ use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 use crate::planted::{Fault, planted};
 
+/// How many fields a release scans for the longest lease.
+const MAX_FIELDS_SCANNED: usize = 1024;
 const WRITING: &str = "write";
 /// The suffix of a write hold's field.
 const WRITE_SUFFIX: &str = ":write";
@@ -98,7 +100,8 @@ impl Operation for Read {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let (lock, [first, this]) = (self.name.as_str(), &self.keys);
         let fields = state.hash(lock)?;
-        check_mode(lock, &fields)?;
+        check_mode(lock, fields)?;
+        let is_free = fields.is_empty();
         let stored = match state.pttl(first, now.mono_ms) {
             -2 => 0,
             _ => state.count(lock, self.hold.as_str())?,
@@ -110,7 +113,7 @@ impl Operation for Read {
         let is_new = is_admitted && stored == 0 && self.count == 1;
         if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
             leases::record_clients(state, &self.name, self.ttl.as_millis(), now)?;
-            if fields.is_empty() {
+            if is_free {
                 state.set_field(lock, MODE, READING)?;
             }
             state.set_field(lock, self.hold.as_str(), self.count)?;
@@ -125,7 +128,7 @@ impl Operation for Read {
         if stored > 0 || self.count > 1 {
             return Ok(Acquired::Gone);
         }
-        busy(state, lock, &fields, now)
+        busy(state, lock, now)
     }
 }
 
@@ -165,19 +168,20 @@ impl Operation for Write {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let lock = self.0.name.as_str();
         let fields = state.hash(lock)?;
-        if self.0.count == 1 && !fields.is_empty() && !fields.contains_key(self.0.hold.as_str()) {
-            return busy(state, lock, &fields, now);
+        let is_free = fields.is_empty();
+        if self.0.count == 1 && !is_free && !fields.contains_key(self.0.hold.as_str()) {
+            return busy(state, lock, now);
         }
         let acquired = self.0.apply(state, now)?;
-        if fields.is_empty() && matches!(acquired, Acquired::Held(_)) {
+        if is_free && matches!(acquired, Acquired::Held(_)) {
             state.set_field(lock, MODE, WRITING)?;
         }
         Ok(acquired)
     }
 }
 
-fn busy(state: &Keyspace, lock: &str, fields: &Fields, now: Now) -> Result<Acquired> {
-    check_mode(lock, fields)?;
+fn busy(state: &Keyspace, lock: &str, now: Now) -> Result<Acquired> {
+    check_mode(lock, state.hash(lock)?)?;
     Ok(Acquired::Busy(remaining(state.pttl(lock, now.mono_ms))))
 }
 
@@ -224,23 +228,30 @@ impl Release {
     /// Returns the TTL that the remaining readers need, or [`EXPIRED`]. Removes expired readers.
     fn required_ttl(&self, state: &mut Keyspace, left: i64, now: Now) -> Result<i64> {
         let lock = self.name.as_str();
-        let (mut fields, mut longest) = (state.hash(lock)?, EXPIRED);
-        for (field, count) in fields.clone() {
+        let fields = state.hash(lock)?;
+        let (mut expired, mut longest) = (vec![], EXPIRED);
+        // Start next to the released hold, whose neighbors tend to have similar leases.
+        let own = self.field.as_str().to_owned();
+        let nearest_first = fields.range(..own.clone()).rev().chain(fields.range(own..));
+        for (field, count) in nearest_first.take(MAX_FIELDS_SCANNED) {
             if field == MODE {
                 continue;
             }
-            if !leases::are_maintained(state, &self.name, &field) {
+            if !leases::are_maintained(state, &self.name, field) {
                 return Ok(left);
             }
-            match leases::stored(state, &self.name, (&field, &count), now) {
-                EXPIRED => _ = fields.remove(&field),
+            match leases::stored(state, &self.name, (field, count), now) {
+                EXPIRED => expired.push(field.clone()),
                 UNKNOWN | NO_TTL => return Ok(left),
                 lease if left - lease <= TOLERANCE => return Ok(left),
                 lease => longest = longest.max(lease),
             }
         }
-        state.replace(lock, Value::Hash(fields));
-        Ok(longest)
+        let is_complete = fields.len() <= MAX_FIELDS_SCANNED;
+        for field in expired {
+            state.remove_field(lock, &field);
+        }
+        Ok(if is_complete { longest } else { left })
     }
 }
 
@@ -272,7 +283,6 @@ impl Operation for Release {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let (lock, field) = (self.name.as_str(), self.field.as_str());
-        let mut fields = state.hash(lock)?;
         let stored = state.count(lock, field)?;
         if stored == 0 || (self.target > 0 && stored != self.target && stored != self.target + 1) {
             return Ok(Released::Gone);
@@ -290,16 +300,16 @@ impl Operation for Release {
             }
             return Ok(Released::StillHeld);
         }
-        check_mode(lock, &fields)?;
+        let fields = state.hash(lock)?;
+        check_mode(lock, fields)?;
         let reply = if is_expired {
             Released::Gone
         } else {
             Released::Freed { published: true }
         };
         let left = state.pttl(lock, now.mono_ms);
-        fields.remove(field);
         let writing = fields.get(MODE).is_some_and(|mode| mode == WRITING);
-        let is_last = fields.len() <= 1 || planted(Fault::ReaderFreesAll);
+        let is_last = fields.len() <= 2 || planted(Fault::ReaderFreesAll);
         let keeps_ttl =
             is_reader && (writing || own_lease != UNKNOWN && left - own_lease > TOLERANCE);
         if !is_last && !keeps_ttl {
@@ -309,9 +319,9 @@ impl Operation for Release {
             state.remove(&lease_key(&self.name, field, count));
         }
         if !is_last && !is_reader {
-            fields.insert(MODE.to_owned(), READING.to_owned());
+            state.set_field(lock, MODE, READING)?;
         }
-        state.replace(lock, Value::Hash(fields));
+        state.remove_field(lock, field);
         if !is_last && keeps_ttl {
             return Ok(reply);
         }
@@ -458,7 +468,7 @@ fn check_mode(lock: &str, fields: &Fields) -> Result<()> {
 
 /// Returns the fields of a read-write lock, or an error if any of them is damaged.
 fn validated_fields(state: &Keyspace, lock: &str) -> Result<Fields> {
-    let fields = state.hash(lock)?;
+    let fields = state.hash(lock)?.clone();
     if fields.len() > check::MAX_FIELDS {
         return Err(check::too_many_fields(lock));
     }

@@ -39,7 +39,14 @@ pub fn write(client: &Client, command: &[&str]) -> Result<()> {
     let score = |text: String| text.parse::<i64>().map_err(|_| malformed());
     memory(client)?.with(|state, now| {
         let value = match *verb {
-            "HSET" => Value::Hash(state.hash(key)?.into_iter().chain(pairs()).collect()),
+            "HSET" => Value::Hash(
+                state
+                    .hash(key)?
+                    .clone()
+                    .into_iter()
+                    .chain(pairs())
+                    .collect(),
+            ),
             "RPUSH" => Value::List(state.list(key)?.into_iter().chain(texts()).collect()),
             "ZADD" => {
                 let mut members = state.sorted(key)?;

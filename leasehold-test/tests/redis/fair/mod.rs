@@ -343,3 +343,25 @@ async fn an_acquire_without_permission_to_dequeue_leaves_no_lock() {
         assert_eq!(left, 0, "without {missing}");
     }
 }
+
+#[tokio::test]
+async fn a_canceled_waiter_does_not_read_a_queue_without_redisson_waiters() {
+    const WAITERS: usize = 300;
+    let server = leasehold_test::Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let mutex = client.fair_mutex("x").keep_place(LONG);
+    let _guard = mutex.lock().await.unwrap();
+    let queued = async || {
+        server
+            .query::<usize>(&["LLEN", "redisson_lock_queue:{x}"])
+            .await
+    };
+    let waiters = futures_util::future::join_all((0..WAITERS).map(|_| mutex.lock()));
+    tokio::select! {
+        _ = waiters => panic!("the lock is held"),
+        () = eventually("all waiters are queued", async || queued().await == WAITERS) => {}
+    }
+    eventually("all waiters leave", async || queued().await == 0).await;
+    // Pruning reads the queue once it is empty.
+    assert!(server.calls("lrange").await <= 1);
+}

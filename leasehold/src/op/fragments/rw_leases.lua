@@ -4,8 +4,9 @@
 local NO_TTL, EXPIRED, UNKNOWN = -1, -2, -3
 -- How much longer than its longest lease a lock may live, in ms.
 local TOLERANCE = 100
--- Limits on the work of one script: lease keys per hold, and fields per page of the lock.
-local MAX_LEASES, PAGE = 1024, 128
+-- Limits on the work of one script: lease keys per hold, fields of a lock that is read in one
+-- page, and fields per page of a larger lock.
+local MAX_LEASES, SMALL_LOCK, PAGE = 1024, 128, 32
 
 local function lease_key(prefix, field, index)
     return string.format('%s%s:rwlock_timeout:%.0f', prefix, field, index)
@@ -31,7 +32,7 @@ end
 -- Returns the next cursor and a list of fields and values, or nil without the permission.
 local function read_page(lock, cursor)
     local size = redis.pcall('hlen', lock)
-    local small = type(size) == 'number' and size <= PAGE
+    local small = type(size) == 'number' and size <= SMALL_LOCK
     local page = small and {'0', redis.pcall('hgetall', lock)}
         or redis.pcall('hscan', lock, cursor, 'count', PAGE)
     if not is_error(page) and not is_error(page[2]) then

@@ -97,6 +97,11 @@ local function live_heartbeats()
     return redis.call('zcount', heartbeats_key, string.format('(%.0f', now), '(1e30')
 end
 
+-- Estimates the number of Redisson waiters. Dead Leasehold waiters count too.
+local function foreign_waiters()
+    return math.max(redis.call('zcard', scores_key) - live_heartbeats(), 0)
+end
+
 -- Returns the time at which the lock expires, or the current time if it has no TTL.
 local function lease_end()
     return now + math.max(redis.call('pttl', lock), 0)
@@ -115,9 +120,8 @@ end
 
 -- Estimates the margin of a waiter that joins the queue. Its next heartbeat corrects it.
 local function initial_margin(waiter_ttl)
-    local foreign = redis.call('zcard', scores_key) - live_heartbeats()
     local min = skew_margin(waiter_ttl)
-    local max = min + math.max(foreign, 0) * REDISSON_WAIT
+    local max = min + foreign_waiters() * REDISSON_WAIT
     local last = redis.call('lindex', queue, -1)
     local score = last and score_of(last)
     if not score then

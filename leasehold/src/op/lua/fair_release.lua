@@ -17,8 +17,13 @@ end
 if target ~= '0' then
     return release_mutex({lock}, {hold, target, ttl})
 end
-if heartbeat_of(hold) or score_of(hold) then
-    -- Search in pages from the head, because a waiter that times out has usually waited longest.
+local is_waiter = heartbeat_of(hold) or score_of(hold)
+if is_waiter and foreign_waiters() == 0 then
+    redis.call('lrem', queue, 1, hold)
+    remove_scores(hold)
+elseif is_waiter then
+    -- Adjusting the scores of Redisson waiters requires the caller's position. Search in pages from
+    -- the head, because a waiter that times out has usually waited longest.
     local index, predecessor, is_queued = 0, nil, false
     repeat
         local page = redis.call('lrange', queue, index, index + 99)

@@ -15,7 +15,7 @@ local lock, first_key = KEYS[1], KEYS[2]
 local field, target, prefix = ARGV[1], ARGV[2], ARGV[3]
 local channel, publish_command, payload = ARGV[4], ARGV[5], ARGV[6]
 local is_reader, wanted = first_key ~= nil, tonumber(target)
-local MAX_PAGES = 8
+local MAX_PAGES = 32
 
 local failure = probe_hash(lock)
 if failure then

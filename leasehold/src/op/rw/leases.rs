@@ -1,11 +1,12 @@
 //! How long the readers of a lock may hold it: the in-memory specification of `rw_leases.lua`.
 
 use std::collections::BTreeSet;
+use std::iter::successors;
 
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::op::check::hold_count;
-use crate::op::keyspace::{Keyspace, Value};
+use crate::op::keyspace::{Fields, Keyspace};
 
 pub(super) const MODE: &str = "mode";
 pub(super) const READING: &str = "read";
@@ -35,6 +36,17 @@ fn foreign_client(field: &str) -> Option<&str> {
     (!client.ends_with("0000000000")).then_some(client)
 }
 
+/// Whether a lock has a hold of a foreign client. Checks only one field of each client.
+fn has_foreign_client(fields: &Fields) -> bool {
+    let next_client = |field: &&String| {
+        let client = field.split(':').next()?;
+        // The semicolon follows the colon in ASCII.
+        let (next, _) = fields.range(format!("{client};")..).next()?;
+        Some(next)
+    };
+    successors(fields.keys().next(), next_client).any(|field| foreign_client(field).is_some())
+}
+
 /// Returns the longest TTL among the lease keys of a hold, or [`EXPIRED`] if it has none.
 pub(super) fn stored(state: &Keyspace, name: &Name, (field, count): (&str, &str), now: Now) -> i64 {
     let count = match hold_count(count).filter(|_| HoldId::is_lock_hold(field)) {
@@ -49,8 +61,8 @@ pub(super) fn stored(state: &Keyspace, name: &Name, (field, count): (&str, &str)
 /// Whether the lease keys of a hold are known to say when it ends.
 pub(super) fn are_maintained(state: &Keyspace, name: &Name, field: &str) -> bool {
     foreign_client(field).is_none_or(|client| {
-        let clients = state.hash(&clients_key(name)).unwrap_or_default();
-        clients.get(client).is_some_and(|flag| flag == "1")
+        let clients = state.hash(&clients_key(name));
+        clients.is_ok_and(|clients| clients.get(client).is_some_and(|flag| flag == "1"))
     })
 }
 
@@ -72,14 +84,12 @@ pub(super) fn record_clients(
     if name.as_str().contains('{') {
         return Ok(());
     }
-    let fields = match state.value(name.as_str()) {
-        Some(Value::Hash(fields)) if fields.keys().any(|field| foreign_client(field).is_some()) => {
-            fields.clone()
-        }
+    let fields = match state.hash(name.as_str()) {
+        Ok(fields) if has_foreign_client(fields) => fields.clone(),
         _ => return Ok(()),
     };
     let key = clients_key(name);
-    let Ok(recorded) = state.hash(&key) else {
+    let Ok(recorded) = state.hash(&key).cloned() else {
         return Ok(());
     };
     let lock_ttl = state.pttl(name.as_str(), now.mono_ms);
