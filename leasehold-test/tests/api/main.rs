@@ -10,6 +10,7 @@ mod blocking;
 mod conformance;
 mod engine;
 mod full_disk;
+mod local_batches;
 mod local_cleaner;
 mod local_descriptors;
 mod local_integrity;

@@ -61,6 +61,9 @@ impl Hold {
         token: Option<Token>,
     ) -> Arc<Self> {
         shared.telemetry.hold_started();
+        if let Some(file) = &spec.file {
+            file.mark_accepted();
+        }
         let state = Mutex::new(State {
             lease,
             detached: false,

@@ -8,6 +8,8 @@ use crate::error::{Error, Result};
 
 /// The suffix of the key of a semaphore's acquired permits.
 const PERMITS_SUFFIX: &str = "timeout";
+/// The prefix of a key that stores the result of a request.
+const IDEMPOTENCY_PREFIX: &str = "leasehold_once";
 /// The prefix of a latch's channel.
 const LATCH_PREFIX: &str = "redisson_countdownlatch__channel__{";
 
@@ -119,7 +121,13 @@ impl Name {
 
     /// Returns the key that stores the result of `request`.
     pub(crate) fn idempotency_key(&self, request: &HoldId) -> String {
-        [&self.prefixed("leasehold_once"), ":", request.as_str()].concat()
+        [&self.prefixed(IDEMPOTENCY_PREFIX), ":", request.as_str()].concat()
+    }
+
+    /// Returns `true` if `key` is an [`idempotency_key`](Self::idempotency_key) of this name.
+    pub(crate) fn has_idempotency_key(&self, key: &str) -> bool {
+        let request = key.strip_prefix(&self.prefixed(IDEMPOTENCY_PREFIX));
+        request.is_some_and(|request| request.starts_with(':'))
     }
 
     /// Returns the prefix of the lease keys of read holds: `{name}:`, or `name:` if the name has a

@@ -33,7 +33,7 @@ impl LocalStore {
     pub(crate) async fn run<O: Operation>(
         &self,
         _: &O,
-        _: &InFlight,
+        _: &Arc<InFlight>,
         _: Timestamp,
     ) -> Outcome<O::Reply> {
         match *self {}
@@ -68,6 +68,10 @@ impl LocalStore {
 pub(crate) enum HoldFile {}
 
 impl HoldFile {
+    pub(crate) fn mark_accepted(&self) {
+        match *self {}
+    }
+
     pub(crate) fn inheritable_fd(&self) -> Result<File> {
         match *self {}
     }

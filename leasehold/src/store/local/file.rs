@@ -17,7 +17,7 @@ use super::sys::{io_error, is_at};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::op::Keyspace;
-use crate::store::{Clock, Outcome};
+use crate::store::Clock;
 
 /// The number of retries before sleeping. A file is usually locked for only microseconds.
 const MAX_IMMEDIATE_RETRIES: u32 = 8;
@@ -70,8 +70,15 @@ impl Record {
 
     /// Unsubscribes dead sockets from every channel.
     pub(super) fn remove_sockets(&mut self, is_dead: impl Fn(&str) -> bool) {
+        // Check each socket once, however many channels it has.
+        let all: BTreeSet<_> = self.waiters.values().flatten().collect();
+        let dead: BTreeSet<_> = all
+            .into_iter()
+            .filter(|socket| is_dead(socket))
+            .cloned()
+            .collect();
         self.waiters.retain(|_, sockets| {
-            sockets.retain(|socket| !is_dead(socket));
+            sockets.retain(|socket| !dead.contains(socket));
             !sockets.is_empty()
         });
     }
@@ -131,7 +138,7 @@ pub(super) enum LockAttempt {
 }
 
 /// The error from [`LockedFile::commit`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum CommitError {
     /// The file still contains the old record.
     NotWritten(Error),
@@ -285,11 +292,11 @@ impl LockedFile {
     }
 
     /// Unlocks the file without writing, and removes it if it has never had a record.
-    pub(super) fn abort<T>(self, error: Error) -> Outcome<T> {
+    pub(super) fn abort(self, error: Error) -> CommitError {
         if self.payload().is_empty() {
             let _ = fs::remove_file(&self.path);
         }
-        Outcome::NotExecuted(error)
+        CommitError::NotWritten(error)
     }
 
     fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {

@@ -9,6 +9,7 @@ use std::fs::{self, File, FileTimes, OpenOptions, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -51,7 +52,9 @@ pub(crate) struct HoldFile {
     id: HoldId,
     registry: Arc<Registry>,
     path: PathBuf,
-    file_state: HoldFileState,
+    term: LeaseTerm,
+    /// Whether the caller has received the grant.
+    accepted: AtomicBool,
     phase: Mutex<Phase>,
 }
 
@@ -114,7 +117,8 @@ impl HoldFiles {
             id: hold.clone(),
             registry: Arc::clone(&self.own),
             path: self.path(hold),
-            file_state: HoldFileState::new(term),
+            term,
+            accepted: AtomicBool::new(false),
             phase: Mutex::new(Phase::Pending),
         });
         self.own.lock().insert(hold.clone(), Arc::downgrade(&file));
@@ -209,7 +213,7 @@ impl HoldFiles {
         if let Some(own) = self.find_own(hold)
             && matches!(*own.phase.lock(), Phase::Locked { .. })
         {
-            return Ok(Liveness::Alive(own.file_state));
+            return Ok(Liveness::Alive(own.file_state()));
         }
         let path = self.path(hold);
         let file = match TransientFile::open(&path, OpenOptions::new().read(true)) {
@@ -315,6 +319,25 @@ impl Drop for HoldFile {
 }
 
 impl HoldFile {
+    /// Lets other processes extend the lease. Until then it expires by its TTL, because another
+    /// caller may have executed the acquire of a future that is no longer polled.
+    pub(crate) fn mark_accepted(&self) {
+        let phase = self.phase.lock();
+        self.accepted.store(true, Ordering::Relaxed);
+        if let Phase::Locked { file, .. } = &*phase {
+            // If this fails, the hold relies on its renewals.
+            let _ = self.file_state().write(file);
+        }
+    }
+
+    fn file_state(&self) -> HoldFileState {
+        HoldFileState::new(if self.accepted.load(Ordering::Relaxed) {
+            self.term
+        } else {
+            LeaseTerm::Fixed(self.term.ttl())
+        })
+    }
+
     /// Creates the file of a newly granted hold and returns `true`, or protects an existing file
     /// from cleaners.
     fn sync(&self, lock_file: &Path, now: Now) -> io::Result<bool> {
@@ -367,7 +390,7 @@ impl HoldFile {
                 opened => opened?,
             };
             let renamed = file.write_all_at(lock_file, STATE_LINE_LEN).and_then(|()| {
-                lock_and_rename(&file, Path::new(&temp_path), &self.path, self.file_state)
+                lock_and_rename(&file, Path::new(&temp_path), &self.path, self.file_state())
             });
             if matches!(renamed, Ok(true)) {
                 return Ok(file);
@@ -413,7 +436,7 @@ impl HoldFile {
         // Mark the file first. If we have the only descriptor, closing it would look like a crash.
         let transferring = HoldFileState {
             transferring: true,
-            ..self.file_state
+            ..self.file_state()
         };
         if transferring.write(file).is_err() {
             return false;
@@ -433,7 +456,7 @@ impl HoldFile {
             Err(TryLockError::WouldBlock) => {
                 // Clear the mark. Otherwise the hold would outlive the other processes until its
                 // TTL.
-                if let Err(error) = self.file_state.write(&reopened) {
+                if let Err(error) = self.file_state().write(&reopened) {
                     tracing::warn!(
                         %error,
                         "failed to update a transferred hold file; the lock will remain until \
@@ -566,6 +589,7 @@ mod tests {
         holder
             .sync_files(&state, &[KEY], Path::new(LOCK_FILE), at(0))
             .unwrap();
+        file.mark_accepted();
         (state, hold, file)
     }
 
@@ -582,6 +606,24 @@ mod tests {
         assert!(holds.reclaim(&mut state, at(TTL * 5)).unwrap().is_empty());
         assert_eq!(state.pttl(KEY, TTL * 5), 30_000);
         drop(file);
+    }
+
+    #[test]
+    fn grant_that_its_caller_has_not_received_is_not_extended() {
+        let (_dir, holds) = temp_holds();
+        let (hold, ttl, max_hold) = (ClientId::random().hold(1), Ttl::DEFAULT, None);
+        let _file = holds.register(&hold, LeaseTerm::Renewed { ttl, max_hold });
+        let mut state = Keyspace::default();
+        state.set_field(KEY, hold.as_str(), 1).unwrap();
+        state.extend_ttl(KEY, TTL, 0);
+        holds
+            .sync_files(&state, &[KEY], Path::new(LOCK_FILE), at(0))
+            .unwrap();
+        for observer in [HoldFiles::new(holds.dir.clone()), holds] {
+            let mut state = state.clone();
+            observer.reclaim(&mut state, at(TTL)).unwrap();
+            assert!(state.is_empty());
+        }
     }
 
     #[test]
@@ -656,7 +698,7 @@ mod tests {
         let (mut state, hold, file) = foreign_hold(&holds, None);
         let transferring = HoldFileState {
             transferring: true,
-            ..file.file_state
+            ..file.file_state()
         };
         let writable = OpenOptions::new().write(true).open(&file.path).unwrap();
         transferring.write(&writable).unwrap();

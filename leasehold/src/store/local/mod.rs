@@ -4,7 +4,11 @@
 //! ([`mod@file`], [`mod@format`]). Each hold is tied to its process by an OS lock on a separate
 //! file ([`hold`]). Waiters are woken by datagrams ([`notify`]), and also poll to detect dead
 //! holders ([`shared`]). Unused files are removed by [`sweep`].
+//!
+//! An update costs time in proportion to the size of its file, so concurrent requests share one
+//! ([`batch`]), and idempotency keys do not accumulate in it ([`results`]).
 
+mod batch;
 #[cfg(test)]
 mod compat;
 mod dir;
@@ -13,6 +17,7 @@ mod format;
 mod hold;
 mod notify;
 mod reserve;
+mod results;
 mod shared;
 mod subscriptions;
 mod sweep;
@@ -25,23 +30,24 @@ use std::sync::Arc;
 
 use tokio::task::AbortHandle;
 
+use self::batch::{Batches, CONNECTION_ID, Request};
 use self::file::{CommitError, LockedFile};
+use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, Shared};
 use self::sweep::Sweeper;
 use super::{Clock, EventHandler, InFlight, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
-use crate::op::Operation;
+use crate::op::{Keyspace, Operation};
 
 pub(crate) use hold::HoldFile;
-
-/// The connection ID of every request. The OS lock orders requests as one connection would.
-const CONNECTION_ID: u64 = 1;
 
 /// A client's handle to a lock directory. Dropping it stops its background tasks.
 #[derive(Debug)]
 pub(crate) struct LocalStore {
     shared: Arc<Shared>,
+    batches: Batches,
+    results: RequestResults,
     sweeper: Arc<Sweeper>,
     tasks: [AbortHandle; 3],
 }
@@ -65,6 +71,8 @@ impl LocalStore {
         ];
         Ok(Self {
             shared,
+            batches: Batches::default(),
+            results: RequestResults::default(),
             sweeper,
             tasks: tasks.map(|task| task.abort_handle()),
         })
@@ -84,12 +92,12 @@ impl LocalStore {
 
     /// Executes `op`, waiting until `deadline` for its lock file.
     ///
-    /// The operation runs within a single poll, so it cannot take effect after the future is
-    /// dropped.
+    /// If the future is dropped, `in_flight` tells whether the operation may take effect. No later
+    /// request overtakes it.
     pub(crate) async fn run<O: Operation>(
         &self,
         op: &O,
-        in_flight: &InFlight,
+        in_flight: &Arc<InFlight>,
         deadline: Timestamp,
     ) -> Outcome<O::Reply> {
         let path = match self
@@ -100,12 +108,50 @@ impl LocalStore {
             Ok(path) => path,
             Err(error) => return Outcome::NotExecuted(error),
         };
-        match LockedFile::lock(&path, true, deadline).await {
-            Ok(Some(locked)) => self.execute(locked, op, in_flight),
-            Ok(None) => Outcome::NotExecuted(Error::unavailable(format!(
-                "lock file {path:?} was removed"
-            ))),
-            Err(error) => Outcome::NotExecuted(error),
+        let had_unanswered = in_flight.is_pending();
+        let (mut batches, private) = (&self.batches, Batches::default());
+        let outcome = loop {
+            match self.run_in(batches, &path, op, in_flight, deadline).await {
+                Some(outcome) => break outcome,
+                // Run each request of a failed batch alone, so that only the faulty one fails.
+                None => batches = &private,
+            }
+        };
+        match outcome {
+            Outcome::Done(_) => in_flight.completed(CONNECTION_ID),
+            // This failure does not resolve an earlier request whose outcome is unknown.
+            Outcome::NotExecuted(_) if !had_unanswered => in_flight.completed(CONNECTION_ID),
+            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {}
+        }
+        outcome
+    }
+
+    /// Executes `op` as part of a batch. Returns `None` if a batch of several was not written.
+    async fn run_in<O: Operation>(
+        &self,
+        batches: &Batches,
+        path: &Path,
+        op: &O,
+        in_flight: &Arc<InFlight>,
+        deadline: Timestamp,
+    ) -> Option<Outcome<O::Reply>> {
+        let (queued, mut outcome) = batches.push(path, op.clone(), in_flight);
+        let lead = async {
+            let _leader = queued.lead(deadline).await;
+            let locked = LockedFile::lock(path, true, deadline).await?;
+            let removed = || Error::unavailable(format!("lock file {path:?} was removed"));
+            let locked = locked.ok_or_else(removed)?;
+            self.execute(locked, batches.take(path));
+            Ok(())
+        };
+        let led = tokio::select! {
+            biased;
+            outcome = &mut outcome => return outcome.ok(),
+            led = lead => led,
+        };
+        match led {
+            Err(error) if queued.cancel() => Some(Outcome::NotExecuted(error)),
+            Ok(()) | Err(_) => outcome.await.ok(),
         }
     }
 
@@ -115,7 +161,7 @@ impl LocalStore {
             return;
         };
         let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
-        match self.run(&record, &InFlight::default(), deadline).await {
+        match self.run(&record, &Arc::default(), deadline).await {
             Outcome::Done(since) => client_info.written(since),
             Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 tracing::debug!(%error, "failed to write the client record");
@@ -175,57 +221,63 @@ impl LocalStore {
         Ok(self.shared.holds.register(hold, term))
     }
 
-    /// Applies `op` to a locked file and commits the result.
-    fn execute<O: Operation>(
+    /// Executes a batch and sends each caller its outcome. If several requests cannot be written,
+    /// drops them instead.
+    fn execute(&self, locked: LockedFile, mut batch: Vec<Box<dyn Request>>) {
+        let committed = self.apply_and_commit(locked, &mut batch);
+        if batch.len() == 1 || !matches!(committed, Err(CommitError::NotWritten(_))) {
+            for request in batch {
+                request.finish(committed.clone());
+            }
+        }
+    }
+
+    /// Applies all requests to a locked file, or none of them.
+    fn apply_and_commit(
         &self,
         locked: LockedFile,
-        op: &O,
-        in_flight: &InFlight,
-    ) -> Outcome<O::Reply> {
-        let now = Clock::Boot.wall_and_monotonic();
-        let mut record = match locked.read_record(&self.shared.boot_id) {
-            Ok(record) => record,
-            Err(error) => return Outcome::NotExecuted(error),
-        };
-        let existed = !record.state.is_empty();
-        let dead = match self.shared.holds.reclaim(&mut record.state, now) {
-            Ok(dead) => dead,
-            Err(error) => return Outcome::NotExecuted(error),
-        };
-        let (reply, added_token) = match self.shared.floor.apply(op, &mut record.state, now) {
-            Ok(applied) => applied,
-            Err(error) => return locked.abort(error),
-        };
-        if let Err(error) =
-            self.shared
-                .holds
-                .sync_files(&record.state, &op.keys(), locked.path(), now)
-        {
-            return locked.abort(error);
-        }
-        let exists = !record.state.is_empty();
-        let had_unanswered = in_flight.oldest().is_some();
-        in_flight.sent(CONNECTION_ID);
-        match self.shared.commit(locked, record, &dead) {
-            Ok(_) => {
-                in_flight.completed(CONNECTION_ID);
-                if existed && !exists {
-                    self.sweeper.count_removed();
-                } else if (added_token || (exists && !existed)) && self.sweeper.count_added() {
-                    // Inline, because a caller that never yields would starve a background task.
-                    self.sweeper.sweep();
-                }
-                Outcome::Done(reply)
+        batch: &mut [Box<dyn Request>],
+    ) -> Result<(), CommitError> {
+        let (shared, now) = (&self.shared, Clock::Boot.wall_and_monotonic());
+        let record = locked.read_record(&shared.boot_id);
+        let mut record = record.map_err(CommitError::NotWritten)?;
+        let state = &mut record.state;
+        let existed = !state.is_empty();
+        let dead = shared.holds.reclaim(state, now);
+        let dead = dead.map_err(CommitError::NotWritten)?;
+        let keys = batch.iter().map(|request| request.keys());
+        let result_keys: Vec<_> = keys
+            .filter_map(|keys| results::idempotency_key(&keys))
+            .collect();
+        self.results.prepare(state, &result_keys, now);
+        let mut apply = || {
+            let mut added_tokens = 0;
+            for request in &mut *batch {
+                added_tokens += usize::from(request.apply(&shared.floor, state, now)?);
             }
-            Err(CommitError::NotWritten(error)) => {
-                // This failure does not resolve an earlier request whose outcome is unknown.
-                if !had_unanswered {
-                    in_flight.completed(CONNECTION_ID);
-                }
-                Outcome::NotExecuted(error)
-            }
-            Err(CommitError::Unknown(error)) => Outcome::Unknown(error),
+            let keys: Vec<_> = batch.iter().flat_map(|request| request.keys()).collect();
+            shared.holds.sync_files(state, &keys, locked.path(), now)?;
+            Ok(added_tokens)
+        };
+        let added_tokens = match apply() {
+            Ok(added_tokens) => added_tokens,
+            Err(error) => return Err(locked.abort(error)),
+        };
+        let mut results = Keyspace::default();
+        for key in &result_keys {
+            results.copy_from(state, key);
         }
+        let exists = !state.is_empty();
+        shared.commit(locked, record, &dead)?;
+        self.results.save(&results);
+        let added = added_tokens.max(usize::from(exists && !existed));
+        if existed && !exists {
+            self.sweeper.count_removed();
+        } else if added > 0 && self.sweeper.count_added(added) {
+            // Inline, so that sweeping keeps up even if the client's runtime is idle.
+            self.sweeper.sweep();
+        }
+        Ok(())
     }
 }
 

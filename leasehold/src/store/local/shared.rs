@@ -1,5 +1,6 @@
 //! The state that a local store shares with its background tasks, and the code that wakes waiters.
 
+use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,8 @@ use crate::sync::Mutex;
 
 /// The interval at which waiters check for dead holders and missed notifications.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// With more channels than this in one lock file, changes to its waiter list are written together.
+const MAX_IMMEDIATE_CHANNELS: usize = 8;
 /// How long a call without a deadline waits for a busy lock file.
 pub(super) const FILE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -38,6 +41,8 @@ pub(super) struct Shared {
     pub(super) sender: WakeSender,
     events: Arc<dyn EventHandler>,
     subscriptions: Mutex<Subscriptions>,
+    /// The lock files whose waiter list a background task is about to update.
+    outdated_files: Mutex<BTreeSet<String>>,
     /// Wakes the polling task when a subscription is added.
     subscribed: Notify,
     /// Wakes the receiving task when the socket file is missing.
@@ -78,6 +83,7 @@ impl Shared {
             sender,
             events,
             subscriptions: Mutex::default(),
+            outdated_files: Mutex::default(),
             subscribed: Notify::new(),
             rebind_needed: Notify::new(),
             runtime,
@@ -164,21 +170,40 @@ impl Shared {
 
     pub(super) fn unsubscribe(self: &Arc<Self>, name: &Name, channel: &str) {
         self.subscriptions.lock().remove(channel);
-        self.update_waiters(file::lock_file_name(name.tag()));
+        let file = file::lock_file_name(name.tag());
+        // A surplus entry is harmless, and the next periodic poll removes it.
+        if self.channel_count(&file) <= MAX_IMMEDIATE_CHANNELS {
+            self.update_waiters(file);
+        }
+    }
+
+    fn channel_count(&self, file: &str) -> usize {
+        self.subscriptions.lock().count_in_file(file)
     }
 
     /// Syncs the waiter list in `file` with our subscriptions, in the background if the file is
-    /// busy.
+    /// busy or has many channels.
     fn update_waiters(self: &Arc<Self>, file: String) {
-        if self.try_poll(&file, false) {
+        if self.channel_count(&file) <= MAX_IMMEDIATE_CHANNELS && self.try_poll(&file, false) {
+            return;
+        }
+        if !self.outdated_files.lock().insert(file.clone()) {
             return;
         }
         let shared = Arc::clone(self);
         self.runtime.clone().spawn(async move {
+            // Let other tasks subscribe for as long as the list grows.
+            let mut previous = 0;
+            while shared.channel_count(&file) > previous {
+                previous = shared.channel_count(&file);
+                tokio::task::yield_now().await;
+            }
             let path = shared.dir.path().join(&file);
             let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
+            let locked = LockedFile::lock(&path, true, deadline).await;
+            shared.outdated_files.lock().remove(&file);
             // If this fails, the next poll updates the list.
-            if let Ok(Some(locked)) = LockedFile::lock(&path, true, deadline).await {
+            if let Ok(Some(locked)) = locked {
                 shared.poll(&file, locked, false);
             }
         });
@@ -186,7 +211,7 @@ impl Shared {
 
     /// Polls `file` without waiting. Returns `false` if it is busy.
     fn try_poll(&self, file: &str, periodic: bool) -> bool {
-        let create = !self.subscriptions.lock().in_file(file).is_empty();
+        let create = self.channel_count(file) > 0;
         let lock = |()| LockedFile::try_lock(&self.dir.path().join(file), create);
         match self.restore_directory().and_then(lock) {
             Ok(LockAttempt::Locked(locked)) => self.poll(file, locked, periodic),
@@ -219,9 +244,8 @@ impl Shared {
         // overwrite a newer waiter list with an older one.
         let channels = self.subscriptions.lock().in_file(file);
         let own_socket = &self.receiver.name;
-        record.unregister(own_socket, |channel| {
-            channels.iter().any(|snapshot| snapshot.channel == channel)
-        });
+        let current: HashSet<_> = channels.iter().map(|snapshot| &*snapshot.channel).collect();
+        record.unregister(own_socket, |channel| current.contains(channel));
         let polled: Vec<_> = channels
             .into_iter()
             .map(|snapshot| {

@@ -1,6 +1,6 @@
 //! The channels that a store subscribes to, and the detection of missed notifications.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Wake a waiter after this many consecutive polls find its lock free, even if it was notified.
 const MAX_FREE_POLLS: u32 = 10;
@@ -9,6 +9,8 @@ const MAX_FREE_POLLS: u32 = 10;
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     channels: BTreeMap<String, Channel>,
+    /// The channels of each lock file.
+    by_file: BTreeMap<String, BTreeSet<String>>,
     last_id: u64,
 }
 
@@ -92,6 +94,8 @@ impl Subscriptions {
             .channels
             .entry(channel.to_owned())
             .or_insert_with(new_channel);
+        let in_file = self.by_file.entry(entry.file.clone()).or_default();
+        in_file.insert(channel.to_owned());
         entry.subscribers += 1;
         // The new subscriber needs its own confirmation.
         entry.subscribed = false;
@@ -101,6 +105,12 @@ impl Subscriptions {
         if let Some(entry) = self.channels.get_mut(channel) {
             entry.subscribers -= 1;
             if entry.subscribers == 0 {
+                if let Some(in_file) = self.by_file.get_mut(&entry.file) {
+                    in_file.remove(channel);
+                    if in_file.is_empty() {
+                        self.by_file.remove(&entry.file);
+                    }
+                }
                 self.channels.remove(channel);
             }
         }
@@ -112,16 +122,19 @@ impl Subscriptions {
 
     /// Returns the lock files of all channels, without duplicates.
     pub(super) fn files(&self) -> Vec<String> {
-        let mut files: Vec<_> = self.channels.values().map(|entry| &entry.file).collect();
-        files.sort();
-        files.dedup();
-        files.into_iter().cloned().collect()
+        self.by_file.keys().cloned().collect()
+    }
+
+    /// Returns the number of channels that belong to the lock file `file`.
+    pub(super) fn count_in_file(&self, file: &str) -> usize {
+        self.by_file.get(file).map_or(0, BTreeSet::len)
     }
 
     /// Returns the channels that belong to the lock file `file`.
     pub(super) fn in_file(&self, file: &str) -> Vec<ChannelSnapshot> {
-        let matching = self.channels.iter().filter(|(_, entry)| entry.file == file);
-        matching
+        let channels = self.by_file.get(file).into_iter().flatten();
+        channels
+            .filter_map(|channel| self.channels.get_key_value(channel))
             .map(|(channel, entry)| ChannelSnapshot {
                 channel: channel.clone(),
                 key: entry.key.clone(),

@@ -75,9 +75,9 @@ impl Sweeper {
         }
     }
 
-    /// Counts a file or token that an operation added. Returns whether a step is due.
-    pub(super) fn count_added(&self) -> bool {
-        self.growth.fetch_add(1, Ordering::Relaxed) + 1 >= GROWTH_PER_STEP
+    /// Counts files or tokens that a write added. Returns whether a step is due.
+    pub(super) fn count_added(&self, count: usize) -> bool {
+        self.growth.fetch_add(count, Ordering::Relaxed) + count >= GROWTH_PER_STEP
     }
 
     /// Counts a file that an operation removed, so that lock/unlock cycles trigger no step.
