@@ -17,6 +17,7 @@ mod local_integrity;
 mod local_store;
 mod local_sweep;
 mod memory;
+mod multi_waits;
 mod observing;
 mod owners;
 mod polling;

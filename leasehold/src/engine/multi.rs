@@ -5,6 +5,7 @@
 //! briefly while holding locks, but only for locks that come later in name order, so no cycle can
 //! form.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use super::owned_hold::OwnedHold;
 use super::request::{AcquireRequest, WaitLimit, WaitTimer};
 use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{Backoff, LeaseTerm};
+use crate::model::{Backoff, LeaseTerm, Timestamp};
 use crate::planted::{Fault, planted};
 use crate::store::{Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
@@ -33,6 +34,8 @@ const HOLD_AND_WAIT: Backoff =
 /// The delay between two rounds, which lets other callers go first.
 const ROUND_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
+/// How long a request may take even if the caller's wait ends sooner, up to the call timeout.
+const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
 #[derive(Clone, Debug)]
@@ -52,21 +55,58 @@ impl Member<'_> {
         Arc::ptr_eq(self.engine, other.engine) && self.request.name == other.request.name
     }
 
-    fn can_share_request_with(&self, other: &Self) -> bool {
-        let is_simple = |request: &AcquireRequest| {
-            request.kind == Kind::Mutex && !request.fenced && request.owner.is_none()
-        };
-        let (a, b, store) = (&self.request, &other.request, &self.engine.shared.store);
-        Arc::ptr_eq(self.engine, other.engine)
-            && (is_simple(a) && is_simple(b))
-            && (a.term == b.term && a.polling == b.polling)
-            && store.slot(&a.name) == store.slot(&b.name)
+    /// Returns `None` if this lock needs a request of its own.
+    fn group_key(&self) -> Option<GroupKey> {
+        let request = &self.request;
+        let is_simple = request.kind == Kind::Mutex && !request.fenced && request.owner.is_none();
+        is_simple.then(|| GroupKey {
+            engine: Arc::as_ptr(self.engine).addr(),
+            slot: self.engine.shared.store.slot(&request.name),
+            term: request.term,
+            polling: request.polling.clone(),
+        })
     }
 
-    async fn acquire(&self, limit: WaitLimit) -> Result<Option<Vec<OwnedHold>>> {
-        let grant = acquire_one(self.engine, &self.request, limit).await?;
-        Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
+    /// Acquires this step within `limit`. A request that does not wait for the lock is retried
+    /// until the caller's deadline, but for at least [`MIN_REQUEST_TIMEOUT`].
+    async fn acquire(&self, limit: WaitLimit, timer: &WaitTimer) -> Result<Option<Vec<OwnedHold>>> {
+        let deadline = match limit {
+            WaitLimit::NoWait => timer
+                .clock
+                .now()
+                .after(MIN_REQUEST_TIMEOUT)
+                .max(timer.deadline),
+            WaitLimit::Timeout(_) | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+        };
+        let acquired = acquire_one(self.engine, &self.request, limit);
+        let Some(grant) = timer.clock.timeout_at(deadline, acquired).await else {
+            return Err(Error::unavailable(format!(
+                "the store of lock {:?} did not reply before the wait ended",
+                self.name()
+            )));
+        };
+        Ok(grant?.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
+}
+
+/// The mutexes that one request can acquire have equal keys.
+#[derive(PartialEq, Eq, Hash)]
+struct GroupKey {
+    /// The address of the client's engine.
+    engine: usize,
+    slot: u64,
+    term: LeaseTerm,
+    polling: Option<Backoff>,
+}
+
+/// Why a round did not acquire all locks.
+enum RoundFailure {
+    /// The step with this index is busy.
+    Busy(usize),
+    /// The request for the step with this index failed for a transient reason.
+    Unavailable(usize, Error),
+    /// A lease ended before the last lock was acquired.
+    Expired,
 }
 
 /// Acquires all `members`, or returns `None` if any stays busy. Dropping the future releases them.
@@ -94,6 +134,8 @@ struct MultiAcquisition<'a> {
     blocked_on: usize,
     timer: WaitTimer,
     failed_rounds: u32,
+    /// Whether a lock has been busy during this call.
+    was_busy: bool,
     held: Vec<OwnedHold>,
 }
 
@@ -101,6 +143,7 @@ impl<'a> MultiAcquisition<'a> {
     fn new(mut listed: Vec<Member<'a>>) -> Result<Self> {
         listed.sort_by(|a, b| a.request.name.cmp(&b.request.name));
         let (mut members, mut steps) = (Vec::<Member<'a>>::new(), Vec::<Member<'a>>::new());
+        let mut groups = HashMap::new();
         for member in listed {
             let has_same_name = |other: &&Member<'a>| other.request.name == member.request.name;
             let mut same_name = members.iter().rev().take_while(has_same_name);
@@ -114,10 +157,9 @@ impl<'a> MultiAcquisition<'a> {
                 }
                 None => members.push(member.clone()),
             }
-            match steps
-                .iter_mut()
-                .find(|step| step.can_share_request_with(&member))
-            {
+            let group = member.group_key();
+            let index = group.map(|key| *groups.entry(key).or_insert(steps.len()));
+            match index.and_then(|index| steps.get_mut(index)) {
                 Some(step) => step.request.extra_locks.push(member.request.name),
                 None => steps.push(member),
             }
@@ -131,6 +173,7 @@ impl<'a> MultiAcquisition<'a> {
             steps,
             blocked_on: 0,
             failed_rounds: 0,
+            was_busy: false,
             held: vec![],
         })
     }
@@ -144,17 +187,23 @@ impl<'a> MultiAcquisition<'a> {
         (self.steps, self.blocked_on) = (self.members.clone(), blocked_on);
     }
 
-    /// Runs rounds until all locks are held. Returns `false` if the caller's time is up.
+    /// Returns the limit for a wait of up to `wait` that ends by the caller's deadline.
+    fn wait_limit(&self, wait: Duration) -> WaitLimit {
+        WaitLimit::timeout(wait.min(self.timer.deadline.since(self.timer.clock.now())))
+    }
+
+    /// Runs rounds until all locks are held. When the caller's time is up, returns `false` if the
+    /// last round found a lock busy, and otherwise that round's error.
     async fn run(&mut self) -> Result<bool> {
+        // When the current series of rounds with an expired lease began.
+        let mut expiring_since = None;
         loop {
             let first = &self.steps[self.blocked_on];
             let limit = match first.limit {
-                WaitLimit::Timeout(_) => {
-                    WaitLimit::Timeout(self.timer.deadline.since(self.timer.clock.now()))
-                }
+                WaitLimit::Timeout(wait) => self.wait_limit(wait),
                 limit => limit,
             };
-            match first.acquire(limit).await? {
+            match first.acquire(limit, &self.timer).await? {
                 Some(holds) => self.held.extend(holds),
                 None if self.timer.is_expired() || first.request.extra_locks.is_empty() => {
                     return Ok(false);
@@ -162,63 +211,78 @@ impl<'a> MultiAcquisition<'a> {
                 // The grouped locks are never all free at once.
                 None => {
                     self.ungroup(0);
-                    self.failed_rounds = self.failed_rounds.max(1);
+                    (self.failed_rounds, self.was_busy) = (self.failed_rounds.max(1), true);
                     continue;
                 }
             }
-            let busy = self.acquire_others().await;
-            if matches!(busy, Ok(None)) && !self.held.iter().any(|held| held.hold().has_ended()) {
+            let Some(failure) = self.acquire_others().await.transpose() else {
                 return Ok(true);
-            }
+            };
             self.release_all().await;
-            let busy = &self.steps[busy?.unwrap_or(self.blocked_on)];
-            let index = self
-                .members
-                .iter()
-                .position(|member| member.is_same_lock(busy));
-            self.ungroup(index.unwrap_or(0));
-            if self.timer.is_expired() {
-                return Ok(false);
+            let (blocked_on, result) = match failure? {
+                RoundFailure::Busy(index) => {
+                    (expiring_since, self.was_busy) = (None, true);
+                    (index, Ok(false))
+                }
+                // The next round waits for this lock first, and finds out whether its store is
+                // down.
+                RoundFailure::Unavailable(index, error) => (index, Err(error)),
+                RoundFailure::Expired => {
+                    let error = Error::unavailable(
+                        "a lease expired before all locks were acquired; use a longer lease",
+                    );
+                    let now = self.timer.clock.now();
+                    if now.since(*expiring_since.get_or_insert(now)) >= self.timer.limit.outage() {
+                        return Err(error);
+                    }
+                    (self.blocked_on, Err(error))
+                }
+            };
+            if !self.timer.is_expired() {
+                let delay = ROUND_BACKOFF.delay(self.failed_rounds);
+                self.timer.sleep(delay).await;
             }
-            self.timer
-                .sleep(ROUND_BACKOFF.delay(self.failed_rounds))
-                .await;
+            if self.timer.is_expired() {
+                return result;
+            }
+            let step = &self.steps[blocked_on];
+            let index = self.members.iter().position(|lock| lock.is_same_lock(step));
+            self.ungroup(index.unwrap_or(0));
             self.failed_rounds = self.failed_rounds.saturating_add(1);
         }
     }
 
-    /// Acquires the steps other than `blocked_on`. Returns the index of the first that is busy.
-    async fn acquire_others(&mut self) -> Result<Option<usize>> {
+    /// Acquires the steps other than `blocked_on`. Returns `None` if all locks are then held.
+    async fn acquire_others(&mut self) -> Result<Option<RoundFailure>> {
         for index in (0..self.steps.len()).filter(|&index| index != self.blocked_on) {
+            // Until a lock has been busy, the round continues past the deadline.
+            if self.was_busy && self.timer.is_expired() {
+                return Ok(Some(RoundFailure::Busy(self.blocked_on)));
+            }
             let limit = match self.failed_rounds.checked_sub(1) {
                 Some(round) if index > self.blocked_on => {
-                    WaitLimit::Timeout(HOLD_AND_WAIT.delay(round))
+                    self.wait_limit(HOLD_AND_WAIT.delay(round))
                 }
                 Some(_) | None => WaitLimit::NoWait,
             };
-            let (step, timer) = (&self.steps[index], &self.timer);
-            match timer
-                .clock
-                .timeout_at(timer.deadline, step.acquire(limit))
-                .await
-            {
-                Some(Ok(Some(holds))) => self.held.extend(holds),
-                Some(Ok(None)) => {
+            let step = &self.steps[index];
+            match step.acquire(limit, &self.timer).await {
+                Ok(Some(holds)) => self.held.extend(holds),
+                Ok(None) => {
                     self.check_not_held_here(step).await?;
-                    return Ok(Some(index));
+                    return Ok(Some(RoundFailure::Busy(index)));
                 }
-                Some(Err(error)) if timer.is_expired() || !error.is_retryable() => {
-                    return Err(error);
+                Err(error) if error.is_retryable() => {
+                    return Ok(Some(RoundFailure::Unavailable(index, error)));
                 }
-                // The next round waits for this lock first, and finds out whether its store is
-                // down.
-                Some(Err(_)) | None => return Ok(Some(index)),
+                Err(error) => return Err(error),
             }
         }
         if self.failed_rounds > 0 {
             self.extend_fixed_leases().await;
         }
-        Ok(None)
+        let has_expired = self.held.iter().any(|held| held.hold().has_ended());
+        Ok(has_expired.then_some(RoundFailure::Expired))
     }
 
     /// Fails if `busy` is held by this very call, through another client of the same store. Further

@@ -155,8 +155,9 @@ impl MultiLock {
     /// # Errors
     ///
     /// Returns [`Error::Config`] if there are no members, or if a lock is listed twice with
-    /// different settings or through two clients of the same store. See [`Mutex::lock`] for other
-    /// errors.
+    /// different settings or through two clients of the same store. Returns [`Error::Unavailable`]
+    /// if a fixed lease keeps expiring before the last lock is acquired. See [`Mutex::lock`] for
+    /// other errors.
     ///
     /// # Cancel safety
     ///
@@ -182,7 +183,10 @@ impl MultiLock {
         self.acquire(Some(Duration::ZERO)).await
     }
 
-    /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
+    /// Acquires all locks, waiting up to `wait`. Returns `None` if a lock is still busy by then.
+    ///
+    /// Free locks are acquired however short `wait` is, so the call can take longer than `wait` by
+    /// the time of one attempt.
     ///
     /// # Errors
     ///

@@ -24,7 +24,7 @@ pub enum LeaseState {
 }
 
 /// Whether a lease is renewed, and how long it lasts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum LeaseTerm {
     /// Expires after the TTL.
     Fixed(Ttl),
