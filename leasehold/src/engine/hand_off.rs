@@ -19,17 +19,19 @@ pub(super) struct HandOff {
 }
 
 impl HandOff {
-    /// Returns `None` if the kind or the store gives local waiters no advantage.
+    /// Returns `None` for a kind whose waiters do not queue locally, and so have no advantage.
     pub(super) fn begin(engine: &Engine, kind: Kind, name: &Name) -> Option<Self> {
         let shared = &engine.shared;
-        (kind.queues_locally() && shared.store.supports_hand_off()).then(|| {
+        kind.queues_locally().then(|| {
             let sent_at = shared.clock.now();
             let has_turn = shared.turns.on_release(name, sent_at);
             let channel = || kind.channel(name, None);
             Self {
                 sent_at,
                 own_release: engine.subscriptions.expect_own_release(channel),
-                wakes_local_waiters: has_turn && kind.is_exclusive(),
+                wakes_local_waiters: has_turn
+                    && kind.is_exclusive()
+                    && shared.store.preserves_order(),
             }
         })
     }

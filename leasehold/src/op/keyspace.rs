@@ -25,7 +25,7 @@ pub(crate) struct Keyspace {
     /// Notifications that the store has yet to deliver, in order.
     #[serde(skip)]
     outbox: Vec<Notification>,
-    /// The number of subscribers of each channel, if the store knows it.
+    /// The number of subscribers of each channel, which the store maintains.
     #[serde(skip)]
     subscribers: BTreeMap<String, u32>,
     /// The time of the next scan of all keys.

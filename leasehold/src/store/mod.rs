@@ -67,9 +67,8 @@ impl Store {
         Response::new(outcome, O::IDEMPOTENT)
     }
 
-    /// Returns `true` if the store normally executes requests in the order of submission, and tells
-    /// a release how many subscribers it notified.
-    pub(crate) fn supports_hand_off(&self) -> bool {
+    /// Returns `true` if the store normally executes requests in the order of submission.
+    pub(crate) fn preserves_order(&self) -> bool {
         match self {
             Self::Memory(_) | Self::Redis(_) => true,
             Self::Local(_) => false,

@@ -242,6 +242,9 @@ impl LocalStore {
         let record = locked.read_record(&shared.boot_id);
         let mut record = record.map_err(CommitError::NotWritten)?;
         let state = &mut record.state;
+        for (channel, sockets) in &record.waiters {
+            state.set_subscribers(channel, sockets.len());
+        }
         let existed = !state.is_empty();
         let dead = shared.holds.reclaim(state, now);
         let dead = dead.map_err(CommitError::NotWritten)?;
