@@ -1,26 +1,29 @@
 //! The pipeline task, which does the I/O of one connection.
 //!
 //! Requests that are submitted at about the same time form one batch, which costs one system call
-//! here and one in the server. Tokio usually runs this task right after the first caller has
-//! submitted, so while the connection has concurrent callers, the task lets them run first. A lone
-//! request is written at once.
+//! here and one in the server. Tokio usually runs this task right after each submission, so while
+//! the connection has concurrent callers, the task lets them run until the batch is full or stops
+//! growing. A lone request is written at once.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::task::AtomicWaker;
 use futures_util::{pending, poll};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, RedisResult, Value};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{coop, yield_now};
 
-/// The maximum number of times that the task yields to other callers before a write.
-const MAX_YIELDS: u32 = 3;
-/// A batch's replies are delivered together, so its size limits their delay.
-const MAX_BATCH: usize = 128;
+/// The size of a full batch. With larger ones, the callers and the server would wait for each other
+/// instead of working in parallel.
+const MAX_BATCH: usize = 32;
 
 /// The queue of requests to one connection. The server executes them in the order of submission.
 #[derive(Debug)]
@@ -96,34 +99,60 @@ async fn run(
         handle,
         batches: VecDeque::new(),
     };
+    let driver_waker = Arc::new(DriverWaker::default());
+    let waker = Waker::from(Arc::clone(&driver_waker));
     let (mut requests, mut last_write) = (vec![], 0);
     loop {
-        if last_write > 1 || !in_flight.batches.is_empty() {
-            yield_while_queue_grows(&queue).await;
-        }
+        let before = requests.len();
         while let Poll::Ready(1..) = poll!(pin!(queue.recv_many(&mut requests, usize::MAX))) {}
+        let has_other_callers = last_write > 1 || !in_flight.batches.is_empty();
+        if has_other_callers && (before + 1..MAX_BATCH).contains(&requests.len()) {
+            // Resumes at the next submission, or after the other ready tasks have run.
+            yield_now().await;
+            continue;
+        }
         if !requests.is_empty() {
             last_write = requests.len();
-            in_flight.send_all(requests.drain(..));
+            driver_waker.muted(|| in_flight.send_all(requests.drain(..)));
         }
-        let is_closed = poll!(driver.as_mut()).is_ready();
+        let poll_driver = |task: &mut Context<'_>| {
+            driver_waker.task.register(task.waker());
+            Poll::Ready(driver.as_mut().poll(&mut Context::from_waker(&waker)))
+        };
+        let is_closed = poll_fn(poll_driver).await.is_ready();
         in_flight.deliver_replies();
         if is_closed {
             return;
         }
-        // Both the queue and the driver have this task's waker.
+        // Both the queue and the driver can wake this task.
         pending!();
     }
 }
 
-async fn yield_while_queue_grows(queue: &mpsc::UnboundedReceiver<QueuedRequest>) {
-    let mut seen = 0;
-    for _ in 0..MAX_YIELDS {
-        if queue.len() == seen {
-            return;
+/// Wakes the task for the driver, except while the task itself hands it a batch.
+///
+/// Tokio treats a task that wakes itself as yielding, and unparks another worker thread to run it.
+/// That would add a thread switch to every request of a lone caller.
+#[derive(Default)]
+struct DriverWaker {
+    task: AtomicWaker,
+    is_muted: AtomicBool,
+}
+
+impl DriverWaker {
+    /// Ignores wake-ups during `send`. The caller must poll the driver afterwards.
+    fn muted(&self, send: impl FnOnce()) {
+        self.is_muted.store(true, Ordering::SeqCst);
+        send();
+        self.is_muted.store(false, Ordering::SeqCst);
+    }
+}
+
+impl Wake for DriverWaker {
+    fn wake(self: Arc<Self>) {
+        if !self.is_muted.load(Ordering::SeqCst) {
+            self.task.wake();
         }
-        seen = queue.len();
-        yield_now().await;
     }
 }
 
@@ -251,6 +280,37 @@ mod tests {
         let _third = queue.submit(Commands::One(redis::cmd("C")));
         assert_eq!(written(&mut task, &mut server).await, [""; 0]);
         assert_eq!(written(&mut task, &mut server).await, ["B", "C"]);
+    }
+
+    #[tokio::test]
+    async fn a_full_batch_is_written_without_yielding() {
+        let (queue, mut task, mut server) = connect().await;
+        let submit = || queue.submit(Commands::One(redis::cmd("A")));
+        let _first = submit();
+        written(&mut task, &mut server).await;
+        let _batch = [(); MAX_BATCH].map(|()| submit());
+        assert_eq!(written(&mut task, &mut server).await.len(), MAX_BATCH);
+    }
+
+    #[tokio::test]
+    async fn the_task_does_not_wake_itself_when_it_writes() {
+        struct Woken(AtomicBool);
+        impl Wake for Woken {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Ordering::SeqCst);
+            }
+        }
+        let (queue, mut task, _server) = connect().await;
+        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        let waker = Waker::from(Arc::clone(&woken));
+        let mut is_woken_after_poll = || {
+            woken.0.store(false, Ordering::SeqCst);
+            let _ = task.poll_unpin(&mut Context::from_waker(&waker));
+            woken.0.load(Ordering::SeqCst)
+        };
+        assert!(!is_woken_after_poll());
+        let _reply = queue.submit(Commands::One(redis::cmd("A")));
+        assert!(!is_woken_after_poll());
     }
 
     #[tokio::test]
