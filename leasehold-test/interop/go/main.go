@@ -1,4 +1,4 @@
-// Driver takes locks by redsync and redislock, as the lines of its input say.
+// Driver takes locks by redsync, redislock and rueidislock, as the lines of its input say.
 // README.md of the folder above describes what it speaks.
 package main
 
@@ -29,6 +29,7 @@ type request struct {
 	TTL     int64
 	Wait    *int64
 	Lease   int64
+	Count   int
 	load
 }
 
@@ -110,6 +111,9 @@ func (r *request) serve(ctx context.Context) (any, error) {
 		for _, connection := range client.connections {
 			connection.Close()
 		}
+		if library, ok := library.(*rueidisLibrary); ok {
+			library.locker.Close()
+		}
 		return nil, nil
 	case "lock":
 		taken, err := r.lock(ctx, library, lease)
@@ -122,6 +126,10 @@ func (r *request) serve(ctx context.Context) (any, error) {
 		return true, nil
 	case "load":
 		return r.load.run(ctx, library, r.Name, lease)
+	case "keep":
+		if library, ok := library.(*rueidisLibrary); ok {
+			return library.keep(ctx, r.Name, r.Count, r.Seconds)
+		}
 	case "unlock":
 		return nil, held.unlock(ctx)
 	case "extend":
@@ -145,13 +153,22 @@ func (r *request) connect(ctx context.Context) error {
 		}
 		connections = append(connections, connection)
 	}
-	mu.Lock()
-	defer mu.Unlock()
-	clients[r.Client] = &client{
+	connected := &client{
 		connections: connections,
 		libraries:   libraries(connections),
 		lease:       time.Duration(cmp.Or(r.TTL, 30_000)) * time.Millisecond,
 	}
+	// rueidislock opens its own connection, so only clients that request it get one.
+	if r.Library == "rueidislock" && len(connections) == 1 {
+		library, err := connectRueidis(r.URL, connected.lease)
+		if err != nil {
+			return err
+		}
+		connected.libraries[r.Library] = library
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	clients[r.Client] = connected
 	return nil
 }
 
