@@ -21,8 +21,10 @@ const DELAYS: [u64; 4] = [1, 1, 1, 2];
 /// Tasks per client.
 const TASKS: usize = 8;
 const MAX_ROUNDS: u32 = 3;
-/// The length of a run as a multiple of `--seconds`. It must exceed the longest acceptable wait.
+/// The length of a run as a multiple of `--seconds`.
 const DURATION_FACTOR: u32 = 8;
+/// A run must be longer than the longest acceptable wait, or that target could not be missed.
+const MIN_DURATION: Duration = Duration::from_secs(2);
 const REDLOCK_SERVERS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +62,7 @@ struct Sample {
 /// Measures the locks whose label contains `filter`.
 pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Result<(), BoxError> {
     let locks = select(LOCKS, |(label, _)| label, filter)?;
-    let duration = run.duration * DURATION_FACTOR;
+    let duration = (run.duration * DURATION_FACTOR).max(MIN_DURATION);
     let mut quorum = vec![];
     for _ in 0..REDLOCK_SERVERS {
         quorum.push(Server::start_durable().await?);
