@@ -1,6 +1,7 @@
 //! Closed-loop benchmarks for Leasehold. See this crate's README for the method.
 
 mod beside;
+mod chart;
 mod contender;
 mod figures;
 mod hand_over;
@@ -78,7 +79,8 @@ enum What {
     },
     /// Compare Leasehold with Java, Go, Python, Node.js and Rust lock libraries.
     Beside {
-        /// Replace the "Other libraries" section of this Markdown file with the results.
+        /// Replace the "Other libraries" section of this Markdown file with the results, and write
+        /// a chart next to it, with the extension `.svg`.
         #[arg(long)]
         page: Option<PathBuf>,
         /// Directory of the drivers built by `./check interop`.

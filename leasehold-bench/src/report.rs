@@ -37,6 +37,8 @@ pub(crate) struct Report {
     environment: String,
     targets: String,
     last_targets: String,
+    /// The description and the SVG source of the chart.
+    chart: Option<(&'static str, String)>,
 }
 
 impl Report {
@@ -65,6 +67,7 @@ impl Report {
             environment,
             targets: String::new(),
             last_targets: String::new(),
+            chart: None,
         })
     }
 
@@ -84,6 +87,11 @@ impl Report {
     /// Adds a paragraph after the current table.
     pub(crate) fn note(&mut self, text: &str) {
         let _ = writeln!(self.tables, "\n{text}");
+    }
+
+    /// Sets the chart that precedes the tables on the page.
+    pub(crate) fn chart(&mut self, description: &'static str, svg: String) {
+        self.chart = Some((description, svg));
     }
 
     /// Shows the tables and targets added so far after any that are added later.
@@ -110,9 +118,16 @@ impl Report {
         print!("{}", self.results());
     }
 
-    /// Replaces a section of a Markdown file with the results.
+    /// Replaces a section of a Markdown file with the results. Writes the chart next to it.
     pub(crate) fn write_section(&self, page: &Path, section: &str) -> Result<(), BoxError> {
-        let replaced = page_with_section(page, section, &self.results())?;
+        let mut body = self.results();
+        if let Some((description, svg)) = &self.chart {
+            let path = page.with_extension("svg");
+            std::fs::write(&path, svg)?;
+            let name = path.file_name().unwrap_or_default().display();
+            body.insert_str(0, &format!("![{description}]({name})\n\n"));
+        }
+        let replaced = page_with_section(page, section, &body)?;
         Ok(std::fs::write(page, replaced)?)
     }
 

@@ -8,11 +8,13 @@ pub(crate) struct Library {
     /// The identifier in driver requests.
     pub(crate) word: &'static str,
     /// The display name.
-    name: &'static str,
+    pub(crate) name: &'static str,
     /// The driver's subdirectory, or `None` if this program is the driver.
     pub(crate) folder: Option<&'static str>,
     /// The manifest that pins the version, and the text that precedes the version in it.
     pinned: (&'static str, &'static str),
+    /// The text that the library prepends to a lock name to form the key.
+    pub(crate) key_prefix: &'static str,
     /// Whether the library renews leases automatically.
     pub(crate) renews: bool,
     /// The warm-up time before the first measurement.
@@ -25,12 +27,14 @@ const PYTHON: &str = include_str!("../../../leasehold-test/interop/python/requir
 const NODE: &str = include_str!("../../../leasehold-test/interop/node/package.json");
 const RUST: &str = include_str!("../../../Cargo.lock");
 
-pub(crate) const LIBRARIES: [Library; 8] = [
+/// The chart highlights the first library.
+pub(crate) const LIBRARIES: [Library; 9] = [
     Library {
         word: "leasehold",
         name: "Leasehold",
         folder: None,
         pinned: (RUST, "name = \"leasehold\"\nversion = \""),
+        key_prefix: "",
         renews: true,
         warm_up: Duration::ZERO,
     },
@@ -39,14 +43,16 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "Redisson",
         folder: Some("java"),
         pinned: (MAVEN, "<artifactId>redisson</artifactId>\n      <version>"),
+        key_prefix: "",
         renews: true,
-        warm_up: Duration::from_secs(30),
+        warm_up: Duration::from_secs(40),
     },
     Library {
         word: "redsync",
         name: "redsync",
         folder: Some("go"),
         pinned: (GO, "redsync/v4 v"),
+        key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -55,7 +61,17 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "redislock",
         folder: Some("go"),
         pinned: (GO, "redislock v"),
+        key_prefix: "",
         renews: false,
+        warm_up: Duration::ZERO,
+    },
+    Library {
+        word: "rueidislock",
+        name: "rueidislock",
+        folder: Some("go"),
+        pinned: (GO, "redis/rueidis v"),
+        key_prefix: "rueidislock:0:",
+        renews: true,
         warm_up: Duration::ZERO,
     },
     Library {
@@ -63,6 +79,7 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "redis-py",
         folder: Some("python"),
         pinned: (PYTHON, "redis=="),
+        key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -71,6 +88,7 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "pottery",
         folder: Some("python"),
         pinned: (PYTHON, "pottery=="),
+        key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
     },
@@ -79,6 +97,7 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "node-redlock",
         folder: Some("node"),
         pinned: (NODE, "\"redlock\": \""),
+        key_prefix: "",
         renews: true,
         warm_up: Duration::ZERO,
     },
@@ -87,6 +106,7 @@ pub(crate) const LIBRARIES: [Library; 8] = [
         name: "rslock",
         folder: None,
         pinned: (RUST, "name = \"rslock\"\nversion = \""),
+        key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
     },

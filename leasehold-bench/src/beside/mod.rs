@@ -1,5 +1,6 @@
 //! Compares lock libraries on one server. Each library runs in its own driver processes.
 
+mod contention;
 mod driver;
 mod library;
 mod ours;
@@ -7,9 +8,11 @@ mod peer;
 
 use std::path::Path;
 
-use crate::figures::{median_cell, pooled_cells, spread_cell};
+use crate::chart::{self, Panel};
+use crate::figures::{Latency, Spread, column, median_cell, pooled_cells, spread_cell};
 use crate::report::Report;
 use crate::run::{BoxError, Run, interleave};
+use contention::Contention;
 use library::LIBRARIES;
 use peer::{Bench, Load, Peer};
 
@@ -18,7 +21,7 @@ pub(crate) use ours::drive;
 /// The number of threads or tasks in the concurrent scenario.
 const MANY: u32 = 64;
 /// The maximum number of renewal rounds, because each takes longer than a TTL.
-const ROUNDS_OF_KEEPING: u32 = 3;
+const ROUNDS_OF_KEEPING: u32 = 2;
 
 /// Runs the same workloads on every library. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
@@ -47,6 +50,9 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     for (peer, rounds) in peers.iter().zip(&hand_overs) {
         report.row(&peer.library.title(), &pooled_cells(rounds));
     }
+
+    let contended = contention::measure(&bench, &mut peers, report).await?;
+    add_chart(report, &peers, [&alone, &many], &hand_overs, &contended);
 
     let turn = async |peer: &mut Peer| match peer.library.renews {
         true => peer.turn(&bench, Peer::keep).await.map(Some),
@@ -103,4 +109,51 @@ async fn loads(
         peer.turn(bench, load).await
     };
     bench.run.interleave(peers, turn).await
+}
+
+/// Adds a chart of the medians. `loads` has the results for one worker and for [`MANY`].
+fn add_chart(
+    report: &mut Report,
+    peers: &[Peer],
+    [alone, many]: [&[Vec<Load>]; 2],
+    hand_offs: &[Vec<Vec<f64>>],
+    contended: &[Vec<Contention>],
+) {
+    fn medians<T>(libraries: &[Vec<T>], value: fn(&T) -> f64) -> Vec<f64> {
+        column(libraries, |rounds| {
+            Spread::of(&column(rounds, value)).map_or(0.0, |spread| spread.median)
+        })
+    }
+    let panel = |title, unit, values| Panel {
+        title,
+        unit,
+        values,
+    };
+    let hand_offs = column(hand_offs, |rounds| {
+        Latency::of(rounds.concat()).p50.unwrap_or(0.0) / 1e3
+    });
+    let ops = "ops/s, higher is better";
+    let panels = [
+        panel("One worker", ops, medians(alone, |load| 1e6 / load.time)),
+        panel("64 workers", ops, medians(many, |load| 1e6 / load.time)),
+        panel(
+            "Server CPU, 64 workers",
+            "µs/op, lower is better",
+            medians(many, |load| load.server),
+        ),
+        panel("Hand-off, p50", "ms, lower is better", hand_offs),
+        panel(
+            "One contended lock",
+            ops,
+            medians(contended, |round| round.ops_per_second),
+        ),
+        panel(
+            "Smallest share of that lock",
+            "1 is an equal share",
+            medians(contended, |round| round.smallest_share),
+        ),
+    ];
+    let labels = column(peers, |peer| peer.library.name);
+    let description = "Throughput, server CPU time, hand-off and fairness by library";
+    report.chart(description, chart::render(description, &labels, &panels));
 }

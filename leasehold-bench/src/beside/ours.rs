@@ -12,10 +12,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::driver::Answer;
-use crate::contender::{Contender, run_tasks};
+use crate::contender::{Contender, join_all, run_tasks};
 use crate::run::BoxError;
 
 #[derive(Debug, Deserialize)]
@@ -33,6 +33,9 @@ struct Request {
     ttl: Option<u64>,
     #[serde(default)]
     threads: usize,
+    /// Whether each task of a `load` request has its own lock.
+    #[serde(default)]
+    apart: bool,
     #[serde(default)]
     count: usize,
     #[serde(default)]
@@ -110,6 +113,7 @@ impl Driver {
                 let (began, ended) = held.task.await??;
                 return Ok(Done::At(began, ended));
             }
+            "load" if !request.apart => return self.contend(request).await,
             "load" => {
                 let one = |task| self.contender(request, &format!("{}:{task}", request.name));
                 let crowd = (0..request.threads)
@@ -160,6 +164,26 @@ impl Driver {
                 .err()
                 .unwrap_or_else(|| "lock not acquired".into())),
         }
+    }
+
+    /// Runs tasks on one lock and returns the start and end time of each hold.
+    async fn contend(&self, request: &Request) -> Result<Done, BoxError> {
+        let contender = self.contender(request, &request.name)?;
+        let end = Instant::now() + Duration::try_from_secs_f64(request.seconds)?;
+        let task = |_| {
+            let contender = contender.clone();
+            async move {
+                let mut holds = vec![];
+                while Instant::now() < end {
+                    contender.hold(async || holds.push((now(), now()))).await?;
+                }
+                Ok::<_, BoxError>(holds)
+            }
+        };
+        let holds = join_all((0..request.threads).map(task).collect())
+            .await?
+            .concat();
+        Ok(Done::Value(json!({ "pairs": holds.len(), "holds": holds })))
     }
 
     async fn keep(&self, request: &Request) -> Result<Done, BoxError> {

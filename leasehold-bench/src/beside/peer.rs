@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::contention::{self, Contention};
 use super::driver::Driver;
 use super::library::Library;
 use crate::run::{BoxError, Run};
@@ -24,12 +25,12 @@ pub(crate) struct Bench<'a> {
     pub(crate) folder: &'a Path,
 }
 
-/// A library and its two driver processes.
+/// A library and its driver processes.
 pub(crate) struct Peer {
     pub(crate) library: &'static Library,
     /// The errors that caused retries.
     pub(crate) troubles: Vec<String>,
-    drivers: [Driver; 2],
+    drivers: [Driver; contention::PROCESSES],
     /// The number of measurements so far. Part of the lock names, because a failed measurement may
     /// leave locks held.
     turns: u32,
@@ -88,7 +89,7 @@ impl Peer {
         name: &str,
         threads: u32,
     ) -> Result<Load, BoxError> {
-        let [driver, _] = &mut self.drivers;
+        let [driver, ..] = &mut self.drivers;
         let turn = bench.run.duration;
         let server = bench.run.server.cpu_time().await?;
         let client = driver.cpu_time()?;
@@ -112,7 +113,7 @@ impl Peer {
         name: &str,
     ) -> Result<Vec<f64>, BoxError> {
         let ask = |verb| json!({ "do": verb, "name": name });
-        let [holder, waiter] = &mut self.drivers;
+        let [holder, waiter, ..] = &mut self.drivers;
         let (mut holder, mut waiter) = (holder, waiter);
         let mut times = vec![];
         holder.ask(ask("lock")).await?;
@@ -132,9 +133,28 @@ impl Peer {
         Ok(times)
     }
 
+    /// Runs workers in all driver processes on one lock.
+    pub(crate) async fn contend(
+        &mut self,
+        bench: &Bench<'_>,
+        name: &str,
+    ) -> Result<Contention, BoxError> {
+        let duration = bench.run.duration * contention::DURATION_FACTOR;
+        for driver in &mut self.drivers {
+            driver.send(load(name, contention::WORKERS, duration, false))?;
+        }
+        let (mut starts, mut holds) = (vec![], vec![]);
+        for driver in &mut self.drivers {
+            let mut reply = driver.answer(duration).await?;
+            starts.push(reply.began);
+            holds.push(serde_json::from_value(reply.value["holds"].take())?);
+        }
+        Contention::of(&starts, duration, &holds)
+    }
+
     /// Holds many locks for one TTL and returns the CPU time per second.
     pub(crate) async fn keep(&mut self, bench: &Bench<'_>, name: &str) -> Result<Load, BoxError> {
-        let [driver, _] = &mut self.drivers;
+        let [driver, ..] = &mut self.drivers;
         let server = &bench.run.server;
         let ttl = u64::try_from(TTL.as_millis())?;
         driver
@@ -144,7 +164,9 @@ impl Peer {
         let mut keep = json!({ "do": "keep", "client": 1, "name": name, "count": KEPT });
         keep["seconds"] = time.as_secs_f64().into();
         driver.send(keep)?;
-        bench.all_held(name).await?;
+        bench
+            .all_held(&format!("{}{name}", self.library.key_prefix))
+            .await?;
 
         let (begun, before) = (Instant::now(), server.cpu_time().await?);
         let client = driver.cpu_time()?;
@@ -190,11 +212,14 @@ impl Bench<'_> {
     }
 }
 
-/// Starts two drivers and warms them up.
-async fn start(bench: &Bench<'_>, library: &'static Library) -> Result<[Driver; 2], BoxError> {
+/// Starts the drivers and warms them up.
+async fn start(
+    bench: &Bench<'_>,
+    library: &'static Library,
+) -> Result<[Driver; contention::PROCESSES], BoxError> {
     let url = bench.run.server.url();
     let begin = || Driver::start(library, bench.folder, url);
-    let mut drivers = [begin().await?, begin().await?];
+    let mut drivers = [begin().await?, begin().await?, begin().await?];
     let name = format!("leasehold-bench:{}:warm-up", library.word);
     // Warm up the uncontended path, then the contended one.
     for (apart, share) in [(true, 0.8), (false, 0.2)] {

@@ -1,0 +1,115 @@
+//! Throughput and fairness when several driver processes contend for one lock.
+
+use std::time::Duration;
+
+use super::peer::{Bench, Peer};
+use crate::figures::{column, smallest_share, spread_cell};
+use crate::report::Report;
+use crate::run::BoxError;
+
+pub(super) const PROCESSES: usize = 3;
+/// Threads or tasks per process.
+pub(super) const WORKERS: u32 = 4;
+/// The length of a run as a multiple of `--seconds`. It must span many poll intervals.
+pub(super) const DURATION_FACTOR: u32 = 4;
+const MAX_ROUNDS: u32 = 3;
+
+/// The start and end of a hold, in nanoseconds on the system-wide monotonic clock.
+type Hold = (u64, u64);
+
+/// The results of one library in one round.
+#[derive(Debug)]
+pub(super) struct Contention {
+    pub(super) ops_per_second: f64,
+    pub(super) smallest_share: f64,
+}
+
+impl Contention {
+    /// Summarizes the holds of processes that each ran for `duration` from their start time.
+    ///
+    /// Only the interval in which all processes ran counts. A starved worker still acquires the
+    /// lock once after the other workers stop.
+    pub(super) fn of(
+        starts: &[u64],
+        duration: Duration,
+        holds: &[Vec<Hold>],
+    ) -> Result<Self, BoxError> {
+        let mut all = holds.concat();
+        all.sort_unstable();
+        if all.windows(2).any(|pair| pair[1].0 < pair[0].1) {
+            return Err("mutual exclusion violated: two holds overlap".into());
+        }
+        let (first, last) = starts
+            .iter()
+            .min()
+            .zip(starts.iter().max())
+            .ok_or("no processes")?;
+        let interval = *last..first + u64::try_from(duration.as_nanos())?;
+        if interval.is_empty() {
+            return Err("the processes did not run at the same time; increase --seconds".into());
+        }
+        let counts = column(holds, |holds| {
+            holds
+                .iter()
+                .filter(|(start, _)| interval.contains(start))
+                .count() as f64
+        });
+        let seconds = (interval.end - interval.start) as f64 / 1e9;
+        Ok(Self {
+            ops_per_second: counts.iter().sum::<f64>() / seconds,
+            smallest_share: smallest_share(&counts),
+        })
+    }
+}
+
+/// Measures every library and adds the table. Returns each library's results by round.
+pub(super) async fn measure(
+    bench: &Bench<'_>,
+    peers: &mut [Peer],
+    report: &mut Report,
+) -> Result<Vec<Vec<Contention>>, BoxError> {
+    let mut results = column(peers, |_| vec![]);
+    for _ in 0..bench.run.rounds.min(MAX_ROUNDS) {
+        for (peer, rounds) in peers.iter_mut().zip(&mut results) {
+            rounds.push(peer.turn(bench, Peer::contend).await?);
+        }
+    }
+    let caption = format!(
+        "{PROCESSES} processes with {WORKERS} workers each acquire and immediately release one \
+         lock for {:?}. The smallest\nshare is that of the process with the fewest holds, relative \
+         to an equal share.",
+        bench.run.duration * DURATION_FACTOR
+    );
+    let columns = ["ops/s (min–max)", "Smallest share (min–max)"];
+    report.table("One contended lock", &caption, "Library", &columns);
+    for (peer, rounds) in peers.iter().zip(&results) {
+        let cells = [
+            spread_cell(&column(rounds, |round| round.ops_per_second)),
+            spread_cell(&column(rounds, |round| round.smallest_share)),
+        ];
+        report.row(&peer.library.title(), &cells);
+    }
+    Ok(results)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::Contention;
+
+    const DURATION: Duration = Duration::from_nanos(110);
+
+    #[test]
+    fn only_holds_while_all_processes_run_are_counted() {
+        let holds = [vec![(5, 6), (20, 21), (30, 31)], vec![(115, 116)]];
+        let result = Contention::of(&[0, 10], DURATION, &holds).unwrap();
+        assert_eq!((result.ops_per_second, result.smallest_share), (2e7, 0.0));
+    }
+
+    #[test]
+    fn overlapping_holds_are_an_error() {
+        let holds = [vec![(20, 25)], vec![(24, 26)]];
+        assert!(Contention::of(&[0, 0], DURATION, &holds).is_err());
+    }
+}
