@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold::Client;
 use leasehold_test::proxy::{Direction, Flow, Proxy};
 use leasehold_test::{Server, eventually, step, within};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -56,6 +57,30 @@ async fn a_lease_shorter_than_the_round_trip_fails_after_the_outage_timeout() {
     assert!(error.is_retryable(), "{error:?}");
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 60, "{calls} calls in a second");
+}
+
+#[tokio::test]
+async fn callers_with_external_timeouts_acquire_under_overload() {
+    let (_server, _proxy, client) = connect_with_latency(ms(20)).await;
+    let (acquired, mut callers) = (watch::Sender::new(0), JoinSet::new());
+    // Callers arrive twice as fast as the lock can serve them.
+    let arrivals = async {
+        loop {
+            let (mutex, acquired) = (client.mutex("m"), acquired.clone());
+            callers.spawn(async move {
+                if let Ok(Ok(_guard)) = timeout(ms(500), mutex.lock()).await {
+                    acquired.send_modify(|count| *count += 1);
+                }
+            });
+            sleep(ms(10)).await;
+        }
+    };
+    // About 50 succeed before the queue is as long as the timeout.
+    let mut count = acquired.subscribe();
+    tokio::select! {
+        () = arrivals => {}
+        _ = step("the callers", count.wait_for(|&count| count >= 150)) => {}
+    }
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use super::kind::Kind;
 use super::lease::extend;
 use super::lease_set::LeaseSet;
 use super::owned_hold::OwnedHold;
-use super::request::{AcquireRequest, WaitLimit, WaitTimer};
+use super::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Timestamp};
@@ -34,8 +34,6 @@ const HOLD_AND_WAIT: Backoff =
 /// The delay between two rounds, which lets other callers go first.
 const ROUND_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(2), Duration::from_millis(100), 2);
-/// How long a request may take even if the caller's wait ends sooner, up to the call timeout.
-const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One lock of a MultiLock, or several mutexes that one request can acquire.
 #[derive(Clone, Debug)]
@@ -68,13 +66,13 @@ impl Member<'_> {
     }
 
     /// Acquires this step within `limit`. A request that does not wait for the lock is retried
-    /// until the caller's deadline, but for at least [`MIN_REQUEST_TIMEOUT`].
+    /// until the caller's deadline, but for at least [`MIN_REQUEST_TIME`].
     async fn acquire(&self, limit: WaitLimit, timer: &WaitTimer) -> Result<Option<Vec<OwnedHold>>> {
         let deadline = match limit {
             WaitLimit::NoWait => timer
                 .clock
                 .now()
-                .after(MIN_REQUEST_TIMEOUT)
+                .after(MIN_REQUEST_TIME)
                 .max(timer.deadline),
             WaitLimit::Timeout(_) | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
         };
