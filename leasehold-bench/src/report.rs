@@ -56,7 +56,8 @@ impl Report {
         let cores = std::thread::available_parallelism()?;
         let (rounds, duration) = (run.rounds, run.duration.as_secs_f64());
         let environment = format!(
-            "Measured on {cores} vCPUs ({}) with {server}, `--rounds {rounds} --seconds {duration}`.\n\
+            "Measured on {cores} vCPUs ({}) with {server}, \
+             `--rounds {rounds} --seconds {duration}`.\n\
              Load average at the start: {}.\n",
             processor(),
             load(),
