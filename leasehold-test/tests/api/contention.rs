@@ -44,9 +44,9 @@ impl Lock {
         assert!(created.unwrap());
     }
 
-    /// Acquires the lock on `stores`, holds it briefly and releases it.
-    async fn cycle(self, stores: &[Client]) -> leasehold::Result<()> {
-        let (client, hold) = (&stores[0], async |_| sleep(HOLD).await);
+    /// Acquires the lock on `stores`, holds it for `time` and releases it.
+    async fn cycle(self, stores: &[Client], time: Duration) -> leasehold::Result<()> {
+        let (client, hold) = (&stores[0], async |_| sleep(time).await);
         match self {
             Self::Mutex => client.mutex("x").with(hold).await,
             Self::Plain => client.mutex("x").wire(Wire::Plain).with(hold).await,
@@ -58,12 +58,12 @@ impl Lock {
             }
             Self::DroppedMutex => {
                 let _guard = client.mutex("x").lock().await?;
-                sleep(HOLD).await;
+                sleep(time).await;
                 Ok(())
             }
             Self::Semaphore => {
                 client.semaphore("x").acquire().await?;
-                sleep(HOLD).await;
+                sleep(time).await;
                 client.semaphore("x").release().await
             }
         }
@@ -71,7 +71,7 @@ impl Lock {
 }
 
 /// Lets `tasks` tasks of each competitor loop over the lock until each has had [`HOLDS`] holds.
-async fn compete(lock: Lock, competitors: Vec<Vec<Client>>, tasks: usize) {
+async fn compete(lock: Lock, competitors: Vec<Vec<Client>>, tasks: usize, hold: Duration) {
     lock.create(&competitors[0][0]).await;
     let (holds, mut workers) = (
         watch::Sender::new(vec![0; competitors.len()]),
@@ -82,7 +82,7 @@ async fn compete(lock: Lock, competitors: Vec<Vec<Client>>, tasks: usize) {
             let (stores, holds) = (stores.clone(), holds.clone());
             workers.spawn(async move {
                 loop {
-                    lock.cycle(&stores).await.unwrap();
+                    lock.cycle(&stores, hold).await.unwrap();
                     holds.send_modify(|holds| holds[index] += 1);
                 }
             });
@@ -104,7 +104,7 @@ async fn no_client_starves_on(kind: Kind) {
             for _ in 0..3 {
                 competitors.push(vec![store.client().await]);
             }
-            compete(lock, competitors, tasks).await;
+            compete(lock, competitors, tasks, HOLD).await;
         }
     }
 }
@@ -120,7 +120,12 @@ async fn no_client_starves_on_the_local_store() {
 }
 
 /// Runs three competitors next to `servers`, and one whose replies take 10 ms longer.
-async fn compete_with_a_distant_client(lock: Lock, servers: &[Server], tasks: usize) {
+async fn compete_with_a_distant_client(
+    lock: Lock,
+    servers: &[Server],
+    tasks: usize,
+    hold: Duration,
+) {
     let (mut competitors, mut proxies) = (vec![vec![]; 4], vec![]);
     for server in servers {
         let proxy = Proxy::start(server.port()).await;
@@ -131,16 +136,21 @@ async fn compete_with_a_distant_client(lock: Lock, servers: &[Server], tasks: us
         }
         proxies.push(proxy);
     }
-    compete(lock, competitors, tasks).await;
+    compete(lock, competitors, tasks, hold).await;
 }
 
 #[tokio::test]
 async fn nearby_clients_do_not_starve_a_distant_one() {
     for lock in SINGLE_STORE_LOCKS {
         for tasks in [1, 4] {
-            compete_with_a_distant_client(lock, &[Server::start().await], tasks).await;
+            compete_with_a_distant_client(lock, &[Server::start().await], tasks, HOLD).await;
         }
     }
+}
+
+#[tokio::test]
+async fn holds_that_outlast_its_round_trip_do_not_starve_a_distant_client() {
+    compete_with_a_distant_client(Lock::Mutex, &[Server::start().await], 1, 60 * HOLD).await;
 }
 
 #[tokio::test]
@@ -148,7 +158,7 @@ async fn nearby_clients_do_not_starve_a_distant_one_of_a_red_lock() {
     for tasks in [1, 4] {
         let start = || Server::start_with(&DURABLE);
         let servers = [start().await, start().await, start().await];
-        compete_with_a_distant_client(Lock::RedLock, &servers, tasks).await;
+        compete_with_a_distant_client(Lock::RedLock, &servers, tasks, HOLD).await;
     }
 }
 
@@ -161,7 +171,7 @@ async fn a_client_without_competitors_never_pauses() {
         for stores in vec![[client]; 4] {
             workers.spawn(async move {
                 for _ in 0..100 {
-                    lock.cycle(&stores).await.unwrap();
+                    lock.cycle(&stores, HOLD).await.unwrap();
                 }
             });
         }
@@ -177,7 +187,7 @@ async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
     let mut worker = JoinSet::new();
     worker.spawn(async move {
         let stores = [busy];
-        while Lock::Mutex.cycle(&stores).await.is_ok() {}
+        while Lock::Mutex.cycle(&stores, HOLD).await.is_ok() {}
     });
     sleep(Duration::from_secs(1)).await;
     let started = Instant::now();

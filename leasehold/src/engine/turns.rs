@@ -4,7 +4,8 @@
 //! client. The reply to a release tells how many other clients are subscribed. While there are any,
 //! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
 //! client that yields sends a request only after a pause without notifications, so it takes the
-//! lock only if no other client wants it. Clients therefore rotate, whatever their latency.
+//! lock only if no other client wants it.
+//! The pause grows until distant clients get their turn.
 //!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
@@ -38,7 +39,7 @@ struct Turn {
     last_used: Timestamp,
     other_clients: u32,
     round_trip: Duration,
-    /// Rises when no client takes the lock during a yield: the waiters may be far away.
+    /// Rises when a yield ends before every other client has had a turn: one may be far away.
     doublings: u32,
     yielding: Option<Yield>,
 }
@@ -48,8 +49,7 @@ struct Yield {
     since: Timestamp,
     /// The turns that other clients have completed.
     turns: u32,
-    /// The first pause follows this client's release. Each further one follows another client's.
-    pauses: u32,
+    has_paused: bool,
 }
 
 impl Turn {
@@ -62,7 +62,7 @@ impl Turn {
     }
 
     /// Starts the next turn and returns `true` if the current one is over. The holder and the
-    /// yielding clients call this at the same releases, so they agree on the turns.
+    /// yielding clients call this at the same releases, so their counts roughly agree.
     fn advance(&mut self, now: Timestamp) -> bool {
         let is_over = now.since(self.started) >= self.length();
         if is_over {
@@ -88,7 +88,7 @@ impl Turns {
             turn.yielding = Some(Yield {
                 since: now,
                 turns: 0,
-                pauses: 0,
+                has_paused: false,
             });
         }
         !turn.is_yielding()
@@ -140,10 +140,12 @@ impl Turns {
         if ended.is_some() || sent_at.since(turn.last_used) >= turn.length() {
             turn.started = sent_at;
         }
-        match ended.map(|yielding| yielding.pauses) {
-            None | Some(0) => {}
-            Some(1) => turn.doublings = (turn.doublings + 1).min(MAX_DOUBLINGS),
-            Some(_) => turn.doublings = turn.doublings.saturating_sub(1),
+        if let Some(yielding) = ended.filter(|yielding| yielding.has_paused) {
+            turn.doublings = if yielding.turns < turn.other_clients {
+                (turn.doublings + 1).min(MAX_DOUBLINGS)
+            } else {
+                turn.doublings.saturating_sub(1)
+            };
         }
     }
 
@@ -155,7 +157,7 @@ impl Turns {
         let completed = turn.advance(now);
         let yielding = turn.yielding.as_mut()?;
         yielding.turns += u32::from(completed);
-        yielding.pauses = yielding.pauses.saturating_add(1);
+        yielding.has_paused = true;
         let pause = turn.round_trip * 2 + turn.allowance();
         turn.is_yielding().then_some(pause)
     }
