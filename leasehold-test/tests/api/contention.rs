@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Memory, RedLock, Wire};
+use leasehold::{Client, Member, Memory, MultiLock, RedLock, Wire};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{Backend, DURABLE, Kind, LONG, Proxy, Server, long_timeouts, step};
 use tokio::sync::watch;
@@ -193,6 +193,32 @@ async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
     let started = Instant::now();
     let _guard = waiter.mutex("x").lock().await.unwrap();
     assert!(started.elapsed() <= 52 * HOLD, "{:?}", started.elapsed());
+}
+
+#[tokio::test]
+async fn a_busy_multi_lock_does_not_starve_a_waiter_for_its_last_member() {
+    // Fenced members need a request each. The others share one.
+    for is_fenced in [false, true] {
+        let server = Server::start().await;
+        let proxy = Proxy::start(server.port()).await;
+        proxy.set_flow(Direction::Replies, Flow::Delayed(10 * HOLD));
+        let busy = long_timeouts().connect(&server.url()).await.unwrap();
+        let waiter = long_timeouts().connect(&proxy.url()).await.unwrap();
+        let member = |name| match is_fenced {
+            true => Member::from(busy.mutex(name).fenced()),
+            false => Member::from(busy.mutex(name)),
+        };
+        let mut workers = JoinSet::new();
+        for both in vec![MultiLock::of([member("a"), member("b")]); 2] {
+            workers.spawn(async move {
+                while both.with(async |_| sleep(20 * HOLD).await).await.is_ok() {}
+            });
+        }
+        for _ in 0..HOLDS {
+            drop(step("the waiter", waiter.mutex("b").lock()).await.unwrap());
+        }
+        assert!(workers.try_join_next().is_none(), "a worker has failed");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -99,7 +99,8 @@ struct Acquisition<'a> {
     limit: WaitLimit,
     started: Timestamp,
     deadline: Timestamp,
-    /// The lock to wait for. Of several locks, it is the one that was busy last.
+    /// The lock to wait for. Of several locks, it is the one that was busy last, or that this
+    /// client must yield.
     blocked_on: &'a Name,
     owner: Option<Arc<OwnerSlot>>,
     /// The write hold that the last read request named as its parent.
@@ -134,6 +135,7 @@ impl<'a> Acquisition<'a> {
     ) -> Self {
         let shared = &engine.shared;
         let slot = |owner| engine.owners.slot(owner, request.kind, &request.name);
+        let yielded = (request.extra_locks.iter()).find(|name| shared.turns.is_yielding(name));
         Self {
             attempt: None,
             reentry: None,
@@ -148,7 +150,7 @@ impl<'a> Acquisition<'a> {
                 WaitLimit::Timeout(wait) => now.after(wait),
                 WaitLimit::Unbounded { .. } => Timestamp::NEVER,
             },
-            blocked_on: &request.name,
+            blocked_on: yielded.unwrap_or(&request.name),
             owner: request.owner.as_ref().map(slot),
             parent_write_hold: None,
             has_seen_busy: false,

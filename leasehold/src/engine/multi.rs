@@ -53,6 +53,11 @@ impl Member<'_> {
         Arc::ptr_eq(self.engine, other.engine) && self.request.name == other.request.name
     }
 
+    fn must_yield(&self) -> bool {
+        let turns = &self.engine.shared.turns;
+        self.request.names().any(|name| turns.is_yielding(name))
+    }
+
     /// Returns `None` if this lock needs a request of its own.
     fn group_key(&self) -> Option<GroupKey> {
         let request = &self.request;
@@ -167,9 +172,10 @@ impl<'a> MultiAcquisition<'a> {
         };
         Ok(Self {
             timer: WaitTimer::start(first.engine.shared.clock, first.limit),
+            // Only the first step waits, so only it can let other clients go first.
+            blocked_on: steps.iter().position(Member::must_yield).unwrap_or(0),
             members,
             steps,
-            blocked_on: 0,
             failed_rounds: 0,
             was_busy: false,
             held: vec![],

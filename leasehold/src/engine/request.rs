@@ -44,10 +44,14 @@ impl AcquireRequest {
         }
     }
 
+    /// Returns the names of all requested locks.
+    pub(super) fn names(&self) -> impl Iterator<Item = &Name> {
+        std::iter::once(&self.name).chain(&self.extra_locks)
+    }
+
     /// Returns the names of all requested locks but `name`.
     pub(super) fn names_except<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
-        let names = std::iter::once(&self.name).chain(&self.extra_locks);
-        names.filter(move |other| *other != name)
+        self.names().filter(move |other| *other != name)
     }
 }
 
