@@ -132,6 +132,23 @@ async fn the_newest_waiter_follows_one_that_was_canceled_in_flight() {
 }
 
 #[tokio::test]
+async fn callers_that_are_canceled_in_flight_do_not_starve_the_oldest_waiter() {
+    let (_server, proxy, client) = start().await;
+    proxy.set_flow(Direction::Replies, Flow::Stopped);
+    let mutex = client.mutex("m");
+    let [mut first, mut oldest, mut unpolled, mut newest] =
+        [(); 4].map(|()| Box::pin(mutex.lock()));
+    for call in [&mut first, &mut oldest, &mut unpolled, &mut newest] {
+        assert!(poll!(call).is_pending());
+    }
+    drop(first);
+    assert!(poll!(&mut newest).is_pending());
+    drop(newest);
+    proxy.set_flow(Direction::Replies, Flow::Immediate);
+    drop(step("the oldest waiter", oldest).await.unwrap());
+}
+
+#[tokio::test]
 async fn a_release_whose_connection_ends_before_the_publish_still_notifies() {
     let (server, proxy, client) = start().await;
     let held = client.mutex("m").ttl(LONG).lock().await.unwrap();

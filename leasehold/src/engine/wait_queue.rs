@@ -47,6 +47,7 @@ type Ticket = u64;
 struct Queue {
     next_ticket: Ticket,
     head: Option<Ticket>,
+    head_was_newest: bool,
     /// The head borrows this, and returns it when it leaves.
     head_state: HeadState,
     /// The waiters that may not send, each with the signal that wakes it.
@@ -112,14 +113,17 @@ impl Queue {
     ///
     /// If callers with timeouts arrive faster than the lock can serve them, the oldest is always
     /// about to be canceled, and every request would be rolled back. So after a head was canceled
-    /// with a request in flight, the newest waiter goes first.
+    /// with a request in flight, the newest waiter goes first, but never twice in a row.
     fn promote_next(&mut self) {
-        let next = match self.head_request {
-            HeadRequest::Pending { .. } => {
-                self.head_request = HeadRequest::Idle;
-                self.queued.pop_last()
-            }
-            HeadRequest::Idle | HeadRequest::Failing { .. } => self.queued.pop_first(),
+        let was_canceled = matches!(self.head_request, HeadRequest::Pending { .. });
+        if was_canceled {
+            self.head_request = HeadRequest::Idle;
+        }
+        self.head_was_newest = was_canceled && !self.head_was_newest;
+        let next = if self.head_was_newest {
+            self.queued.pop_last()
+        } else {
+            self.queued.pop_first()
         };
         self.head = next.map(|(ticket, signal)| {
             signal.notify_one();
