@@ -64,7 +64,8 @@ pub(super) async fn release(engine: &Engine, hold: &Hold) -> (Result<()>, bool) 
 /// Submits the release of a granted hold, for which the store may use native commands.
 ///
 /// Retries use them too. A connection can end between the delete and the publish, and unlike the
-/// script, the native commands publish even if the hold is already gone.
+/// script, the native commands publish even if the hold is already gone. A new connection releases
+/// a plain lock with the script, but its waiters also poll.
 fn submit_granted(
     shared: &Shared,
     spec: &HoldSpec,

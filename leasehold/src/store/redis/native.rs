@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use redis::{Cmd, Value};
+use redis::{Cmd, ServerError, Value};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -65,6 +65,13 @@ pub(super) fn script_reply(reply: Value) -> Result<Raw, Value> {
         },
         other => Err(other),
     }
+}
+
+/// Returns `true` if `error` must be handled like the script's, instead of sending the script to
+/// the same server: it is a redirect, or the command may have executed, as after a proxy's timeout.
+pub(super) fn is_final(error: &ServerError) -> bool {
+    let class = error::classify(error, "");
+    class.redirect.is_some() || !class.no_effect
 }
 
 fn command(args: &[&str]) -> Cmd {

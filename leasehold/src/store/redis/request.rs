@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use redis::{Cmd, Value};
 
-use super::error::{self, ErrorClass, Redirect};
+use super::error::{ErrorClass, Redirect};
 use super::pipeline::{Commands, PendingReply};
 use super::pubsub::PubSubMode;
 use super::session::Session;
@@ -183,8 +183,7 @@ impl Request {
         let failure = match connection.receive(sent.reply, deadline).await {
             Ok(reply) if sent.is_native => match native::script_reply(reply) {
                 Ok(raw) => return self.accept(call, &target, Ok(raw)).await,
-                // After an unknown error, such as a proxy's timeout, the command may have executed.
-                Err(Value::ServerError(error)) if !error::classify(&error, "").no_effect => {
+                Err(Value::ServerError(error)) if native::is_final(&error) => {
                     Ok(Value::ServerError(error))
                 }
                 // The script handles a busy lock, and reports why a request is rejected.
@@ -237,6 +236,7 @@ impl Request {
                 Ok(target) => target,
                 Err(error) => return Outcome::NotExecuted(error),
             };
+            target.session.load_once(call.script());
             let commands = script::pipeline(None, is_asking, &command);
             let replies = target.session.connection.send_pipeline(commands, deadline);
             reply = replies.await.map(|mut all| all.pop().unwrap_or_default());
