@@ -6,7 +6,7 @@
 //! its heartbeat.
 //!
 //! Scores may have any value, so arithmetic on them saturates. The scripts also limit how many
-//! entries one call scans, because a script blocks the server. This model scans them all.
+//! entries one call scans, because a script blocks the server. This model limits only heartbeats.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
@@ -19,6 +19,8 @@ use crate::planted::{Fault, planted};
 
 /// The wait time that a Redisson waiter adds to its predecessor's score by default, in ms.
 const REDISSON_WAIT: i64 = 300_000;
+/// The most queue entries that a heartbeat visits.
+const MAX_SCAN: usize = 5_000;
 
 /// The keys of a fair lock.
 #[derive(Clone, Debug)]
@@ -220,7 +222,9 @@ impl<'a> Queue<'a> {
         // Applies to the Redisson waiters directly behind a waiter whose margin has changed.
         let mut shift = 0;
         let (mut new_heartbeats, mut new_scores) = (vec![], vec![]);
-        for waiter in &self.waiters {
+        // The other waiters matter only to the scores of Redisson waiters.
+        let is_relevant = |waiter: &&String| !only_leasehold || positions.contains_key(*waiter);
+        for waiter in self.waiters.iter().take(MAX_SCAN).filter(is_relevant) {
             let score = self.scores.get(waiter).copied();
             let heartbeat = self.heartbeats.get(waiter).copied();
             if let Some(&position) = positions.get(waiter) {
@@ -236,7 +240,7 @@ impl<'a> Queue<'a> {
                 new_heartbeats.push((waiter.clone(), expiry));
                 new_scores.push((waiter.clone(), expiry.saturating_add(margin)));
                 follows_foreign = false;
-            } else if only_leasehold || heartbeat.is_some() {
+            } else if heartbeat.is_some() {
                 (shift, follows_foreign) = (0, false);
             } else {
                 let gap = score
@@ -249,6 +253,21 @@ impl<'a> Queue<'a> {
                 follows_foreign = score.is_some();
             }
             previous_score = score;
+        }
+        if all >= MAX_SCAN {
+            // A waiter beyond the scan limit counts as queued while it has both of its scores.
+            for (waiter, &position) in &positions {
+                if !queued[position]
+                    && self.has_heartbeat(waiter)
+                    && self.scores.contains_key(waiter)
+                {
+                    queued[position] = true;
+                    let (expiry, margin) =
+                        (self.now + waiter_ttl, self.margin_of(waiter).max(margin));
+                    new_heartbeats.push((waiter.clone(), expiry));
+                    new_scores.push((waiter.clone(), expiry.saturating_add(margin)));
+                }
+            }
         }
         self.heartbeats.extend(new_heartbeats);
         self.scores.extend(new_scores);
@@ -351,4 +370,27 @@ fn estimate_wait(gap: i64, follows_foreign: bool) -> i64 {
 
 fn millis(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::ClientId;
+
+    #[test]
+    fn a_heartbeat_refreshes_a_waiter_beyond_the_scan_limit() {
+        let (mut state, client) = (Keyspace::default(), ClientId::random());
+        let keys = Keys::new(&Name::new("x").unwrap());
+        let now = Now {
+            mono_ms: 0,
+            epoch_ms: 0,
+            epoch_us: 0,
+        };
+        let mut queue = Queue::take(&mut state, &keys, now).unwrap();
+        let last = MAX_SCAN as u64;
+        (0..=last).for_each(|serial| queue.enqueue(&client.hold(serial), 1_000));
+        let holds = [0, last, last + 1].map(|serial| client.hold(serial));
+        assert_eq!(queue.refresh(&holds, 2_000, None), [true, true, false]);
+        assert_eq!(queue.heartbeats[holds[1].as_str()], 2_000);
+    }
 }
