@@ -117,6 +117,10 @@ pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
             outcome_unknown: true,
         });
     }
+    // `DELEX` reports a key of the wrong type without the usual code.
+    if lower.contains("key should be of string type") {
+        return ErrorClass::no_effect(op::wrong_type(key));
+    }
     if lower.contains("max number of clients") {
         return ErrorClass::no_effect(Error::unavailable(message));
     }
@@ -269,6 +273,10 @@ mod tests {
             ("WRONGTYPE Operation against a key", "wrong type"),
             (
                 "ERR Error running script: @user_script: 5: WRONGTYPE Operation",
+                "wrong type",
+            ),
+            (
+                "ERR Key should be of string type if conditions are specified",
                 "wrong type",
             ),
             ("LOADING Redis is loading", "unavailable"),
