@@ -271,8 +271,8 @@ impl LocalStore {
             results.copy_from(state, key);
         }
         let exists = !state.is_empty();
-        shared.commit(locked, record, &dead)?;
-        self.results.save(&results);
+        let commit = || shared.commit(locked, record, &dead);
+        self.results.save_after(&results, commit)?;
         let added = added_tokens.max(usize::from(exists && !existed));
         if existed && !exists {
             self.sweeper.count_removed();

@@ -41,11 +41,22 @@ impl RequestResults {
         }
     }
 
-    /// Saves all keys of `committed`.
-    pub(super) fn save(&self, committed: &Keyspace) {
+    /// Runs `commit`, and saves all keys of `committed` if it succeeds.
+    ///
+    /// `commit` unlocks the file, so the next request must be kept from saving first.
+    pub(super) fn save_after<T, E>(
+        &self,
+        committed: &Keyspace,
+        commit: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        if committed.is_empty() {
+            return commit();
+        }
         let mut saved = self.0.lock();
+        let output = commit()?;
         for key in committed.names() {
             saved.copy_from(committed, key);
         }
+        Ok(output)
     }
 }
