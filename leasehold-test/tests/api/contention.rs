@@ -22,7 +22,7 @@ enum Lock {
     Write,
     Permit,
     Semaphore,
-    RedLock,
+    Quorum,
 }
 
 const SINGLE_STORE_LOCKS: [Lock; 6] = [
@@ -52,7 +52,7 @@ impl Lock {
             Self::Plain => client.mutex("x").wire(Wire::Plain).with(hold).await,
             Self::Write => client.rw_lock("x").with_write(hold).await,
             Self::Permit => client.permit_semaphore("x").with(hold).await,
-            Self::RedLock => {
+            Self::Quorum => {
                 let lock = RedLock::new(stores, "x").answer_timeout(LONG);
                 lock.with(hold).await
             }
@@ -158,7 +158,7 @@ async fn nearby_clients_do_not_starve_a_distant_one_of_a_red_lock() {
     for tasks in [1, 4] {
         let start = || Server::start_with(&DURABLE);
         let servers = [start().await, start().await, start().await];
-        compete_with_a_distant_client(Lock::RedLock, &servers, tasks, HOLD).await;
+        compete_with_a_distant_client(Lock::Quorum, &servers, tasks, HOLD).await;
     }
 }
 

@@ -63,7 +63,11 @@ macro_rules! shared {
 /// Defines a constant for each script, and the list of them all.
 macro_rules! scripts {
     ($($constant:ident = $name:literal: [$($part:expr),+ $(,)?];)+) => {
-        #[expect(non_camel_case_types, reason = "the variants are named after the constants")]
+        #[allow(
+            non_camel_case_types,
+            clippy::upper_case_acronyms,
+            reason = "the variants are named after the constants"
+        )]
         enum Index {
             $($constant),+
         }

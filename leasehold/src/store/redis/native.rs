@@ -118,7 +118,7 @@ impl DeleteIfEqualProbe {
             this.needed.notified().await;
             let _ = this.supported.set(Self::run(&connection).await);
             // The session ends when one of its tasks does.
-            std::future::pending().await
+            std::future::pending::<()>().await;
         });
         probe
     }
