@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::{Client, Member, Memory, MultiLock, RedLock, Wire};
 use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{Backend, DURABLE, Kind, LONG, Proxy, Server, long_timeouts, step};
+use leasehold_test::{Backend, DURABLE, HANG, Kind, LONG, Proxy, Server, long_timeouts, step};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 const HOLD: Duration = Duration::from_millis(1);
 /// The holds that every client must get while all others keep competing.
@@ -90,9 +90,9 @@ async fn compete(lock: Lock, competitors: Vec<Vec<Client>>, tasks: usize, hold: 
     }
     let mut holds = holds.subscribe();
     let all_served = holds.wait_for(|holds| holds.iter().all(|&count| count >= HOLDS));
-    let goal = format!("every client to get {lock:?}");
     tokio::select! {
-        _ = step(&goal, all_served) => {}
+        // Adapting the pause to a distant client takes several seconds if the holds are long.
+        served = timeout(3 * HANG, all_served) => assert!(served.is_ok(), "starved of {lock:?}"),
         failed = workers.join_next() => panic!("{failed:?}"),
     }
 }

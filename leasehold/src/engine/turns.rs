@@ -20,6 +20,9 @@ const MIN_TURN: Duration = Duration::from_millis(50);
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
 /// The allowance doubles at most this often, to 128 ms.
 const MAX_DOUBLINGS: u32 = 6;
+/// The allowance halves only after this many complete yields in a row. While a distant client
+/// starves, the nearby ones still complete some of theirs by waiting for each other.
+const COMPLETE_YIELDS_PER_HALVING: u32 = 4;
 /// A turn lasts at least this many allowances, which limits the cost of a subscriber that never
 /// acquires the lock.
 const ALLOWANCES_PER_TURN: u32 = 8;
@@ -41,6 +44,8 @@ struct Turn {
     round_trip: Duration,
     /// Rises when a yield ends before every other client has had a turn: one may be far away.
     doublings: u32,
+    /// The consecutive yields in which every other client had a turn.
+    complete_yields: u32,
     yielding: Option<Yield>,
 }
 
@@ -69,6 +74,18 @@ impl Turn {
             self.started = now;
         }
         is_over
+    }
+
+    fn adapt_allowance(&mut self, is_complete: bool) {
+        if !is_complete {
+            self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
+            self.complete_yields = 0;
+            return;
+        }
+        self.complete_yields = (self.complete_yields + 1) % COMPLETE_YIELDS_PER_HALVING;
+        if self.complete_yields == 0 {
+            self.doublings = self.doublings.saturating_sub(1);
+        }
     }
 
     fn is_yielding(&self) -> bool {
@@ -122,6 +139,7 @@ impl Turns {
             other_clients,
             round_trip: Duration::ZERO,
             doublings: 0,
+            complete_yields: 0,
             yielding: None,
         });
         // A reply may be read late, so one sample raises the estimate only gradually.
@@ -141,11 +159,7 @@ impl Turns {
             turn.started = sent_at;
         }
         if let Some(yielding) = ended.filter(|yielding| yielding.has_paused) {
-            turn.doublings = if yielding.turns < turn.other_clients {
-                (turn.doublings + 1).min(MAX_DOUBLINGS)
-            } else {
-                turn.doublings.saturating_sub(1)
-            };
+            turn.adapt_allowance(yielding.turns >= turn.other_clients);
         }
     }
 
