@@ -91,6 +91,25 @@ async fn permits_that_become_free_together_are_not_granted_one_per_round_trip() 
 }
 
 #[tokio::test]
+async fn a_local_waiter_acquires_a_permit_in_the_round_trip_of_its_release() {
+    let (server, proxy, client) = start().await;
+    let permits = client.permit_semaphore("p");
+    permits.try_set_permits(1).await.unwrap();
+    let first = permits.acquire().await.unwrap();
+    let second = tokio::spawn(async move { permits.acquire().await.unwrap() });
+    waiters_parked(&client).await;
+    let scripts = server.calls("evalsha").await;
+    proxy.set_flow(Direction::Replies, Flow::Stopped);
+    drop(first);
+    eventually("the acquire follows the release", async || {
+        server.calls("evalsha").await == scripts + 2
+    })
+    .await;
+    proxy.set_flow(Direction::Replies, Flow::Immediate);
+    second.await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_local_waiter_acquires_in_the_round_trip_of_the_release() {
     let (server, proxy, client) = start().await;
     let first = client.mutex("m").lock().await.unwrap();

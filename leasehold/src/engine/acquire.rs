@@ -183,13 +183,9 @@ impl<'a> Acquisition<'a> {
             }
             let step = match self.inherited_busy_until() {
                 Some(until) => NextStep::Wait(until),
-                None => {
-                    // The rare steps are boxed, so that an uncontended call allocates less.
-                    if self.must_yield() {
-                        Box::pin(self.yield_to_other_clients()).await;
-                    }
-                    self.send_request().await?
-                }
+                // The rare steps are boxed, so that an uncontended call allocates less.
+                None if self.must_yield() && !Box::pin(self.yield_turn()).await => NextStep::Retry,
+                None => self.send_request().await?,
             };
             match step {
                 NextStep::Return(grant) => return Ok(Some(grant)),
@@ -222,7 +218,7 @@ impl<'a> Acquisition<'a> {
                 name: name.clone(),
                 polling: self.request.polling.clone(),
             };
-            (engine.wait_queues).join(key, || !shared.turns.is_yielding(name))
+            engine.wait_queues.join(key)
         });
         if !waiter.is_queued() {
             return Ok(true);
@@ -258,13 +254,18 @@ impl<'a> Acquisition<'a> {
 
     fn must_yield(&self) -> bool {
         // After a request without a reply, this call may already hold the lock.
-        (self.is_head() && self.may_wait() && self.failing_since.is_none())
+        (self.waiter.is_some() && self.may_wait() && self.failing_since.is_none())
             && self.request.kind.queues_locally()
             && self.shared().turns.is_yielding(self.blocked_on)
     }
 
-    /// Waits until the other clients have had their turns, or have stopped releasing the lock.
-    async fn yield_to_other_clients(&mut self) {
+    /// Waits until the other clients have had their turns, or have stopped releasing the lock. Only
+    /// the head can do that. Any other waiter returns to the queue, and the result is `false`.
+    async fn yield_turn(&mut self) -> bool {
+        if let Some(waiter) = self.waiter.as_mut().filter(|waiter| !waiter.is_head()) {
+            waiter.enqueue();
+            return false;
+        }
         let (shared, name, deadline) = (self.shared(), self.blocked_on, self.deadline);
         let mut subscription = self.subscription();
         let pauses = async {
@@ -281,6 +282,7 @@ impl<'a> Acquisition<'a> {
             }
         };
         shared.telemetry.waiting(name, pin!(pauses)).await;
+        true
     }
 
     /// Returns the queue's subscription, unless this call polls or is not the head.

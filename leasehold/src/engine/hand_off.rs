@@ -29,9 +29,7 @@ impl HandOff {
             Self {
                 sent_at,
                 own_release: engine.subscriptions.expect_own_release(channel),
-                wakes_local_waiters: has_turn
-                    && kind.is_exclusive()
-                    && shared.store.preserves_order(),
+                wakes_local_waiters: has_turn && shared.store.preserves_order(),
             }
         })
     }

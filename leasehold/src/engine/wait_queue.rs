@@ -133,9 +133,9 @@ impl Queue {
 }
 
 impl WaitQueues {
-    /// Adds a waiter to the queue for `key`. If `may_overtake` returns `true`, a caller of a
-    /// semaphore that is not exhausted need not wait for the head.
-    pub(super) fn join(&self, key: QueueKey, may_overtake: impl FnOnce() -> bool) -> Waiter<'_> {
+    /// Adds a waiter to the queue for `key`. A caller of a semaphore that is not exhausted need not
+    /// wait for the head.
+    pub(super) fn join(&self, key: QueueKey) -> Waiter<'_> {
         let queue = if key.kind.queues_locally() {
             let mut queues = self.0.lock();
             let entry = queues.entry(key.clone()).or_default();
@@ -158,7 +158,7 @@ impl WaitQueues {
             ticket,
             role: Role::Admitted,
         };
-        if !(finds_permits && may_overtake()) {
+        if !finds_permits {
             waiter.enqueue();
         }
         waiter
@@ -191,7 +191,8 @@ enum Role {
 
 impl Waiter<'_> {
     /// Takes this waiter's position in the queue, or becomes the head if there is none.
-    fn enqueue(&mut self) {
+    pub(super) fn enqueue(&mut self) {
+        debug_assert!(matches!(self.role, Role::Admitted));
         let mut queue = self.queue.lock();
         self.role = if queue.head.is_none() {
             queue.head = Some(self.ticket);
