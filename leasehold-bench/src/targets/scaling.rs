@@ -140,9 +140,13 @@ impl Case {
             }
             Store::Redis => Client::connect(run.server.url()).await?,
         };
-        let total = async || match self.store {
-            Store::Redis => Ok(run.server.cpu_time().await? + process::cpu_time()),
-            _ => Ok::<_, BoxError>(process::cpu_time()),
+        let total = async || {
+            // The process's CPU clock lags for threads that are running, so let the workers park.
+            sleep(Duration::from_millis(5)).await;
+            match self.store {
+                Store::Redis => Ok(run.server.cpu_time().await? + process::cpu_time()),
+                _ => Ok::<_, BoxError>(process::cpu_time()),
+            }
         };
         let spawn = |size| {
             let workload = self.workload.run(client.clone(), run.unique_name(), size);
