@@ -30,14 +30,18 @@ pub async fn waiters_parked(client: &Client) {
         RuntimeFlavor::CurrentThread,
         "waiters must run on the caller's thread"
     );
-    eventually("every subscription is confirmed", async || {
-        let seen = stats(client);
-        seen.listening > 0 && seen.live == seen.listening
+    eventually("every waiter has subscribed and retried", async || {
+        let before = stats(client);
+        if before.listening == 0 || before.live != before.listening {
+            return false;
+        }
+        // Let the waiters run: a query on the memory or local store may complete without that.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        flush_retries(client).await;
+        // A waiter that yields to other clients is subscribed, but has postponed its request.
+        stats(client).yields_started == before.yields_ended
     })
     .await;
-    // Yield to the waiters: a query on the memory or local store may complete without yielding.
-    tokio::time::sleep(Duration::from_millis(1)).await;
-    flush_retries(client).await;
 }
 
 /// Waits for the retry that a waiter sends when its subscription is confirmed.

@@ -267,6 +267,7 @@ impl<'a> Acquisition<'a> {
             return false;
         }
         let (shared, name, deadline) = (self.shared(), self.blocked_on, self.deadline);
+        let _yielding = shared.stats.count_yield();
         let mut subscription = self.subscription();
         let pauses = async {
             while let Some(pause) = shared.turns.next_pause(name, shared.clock.now()) {

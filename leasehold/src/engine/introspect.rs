@@ -39,6 +39,14 @@ pub(crate) fn renewal_batches(engine: &Engine) -> u64 {
     engine.shared.stats.renewal_batches.load(Ordering::Relaxed)
 }
 
+pub(crate) fn yields_started(engine: &Engine) -> u64 {
+    engine.shared.stats.yields_started.load(Ordering::Relaxed)
+}
+
+pub(crate) fn yields_ended(engine: &Engine) -> u64 {
+    engine.shared.stats.yields_ended.load(Ordering::Relaxed)
+}
+
 /// The number of each resource that an engine has in use.
 pub(crate) struct Usage {
     pub(crate) watched_holds: usize,

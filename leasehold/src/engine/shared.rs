@@ -81,10 +81,26 @@ impl Shared {
 pub(super) struct Stats {
     pub(super) wakeups: [AtomicU64; WakeCause::ALL.len()],
     pub(super) renewal_batches: AtomicU64,
+    pub(super) yields_started: AtomicU64,
+    pub(super) yields_ended: AtomicU64,
 }
 
 impl Stats {
     pub(super) fn count_wakeup(&self, cause: WakeCause) {
         self.wakeups[cause as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a waiter as yielding to other clients until the guard is dropped.
+    pub(super) fn count_yield(&self) -> YieldGuard<'_> {
+        self.yields_started.fetch_add(1, Ordering::Relaxed);
+        YieldGuard(self)
+    }
+}
+
+pub(super) struct YieldGuard<'a>(&'a Stats);
+
+impl Drop for YieldGuard<'_> {
+    fn drop(&mut self) {
+        self.0.yields_ended.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -22,6 +22,10 @@ pub struct Stats {
     pub woken_to_look: u64,
     /// The number of renewal batches sent.
     pub renewal_batches: u64,
+    /// The number of times that a waiter has postponed a request to let other clients go first.
+    pub yields_started: u64,
+    /// The number of those yields that have ended.
+    pub yields_ended: u64,
     /// The number of holds registered with the watchdog.
     pub watched: usize,
     /// The number of pub/sub channels that have subscribers.
@@ -56,6 +60,8 @@ pub fn stats(client: &Client) -> Stats {
         woken_by_timer: introspect::wakeups(engine, WakeCause::Timer),
         woken_to_look: introspect::wakeups(engine, WakeCause::Poll),
         renewal_batches: introspect::renewal_batches(engine),
+        yields_started: introspect::yields_started(engine),
+        yields_ended: introspect::yields_ended(engine),
         watched: usage.watched_holds,
         listening: usage.channels,
         live: usage.active_channels,
