@@ -461,3 +461,16 @@ async fn a_redirect_to_an_unknown_endpoint_is_followed() {
     assert!(client.mutex("x").try_lock().await.unwrap().is_none());
     guard.release().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_redirected_native_release_sends_the_script_to_the_new_node_only() {
+    let cluster = Cluster::start_with(2, &[]).await;
+    let mutex = client(&cluster).await.mutex("x").fixed_lease(LONG);
+    let guard = mutex.lock().await.unwrap();
+    let from = cluster.master_of("x", None).await;
+    cluster.begin_migration("x", from, 1 - from).await;
+    guard.release().await.unwrap();
+    let errors: String = cluster.servers[from].query(&["INFO", "errorstats"]).await;
+    assert!(errors.contains("errorstat_ASK:count=1\r"), "{errors}");
+    assert!(!mutex.is_locked().await.unwrap());
+}

@@ -60,3 +60,39 @@ impl RequestResults {
         Ok(output)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+    use std::time::Duration;
+
+    use super::*;
+
+    fn save(results: &RequestResults, value: &str, commit: impl FnOnce()) {
+        let mut committed = Keyspace::default();
+        committed.set_string("key", value);
+        let commit = || {
+            commit();
+            Ok::<_, ()>(())
+        };
+        results.save_after(&committed, commit).unwrap();
+    }
+
+    #[test]
+    fn results_are_saved_in_commit_order() {
+        let results = &RequestResults::default();
+        let (saved, is_saved) = mpsc::channel();
+        thread::scope(|scope| {
+            save(results, "first", || {
+                scope.spawn(|| {
+                    save(results, "second", || {});
+                    saved.send(()).unwrap();
+                });
+                // The file is unlocked now. Give the second request a chance to overtake this one.
+                let _ = is_saved.recv_timeout(Duration::from_millis(20));
+            });
+        });
+        assert_eq!(results.0.lock().text("key").unwrap(), Some("second"));
+    }
+}
