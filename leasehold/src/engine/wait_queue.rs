@@ -55,7 +55,7 @@ struct Queue {
     head_request: HeadRequest,
     /// When the latest request was sent that found the lock busy, or acquired it exclusively.
     seen_busy_at: Option<Timestamp>,
-    /// The latest reply was "busy".
+    /// A request found the semaphore exhausted, and the head has not been granted permits since.
     is_exhausted: bool,
 }
 
@@ -133,8 +133,8 @@ impl Queue {
 }
 
 impl WaitQueues {
-    /// Adds a waiter to the queue for `key`. A caller of a semaphore that is not exhausted need not
-    /// wait for the head.
+    /// Adds a waiter to the queue for `key`. A caller of a semaphore need not wait for the head,
+    /// unless the semaphore is exhausted or earlier callers are still queued.
     pub(super) fn join(&self, key: QueueKey) -> Waiter<'_> {
         let queue = if key.kind.queues_locally() {
             let mut queues = self.0.lock();
@@ -149,7 +149,8 @@ impl WaitQueues {
             let mut queue = queue.lock();
             queue.next_ticket += 1;
             let is_shared = !key.kind.is_exclusive() && queue.head.is_some();
-            (queue.next_ticket, is_shared && !queue.is_exhausted)
+            let has_backlog = queue.is_exhausted || !queue.queued.is_empty();
+            (queue.next_ticket, is_shared && !has_backlog)
         };
         let mut waiter = Waiter {
             queues: self,
@@ -348,7 +349,10 @@ impl Waiter<'_> {
             if let Some(subscription) = self.head_state().and_then(|s| s.subscription.as_mut()) {
                 subscription.skip_own_notifications();
             }
-        } else if !std::mem::take(&mut queue.is_exhausted) {
+        } else if queue.is_exhausted {
+            // Any other waiter may have taken the permit that the head is waiting for.
+            queue.is_exhausted = !self.is_head();
+        } else {
             // One grant usually means one released permit. Two in a row suggest more.
             let admitted = std::iter::from_fn(|| queue.queued.pop_first());
             for (_, signal) in admitted.take(ADMITTED_PER_GRANT) {
