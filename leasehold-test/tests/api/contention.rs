@@ -195,10 +195,52 @@ async fn a_waiter_gets_the_lock_after_one_turn_of_a_busy_client() {
     assert!(started.elapsed() <= 52 * HOLD, "{:?}", started.elapsed());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_client_with_short_holds_does_not_lengthen_the_turns_of_a_busy_one() {
+    let memory = Memory::new();
+    let [busy, waiter] = [(); 2].map(|()| Client::builder().memory(&memory));
+    let mut worker = JoinSet::new();
+    worker.spawn(async move {
+        let stores = [busy];
+        while Lock::Mutex.cycle(&stores, 200 * HOLD).await.is_ok() {}
+    });
+    let stores = [waiter];
+    // The busy client's first turn begins with the release that tells it about the waiter.
+    sleep(HOLD).await;
+    Lock::Mutex.cycle(&stores, HOLD).await.unwrap();
+    for _ in 0..10 {
+        sleep(150 * HOLD).await;
+        let started = Instant::now();
+        Lock::Mutex.cycle(&stores, HOLD).await.unwrap();
+        assert!(started.elapsed() <= 60 * HOLD, "{:?}", started.elapsed());
+    }
+}
+
+#[tokio::test]
+async fn a_task_that_reacquires_at_once_does_not_starve_local_waiters_for_a_permit() {
+    let server = Server::start().await;
+    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    let semaphore = client.permit_semaphore("x");
+    semaphore.try_set_permits(1).await.unwrap();
+    let (served, mut workers) = (watch::Sender::new([false; 8]), JoinSet::new());
+    for index in 0..8 {
+        let (semaphore, served) = (semaphore.clone(), served.clone());
+        workers.spawn(async move {
+            // No other task runs between a grant, its release and the next request.
+            while let Ok(_permit) = semaphore.acquire().await {
+                served.send_modify(|served| served[index] = true);
+            }
+        });
+    }
+    let mut served = served.subscribe();
+    let all = served.wait_for(|served| !served.contains(&false));
+    step("every task", all).await.unwrap();
+}
+
 #[tokio::test]
 async fn a_busy_multi_lock_does_not_starve_a_waiter_for_its_last_member() {
     // Fenced members need a request each. The others share one.
-    for is_fenced in [false, true] {
+    for (is_fenced, tasks) in [(false, 2), (false, 8), (true, 2), (true, 8)] {
         let server = Server::start().await;
         let proxy = Proxy::start(server.port()).await;
         proxy.set_flow(Direction::Replies, Flow::Delayed(10 * HOLD));
@@ -209,7 +251,7 @@ async fn a_busy_multi_lock_does_not_starve_a_waiter_for_its_last_member() {
             false => Member::from(busy.mutex(name)),
         };
         let mut workers = JoinSet::new();
-        for both in vec![MultiLock::of([member("a"), member("b")]); 2] {
+        for both in vec![MultiLock::of([member("a"), member("b")]); tasks] {
             workers.spawn(async move {
                 while both.with(async |_| sleep(20 * HOLD).await).await.is_ok() {}
             });

@@ -106,6 +106,8 @@ struct Acquisition<'a> {
     /// The write hold that the last read request named as its parent.
     parent_write_hold: Option<HoldId>,
     has_seen_busy: bool,
+    /// This call has let other clients go first for `blocked_on`.
+    has_yielded: bool,
     /// The deadline has passed, so the next request is the last.
     is_expired: bool,
     /// When the current series of failed requests began.
@@ -154,6 +156,7 @@ impl<'a> Acquisition<'a> {
             owner: request.owner.as_ref().map(slot),
             parent_write_hold: None,
             has_seen_busy: false,
+            has_yielded: false,
             is_expired: false,
             failing_since: None,
             retry: Retry::default(),
@@ -283,6 +286,7 @@ impl<'a> Acquisition<'a> {
             }
         };
         shared.telemetry.waiting(name, pin!(pauses)).await;
+        self.has_yielded = true;
         true
     }
 
@@ -460,7 +464,12 @@ impl<'a> Acquisition<'a> {
         }
         if let Some(waiter) = &mut self.waiter {
             waiter.on_grant(sent_at, self.request.term.ttl().as_duration());
-            self.engine.shared.turns.on_grant(self.blocked_on, sent_at);
+        }
+        if self.request.kind.queues_locally() {
+            for name in self.request.names() {
+                let has_paused = self.has_yielded && name == self.blocked_on;
+                self.shared().turns.on_grant(name, sent_at, has_paused);
+            }
         }
         Ok(NextStep::Return(grant))
     }
@@ -473,7 +482,7 @@ impl<'a> Acquisition<'a> {
         let mut others = self.request.names_except(self.blocked_on);
         self.blocked_on = others.nth(position - 1).unwrap_or(self.blocked_on);
         self.queue_changes += 1;
-        self.has_seen_busy = true;
+        (self.has_seen_busy, self.has_yielded) = (true, false);
         (self.waiter, self.failing_since, self.retry) = (None, None, Retry::default());
         NextStep::Retry
     }

@@ -49,12 +49,22 @@ struct Turn {
     yielding: Option<Yield>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Yield {
-    since: Timestamp,
     /// The turns that other clients have completed.
     turns: u32,
-    has_paused: bool,
+    /// Every pause but the first follows a hold of another client.
+    pauses: u32,
+    /// This client has acquired the lock without a pause, and has not released it since.
+    is_bypassed: bool,
+}
+
+impl Yield {
+    /// Returns `true` if each of `other_clients` is known to have had the lock. A hold that is
+    /// shorter than a turn shows that only for a sole client: notifications name no sender.
+    fn has_served(&self, other_clients: u32) -> bool {
+        self.turns >= other_clients || (other_clients == 1 && self.pauses > 1)
+    }
 }
 
 impl Turn {
@@ -101,12 +111,14 @@ impl Turns {
             return true;
         };
         turn.last_used = now;
-        if turn.yielding.is_none() && turn.advance(now) {
-            turn.yielding = Some(Yield {
-                since: now,
-                turns: 0,
-                has_paused: false,
-            });
+        match &mut turn.yielding {
+            // This client's own hold does not count as the turn of another.
+            Some(yielding) if yielding.is_bypassed => {
+                (yielding.is_bypassed, yielding.pauses) = (false, 0);
+                turn.started = now;
+            }
+            Some(_) => {}
+            None => turn.yielding = turn.advance(now).then(Yield::default),
         }
         !turn.is_yielding()
     }
@@ -148,18 +160,24 @@ impl Turns {
         turn.other_clients = other_clients;
     }
 
-    /// Records that a waiter's request, sent at `sent_at`, acquired the lock.
-    pub(super) fn on_grant(&self, name: &Name, sent_at: Timestamp) {
+    /// Records that the request sent at `sent_at` acquired the lock.
+    ///
+    /// That ends an unfinished yield only if the caller `has_paused` for this lock. A `try_lock`,
+    /// or a multi-lock that waited for another member, gave the other clients no chance.
+    pub(super) fn on_grant(&self, name: &Name, sent_at: Timestamp, has_paused: bool) {
         let mut turns = self.0.lock();
         let Some(turn) = turns.get_mut(name) else {
             return;
         };
-        let ended = turn.yielding.take_if(|yielding| sent_at >= yielding.since);
+        let ends_yield = has_paused || !turn.is_yielding();
+        let ended = turn.yielding.take_if(|_| ends_yield);
         if ended.is_some() || sent_at.since(turn.last_used) >= turn.length() {
             turn.started = sent_at;
         }
-        if let Some(yielding) = ended.filter(|yielding| yielding.has_paused) {
-            turn.adapt_allowance(yielding.turns >= turn.other_clients);
+        if let Some(yielding) = ended {
+            turn.adapt_allowance(yielding.has_served(turn.other_clients));
+        } else if let Some(yielding) = &mut turn.yielding {
+            yielding.is_bypassed = true;
         }
     }
 
@@ -171,7 +189,7 @@ impl Turns {
         let completed = turn.advance(now);
         let yielding = turn.yielding.as_mut()?;
         yielding.turns += u32::from(completed);
-        yielding.has_paused = true;
+        yielding.pauses = yielding.pauses.saturating_add(1);
         let pause = turn.round_trip * 2 + turn.allowance();
         turn.is_yielding().then_some(pause)
     }
@@ -232,11 +250,32 @@ mod tests {
             let now = round * 2_000;
             release(&turns, &name, now, 1);
             let pause = turns.next_pause(&name, at(now)).unwrap();
-            turns.on_grant(&name, at(now).after(pause));
+            turns.on_grant(&name, at(now).after(pause), true);
             pause.as_millis()
         });
         let pauses: Vec<_> = pauses.collect();
         assert_eq!(pauses, [2, 4, 8, 16, 32, 64, 128, 128, 128]);
+    }
+
+    #[test]
+    fn a_hold_without_a_pause_neither_ends_a_yield_nor_counts_as_a_turn() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        assert!(!release(&turns, &name, 50, 1));
+        turns.on_grant(&name, at(51), false);
+        assert!(!release(&turns, &name, 500, 1));
+        assert_eq!(turns.next_pause(&name, at(500)), Some(MIN_ALLOWANCE));
+    }
+
+    #[test]
+    fn any_grant_after_a_finished_yield_starts_a_turn_that_ends() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        assert!(!release(&turns, &name, 50, 1));
+        assert_eq!(turns.next_pause(&name, at(100)), None);
+        turns.on_grant(&name, at(110), false);
+        assert!(release(&turns, &name, 159, 1));
+        assert!(!release(&turns, &name, 160, 1));
     }
 
     #[test]
