@@ -105,11 +105,13 @@ impl Report {
     pub(crate) fn target(&mut self, metric: &str, target: Target, rounds: &[f64]) {
         let spread = Spread::of(rounds);
         let measured = spread.map_or_else(|| MISSING.to_owned(), |spread| spread.to_string());
-        let met = spread.is_some_and(|spread| target.is_met(spread.median));
-        let (bound, result) = (target.words(), if met { "met" } else { "**missed**" });
+        let is_met = spread.is_some_and(|spread| target.is_met(spread.median));
+        let (bound, result) = (target.words(), if is_met { "met" } else { "**missed**" });
+        let met = rounds.iter().filter(|value| target.is_met(**value)).count();
         let _ = writeln!(
             self.targets,
-            "| {metric} | {measured} | {bound} | {result} |"
+            "| {metric} | {measured} | {bound} | {result} | {met} of {} |",
+            rounds.len()
         );
     }
 
@@ -135,7 +137,8 @@ impl Report {
     fn results(&self) -> String {
         let mut text = format!("{}{}", self.targets, self.last_targets);
         if !text.is_empty() {
-            let header = "| Metric | Median (min–max) | Target | Result |\n|---|---:|---:|---|\n";
+            let header = "| Metric | Median (min–max) | Target | Result | Rounds that met it |\n\
+                          |---|---:|---:|---|---:|\n";
             text.insert_str(0, header);
         }
         text.extend([self.tables.as_str(), &self.last_tables]);

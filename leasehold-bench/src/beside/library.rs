@@ -11,8 +11,9 @@ pub(crate) struct Library {
     pub(crate) name: &'static str,
     /// The driver's subdirectory, or `None` if this program is the driver.
     pub(crate) folder: Option<&'static str>,
-    /// The manifest that pins the version, and the text that precedes the version in it.
-    pinned: (&'static str, &'static str),
+    /// The manifest that pins the version, and the text that precedes the version in it. `None`
+    /// for Leasehold, which is built from this source tree and not from a release.
+    pinned: Option<(&'static str, &'static str)>,
     /// The text that the library prepends to a lock name to form the key.
     pub(crate) key_prefix: &'static str,
     /// Whether the library renews leases automatically.
@@ -33,7 +34,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "leasehold",
         name: "Leasehold",
         folder: None,
-        pinned: (RUST, "name = \"leasehold\"\nversion = \""),
+        pinned: None,
         key_prefix: "",
         renews: true,
         warm_up: Duration::ZERO,
@@ -42,7 +43,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "redisson",
         name: "Redisson",
         folder: Some("java"),
-        pinned: (MAVEN, "<artifactId>redisson</artifactId>\n      <version>"),
+        pinned: Some((MAVEN, "<artifactId>redisson</artifactId>\n      <version>")),
         key_prefix: "",
         renews: true,
         warm_up: Duration::from_secs(40),
@@ -51,7 +52,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "redsync",
         name: "redsync",
         folder: Some("go"),
-        pinned: (GO, "redsync/v4 v"),
+        pinned: Some((GO, "redsync/v4 v")),
         key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
@@ -60,7 +61,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "redislock",
         name: "redislock",
         folder: Some("go"),
-        pinned: (GO, "redislock v"),
+        pinned: Some((GO, "redislock v")),
         key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
@@ -69,7 +70,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "rueidislock",
         name: "rueidislock",
         folder: Some("go"),
-        pinned: (GO, "redis/rueidis v"),
+        pinned: Some((GO, "redis/rueidis v")),
         key_prefix: "rueidislock:0:",
         renews: true,
         warm_up: Duration::ZERO,
@@ -78,7 +79,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "redis-py",
         name: "redis-py",
         folder: Some("python"),
-        pinned: (PYTHON, "redis=="),
+        pinned: Some((PYTHON, "redis==")),
         key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
@@ -87,7 +88,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "pottery",
         name: "pottery",
         folder: Some("python"),
-        pinned: (PYTHON, "pottery=="),
+        pinned: Some((PYTHON, "pottery==")),
         key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
@@ -96,7 +97,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "redlock",
         name: "node-redlock",
         folder: Some("node"),
-        pinned: (NODE, "\"redlock\": \""),
+        pinned: Some((NODE, "\"redlock\": \"")),
         key_prefix: "",
         renews: true,
         warm_up: Duration::ZERO,
@@ -105,7 +106,7 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         word: "rslock",
         name: "rslock",
         folder: None,
-        pinned: (RUST, "name = \"rslock\"\nversion = \""),
+        pinned: Some((RUST, "name = \"rslock\"\nversion = \"")),
         key_prefix: "",
         renews: false,
         warm_up: Duration::ZERO,
@@ -115,7 +116,9 @@ pub(crate) const LIBRARIES: [Library; 9] = [
 impl Library {
     /// Returns the name and version.
     pub(crate) fn title(&self) -> String {
-        let (text, before) = self.pinned;
+        let Some((text, before)) = self.pinned else {
+            return self.name.to_owned();
+        };
         let version = text.split_once(before).map_or("", |(_, version)| version);
         let end = version.find(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c));
         format!("{} {}", self.name, &version[..end.unwrap_or(version.len())])
@@ -127,8 +130,8 @@ mod tests {
     use super::LIBRARIES;
 
     #[test]
-    fn every_library_has_the_version_that_is_pinned() {
-        for library in &LIBRARIES {
+    fn every_other_library_has_the_version_that_is_pinned() {
+        for library in &LIBRARIES[1..] {
             let title = library.title();
             let (_, version) = title.split_once(' ').unwrap();
             assert!(version.starts_with(|c: char| c.is_ascii_digit()), "{title}");

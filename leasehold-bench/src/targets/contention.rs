@@ -81,7 +81,8 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
     let caption = format!(
         "Four clients with {TASKS} tasks each contend for one lock for {duration:?}. A proxy adds \
          1 ms to the round\ntrips of three clients and 2 ms to those of the last. An equal share \
-         of the holds is 1."
+         of the holds is 1.\nRound trips per hold is the elapsed time per hold, divided by the \
+         round trip of a nearby client."
     );
     let columns = [
         "Holds per client",

@@ -27,8 +27,8 @@ enum Workload {
 }
 
 const WORKLOADS: [(&str, Workload); 4] = [
-    ("readers", Workload::Readers),
-    ("fair waiters", Workload::FairWaiters),
+    ("concurrent readers", Workload::Readers),
+    ("canceled fair waiters", Workload::FairWaiters),
     ("multi-lock members", Workload::Members),
     ("`Semaphore` ops", Workload::SemaphoreOps),
 ];
