@@ -7,7 +7,7 @@ use leasehold::testing::stats;
 use leasehold::{Client, ClientBuilder, Error};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::{LONG, eventually};
+use crate::{LONG, eventually, step};
 
 /// Configures a client whose own timeouts cannot end a call before a hang guard does.
 pub fn long_timeouts() -> ClientBuilder {
@@ -30,18 +30,14 @@ pub async fn waiters_parked(client: &Client) {
         RuntimeFlavor::CurrentThread,
         "waiters must run on the caller's thread"
     );
-    eventually("every waiter has subscribed and retried", async || {
-        let before = stats(client);
-        if before.listening == 0 || before.live != before.listening {
-            return false;
-        }
-        // Let the waiters run: a query on the memory or local store may complete without that.
-        tokio::time::sleep(Duration::from_millis(1)).await;
-        flush_retries(client).await;
-        // A waiter that yields to other clients is subscribed, but has postponed its request.
-        stats(client).yields_started == before.yields_ended
+    eventually("every subscription is confirmed", async || {
+        let seen = stats(client);
+        seen.listening > 0 && seen.live == seen.listening
     })
     .await;
+    // Yield to the waiters: a query on the memory or local store may complete without yielding.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    flush_retries(client).await;
 }
 
 /// Waits for the retry that a waiter sends when its subscription is confirmed.
@@ -49,10 +45,21 @@ pub async fn waiters_parked(client: &Client) {
 /// The first round trip lets the waiter run, and the second queues behind its request. That order
 /// is only guaranteed if the waiter shares a task or a single-threaded runtime with the caller.
 pub async fn flush_retries(client: &Client) {
-    for _ in 0..2 {
-        // An ACL error is a round trip too. The hash tag selects the cluster node of the lock "x".
-        let _ = client.mutex("{x}:unused").is_locked().await;
-    }
+    let flush = async {
+        loop {
+            let yields_ended = stats(client).yields_ended;
+            for _ in 0..2 {
+                // An ACL error is a round trip too. The hash tag selects the node of the lock "x".
+                let _ = client.mutex("{x}:unused").is_locked().await;
+            }
+            // A waiter that yields to other clients is subscribed, but has postponed its request.
+            if stats(client).yields_started == yields_ended {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    step("the waiters' requests", flush).await;
 }
 
 /// Asserts that a renewal detected the loss before the lease expired.

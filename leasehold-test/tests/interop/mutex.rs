@@ -60,13 +60,20 @@ pub(crate) async fn a_release_wakes_a_waiter(fixture: &Fixture) -> Option<Durati
         "multi" => fixture.lock.with("wait", LONG_MS),
         _ => fixture.lock.clone(),
     };
-    let mut times = vec![];
+    let channels = async || fixture.server().channels().await.len();
+    let (mut times, other_channels) = (vec![], channels().await);
     for _ in 0..ROUNDS {
         fixture.holder.lock(&lock).await;
         let waiting = fixture.start_waiter(&fixture.other, &wanted).await;
         let released = fixture.holder.try_call("unlock", &lock).await;
         let released = released.expect("the holder releases").began;
         times.push(Duration::from_nanos(waiting.held().await.ended - released));
+        if fixture.other.library == Library::Leasehold {
+            // Its release would count the old subscription as a client to yield to in a later
+            // round, and a waiter that yields tries only once.
+            let is_unsubscribed = async || channels().await <= other_channels;
+            eventually("the waiter has unsubscribed", is_unsubscribed).await;
+        }
         fixture.other.unlock(&lock).await;
     }
     times.sort_unstable();
