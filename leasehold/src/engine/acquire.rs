@@ -29,6 +29,7 @@ use super::shared::Shared;
 use super::state::Engine;
 use super::subscriptions::Subscription;
 use super::trace::AcquireTrace;
+use super::turns::WaitHistory;
 use super::wait_queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
 use crate::model::{Backoff, HoldId, Name, Timestamp, Token};
@@ -106,8 +107,8 @@ struct Acquisition<'a> {
     /// The write hold that the last read request named as its parent.
     parent_write_hold: Option<HoldId>,
     has_seen_busy: bool,
-    /// This call has let other clients go first for `blocked_on`.
-    has_yielded: bool,
+    /// Applies to `blocked_on`.
+    history: WaitHistory,
     /// The deadline has passed, so the next request is the last.
     is_expired: bool,
     /// When the current series of failed requests began.
@@ -156,7 +157,7 @@ impl<'a> Acquisition<'a> {
             owner: request.owner.as_ref().map(slot),
             parent_write_hold: None,
             has_seen_busy: false,
-            has_yielded: false,
+            history: WaitHistory::default(),
             is_expired: false,
             failing_since: None,
             retry: Retry::default(),
@@ -283,10 +284,11 @@ impl<'a> Acquisition<'a> {
                 if released.await.is_none() {
                     return;
                 }
+                shared.turns.on_other_release(name);
             }
         };
         shared.telemetry.waiting(name, pin!(pauses)).await;
-        self.has_yielded = true;
+        self.history.has_paused = true;
         true
     }
 
@@ -377,6 +379,7 @@ impl<'a> Acquisition<'a> {
         };
         let sent_at = clock.now();
         if let Some(waiter) = &mut self.waiter {
+            self.history.has_seen_other_client |= waiter.has_message_from_other_client();
             waiter.on_request(sent_at);
         }
         let outcome = attempt
@@ -467,8 +470,8 @@ impl<'a> Acquisition<'a> {
         }
         if self.request.kind.queues_locally() {
             for name in self.request.names() {
-                let has_paused = self.has_yielded && name == self.blocked_on;
-                self.shared().turns.on_grant(name, sent_at, has_paused);
+                let history = (name == self.blocked_on).then_some(self.history);
+                (self.shared().turns).on_grant(name, sent_at, history.unwrap_or_default());
             }
         }
         Ok(NextStep::Return(grant))
@@ -482,7 +485,7 @@ impl<'a> Acquisition<'a> {
         let mut others = self.request.names_except(self.blocked_on);
         self.blocked_on = others.nth(position - 1).unwrap_or(self.blocked_on);
         self.queue_changes += 1;
-        (self.has_seen_busy, self.has_yielded) = (true, false);
+        (self.has_seen_busy, self.history) = (true, WaitHistory::default());
         (self.waiter, self.failing_since, self.retry) = (None, None, Retry::default());
         NextStep::Retry
     }

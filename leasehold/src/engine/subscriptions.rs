@@ -193,14 +193,18 @@ impl Subscription {
         if is_first {
             shared.store.subscribe(name, &channel);
         }
+        // Inactive even if the channel is active: this waiter has missed earlier notifications.
+        let seen = ChannelState {
+            messages: state.borrow().messages,
+            ..ChannelState::default()
+        };
         Self {
             shared: Arc::clone(shared),
             subscriptions: Arc::clone(subscriptions),
             name: name.clone(),
             channel,
             state,
-            // Inactive even if the channel is active: this waiter has missed earlier notifications.
-            seen: ChannelState::default(),
+            seen,
         }
     }
 
@@ -240,6 +244,11 @@ impl Subscription {
         } else {
             WakeCause::Gap
         }
+    }
+
+    /// Returns `true` if a notification of another client has arrived since the last mark.
+    pub(super) fn has_message_from_other_client(&self) -> bool {
+        self.state.borrow().messages > self.seen.messages
     }
 
     /// Waits for the next notification of another client. Leaves the mark unchanged.

@@ -4,8 +4,7 @@
 //! client. The reply to a release tells how many other clients are subscribed. While there are any,
 //! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
 //! client that yields sends a request only after a pause without notifications, so it takes the
-//! lock only if no other client wants it.
-//! The pause grows until distant clients get their turn.
+//! lock only if no other client wants it. The pause grows until distant clients get their turn.
 //!
 //! None of this affects mutual exclusion, and the store keeps no state for it.
 
@@ -15,17 +14,18 @@ use std::time::Duration;
 use crate::model::{Name, Timestamp};
 use crate::sync::Mutex;
 
-const MIN_TURN: Duration = Duration::from_millis(50);
+/// The normal length of a turn, and the unit in which a client counts the turns of the others.
+const TURN: Duration = Duration::from_millis(50);
 /// The time that a yielding client gives the others, beyond two of its own round trips.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
 /// The allowance doubles at most this often, to 128 ms.
 const MAX_DOUBLINGS: u32 = 6;
-/// The allowance halves only after this many complete yields in a row. While a distant client
-/// starves, the nearby ones still complete some of theirs by waiting for each other.
-const COMPLETE_YIELDS_PER_HALVING: u32 = 4;
-/// A turn lasts at least this many allowances, which limits the cost of a subscriber that never
-/// acquires the lock.
-const ALLOWANCES_PER_TURN: u32 = 8;
+/// The allowance halves after this many complete yields in a row for each other client. While a
+/// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
+const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
+/// The turn after an incomplete yield lasts at least this many allowances, which limits the cost
+/// of a subscriber that never acquires the lock.
+const ALLOWANCES_PER_TURN: u32 = 4;
 /// A lock counts as contended for this long after a release that other clients waited for.
 const CONTENTION_TTL: Duration = Duration::from_secs(1);
 /// An entry that was not used for this long may be evicted.
@@ -35,10 +35,22 @@ const ENTRY_TTL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Turns(Mutex<HashMap<Name, Turn>>);
 
+/// What a call did before the request that acquired the lock.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct WaitHistory {
+    /// It paused to let other clients go first.
+    pub(super) has_paused: bool,
+    /// It received the notification of another client's release.
+    pub(super) has_seen_other_client: bool,
+}
+
 #[derive(Debug)]
 struct Turn {
-    /// When the current turn began, whichever client has it.
+    /// When the current turn began, whichever client has it. Moves forward by any time for which
+    /// a client had the lock out of turn.
     started: Timestamp,
+    /// The length of this client's own turn.
+    length: Duration,
     last_used: Timestamp,
     other_clients: u32,
     round_trip: Duration,
@@ -53,18 +65,8 @@ struct Turn {
 struct Yield {
     /// The turns that other clients have completed.
     turns: u32,
-    /// Every pause but the first follows a hold of another client.
-    pauses: u32,
-    /// This client has acquired the lock without a pause, and has not released it since.
-    is_bypassed: bool,
-}
-
-impl Yield {
-    /// Returns `true` if each of `other_clients` is known to have had the lock. A hold that is
-    /// shorter than a turn shows that only for a sole client: notifications name no sender.
-    fn has_served(&self, other_clients: u32) -> bool {
-        self.turns >= other_clients || (other_clients == 1 && self.pauses > 1)
-    }
+    /// When this client acquired the lock without a pause, if it still holds it.
+    bypassed_at: Option<Timestamp>,
 }
 
 impl Turn {
@@ -72,29 +74,29 @@ impl Turn {
         MIN_ALLOWANCE * (1 << self.doublings)
     }
 
-    fn length(&self) -> Duration {
-        MIN_TURN.max(self.allowance() * ALLOWANCES_PER_TURN)
-    }
-
-    /// Starts the next turn and returns `true` if the current one is over. The holder and the
-    /// yielding clients call this at the same releases, so their counts roughly agree.
-    fn advance(&mut self, now: Timestamp) -> bool {
-        let is_over = now.since(self.started) >= self.length();
+    /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
+    /// holder and the yielding clients call this at the same releases, so their counts agree.
+    fn advance(&mut self, now: Timestamp, length: Duration) -> bool {
+        let is_over = now.since(self.started) >= length;
         if is_over {
             self.started = now;
         }
         is_over
     }
 
-    fn adapt_allowance(&mut self, is_complete: bool) {
+    /// Adapts the allowance and the next turn's length to the result of a yield.
+    fn adapt(&mut self, is_complete: bool) {
         if !is_complete {
+            self.length = TURN.max(self.allowance() * ALLOWANCES_PER_TURN);
             self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
             self.complete_yields = 0;
             return;
         }
-        self.complete_yields = (self.complete_yields + 1) % COMPLETE_YIELDS_PER_HALVING;
-        if self.complete_yields == 0 {
+        self.length = TURN;
+        self.complete_yields += 1;
+        if self.complete_yields / COMPLETE_YIELDS_PER_CLIENT >= self.other_clients {
             self.doublings = self.doublings.saturating_sub(1);
+            self.complete_yields = 0;
         }
     }
 
@@ -111,14 +113,12 @@ impl Turns {
             return true;
         };
         turn.last_used = now;
-        match &mut turn.yielding {
-            // This client's own hold does not count as the turn of another.
-            Some(yielding) if yielding.is_bypassed => {
-                (yielding.is_bypassed, yielding.pauses) = (false, 0);
-                turn.started = now;
+        if let Some(yielding) = &mut turn.yielding {
+            if let Some(acquired_at) = yielding.bypassed_at.take() {
+                turn.started = turn.started.after(now.since(acquired_at)).min(now);
             }
-            Some(_) => {}
-            None => turn.yielding = turn.advance(now).then(Yield::default),
+        } else {
+            turn.yielding = turn.advance(now, turn.length).then(Yield::default);
         }
         !turn.is_yielding()
     }
@@ -147,6 +147,7 @@ impl Turns {
         }
         let turn = turns.entry(name.clone()).or_insert(Turn {
             started: sent_at,
+            length: TURN,
             last_used: sent_at,
             other_clients,
             round_trip: Duration::ZERO,
@@ -162,22 +163,36 @@ impl Turns {
 
     /// Records that the request sent at `sent_at` acquired the lock.
     ///
-    /// That ends an unfinished yield only if the caller `has_paused` for this lock. A `try_lock`,
-    /// or a multi-lock that waited for another member, gave the other clients no chance.
-    pub(super) fn on_grant(&self, name: &Name, sent_at: Timestamp, has_paused: bool) {
+    /// That ends an unfinished yield only if the caller has paused for this lock. A `try_lock`, or
+    /// a multi-lock that waited for another member, gave the other clients no chance.
+    pub(super) fn on_grant(&self, name: &Name, sent_at: Timestamp, history: WaitHistory) {
         let mut turns = self.0.lock();
         let Some(turn) = turns.get_mut(name) else {
             return;
         };
-        let ends_yield = has_paused || !turn.is_yielding();
-        let ended = turn.yielding.take_if(|_| ends_yield);
-        if ended.is_some() || sent_at.since(turn.last_used) >= turn.length() {
-            turn.started = sent_at;
+        let unused = sent_at.since(turn.last_used);
+        turn.last_used = turn.last_used.max(sent_at);
+        let is_complete = !turn.is_yielding();
+        match &mut turn.yielding {
+            Some(_) if is_complete || history.has_paused => {
+                // Notifications name no sender, so less than a turn serves only a sole client.
+                let is_served = turn.other_clients == 1 && history.has_seen_other_client;
+                turn.adapt(is_complete || is_served);
+                (turn.yielding, turn.started) = (None, sent_at);
+            }
+            Some(yielding) => yielding.bypassed_at = Some(sent_at),
+            None if unused >= turn.length => turn.started = sent_at,
+            // Two clients that alternate must take two turns, because the others wait for two.
+            None if history.has_seen_other_client => turn.started = turn.started.after(unused),
+            None => {}
         }
-        if let Some(yielding) = ended {
-            turn.adapt_allowance(yielding.has_served(turn.other_clients));
-        } else if let Some(yielding) = &mut turn.yielding {
-            yielding.is_bypassed = true;
+    }
+
+    /// Records that another client has released the lock.
+    pub(super) fn on_other_release(&self, name: &Name) {
+        let mut turns = self.0.lock();
+        if let Some(yielding) = turns.get_mut(name).and_then(|turn| turn.yielding.as_mut()) {
+            yielding.bypassed_at = None;
         }
     }
 
@@ -186,10 +201,9 @@ impl Turns {
         let mut turns = self.0.lock();
         let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
         turn.last_used = now;
-        let completed = turn.advance(now);
-        let yielding = turn.yielding.as_mut()?;
-        yielding.turns += u32::from(completed);
-        yielding.pauses = yielding.pauses.saturating_add(1);
+        if turn.yielding.as_ref()?.bypassed_at.is_none() && turn.advance(now, TURN) {
+            turn.yielding.as_mut()?.turns += 1;
+        }
         let pause = turn.round_trip * 2 + turn.allowance();
         turn.is_yielding().then_some(pause)
     }
@@ -208,6 +222,11 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const PAUSED: WaitHistory = WaitHistory {
+        has_paused: true,
+        has_seen_other_client: false,
+    };
 
     fn at(millis: u64) -> Timestamp {
         Timestamp::from_origin(Duration::from_millis(millis))
@@ -250,7 +269,7 @@ mod tests {
             let now = round * 2_000;
             release(&turns, &name, now, 1);
             let pause = turns.next_pause(&name, at(now)).unwrap();
-            turns.on_grant(&name, at(now).after(pause), true);
+            turns.on_grant(&name, at(now).after(pause), PAUSED);
             pause.as_millis()
         });
         let pauses: Vec<_> = pauses.collect();
@@ -262,9 +281,14 @@ mod tests {
         let (turns, name) = (Turns::default(), Name::new("a").unwrap());
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
-        turns.on_grant(&name, at(51), false);
+        turns.on_grant(&name, at(51), WaitHistory::default());
+        assert_eq!(turns.next_pause(&name, at(200)), Some(MIN_ALLOWANCE));
         assert!(!release(&turns, &name, 500, 1));
-        assert_eq!(turns.next_pause(&name, at(500)), Some(MIN_ALLOWANCE));
+        assert_eq!(turns.next_pause(&name, at(540)), Some(MIN_ALLOWANCE));
+        // The time between such holds does count.
+        turns.on_grant(&name, at(541), WaitHistory::default());
+        release(&turns, &name, 542, 1);
+        assert_eq!(turns.next_pause(&name, at(550)), None);
     }
 
     #[test]
@@ -273,9 +297,48 @@ mod tests {
         release(&turns, &name, 0, 1);
         assert!(!release(&turns, &name, 50, 1));
         assert_eq!(turns.next_pause(&name, at(100)), None);
-        turns.on_grant(&name, at(110), false);
+        turns.on_grant(&name, at(110), WaitHistory::default());
         assert!(release(&turns, &name, 159, 1));
         assert!(!release(&turns, &name, 160, 1));
+    }
+
+    #[test]
+    fn a_hold_that_is_never_released_does_not_stop_the_count() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        release(&turns, &name, 50, 1);
+        turns.on_grant(&name, at(51), WaitHistory::default());
+        turns.on_other_release(&name);
+        assert_eq!(turns.next_pause(&name, at(100)), None);
+    }
+
+    #[test]
+    fn the_holds_of_another_client_do_not_use_up_a_turn() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 3);
+        let history = WaitHistory {
+            has_seen_other_client: true,
+            ..WaitHistory::default()
+        };
+        turns.on_grant(&name, at(30), history);
+        assert!(release(&turns, &name, 79, 3));
+        assert!(!release(&turns, &name, 80, 3));
+    }
+
+    #[test]
+    fn only_the_turn_after_an_incomplete_yield_is_long() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        for second in 1..=10 {
+            release(&turns, &name, second * 1_000, 1);
+            turns.on_grant(&name, at(second * 1_000), PAUSED);
+        }
+        assert!(release(&turns, &name, 10_511, 1));
+        assert!(!release(&turns, &name, 10_512, 1));
+        // The other client's turn counts at its normal length.
+        assert_eq!(turns.next_pause(&name, at(10_562)), None);
+        turns.on_grant(&name, at(10_562), PAUSED);
+        assert!(!release(&turns, &name, 10_612, 1));
     }
 
     #[test]

@@ -299,6 +299,14 @@ impl Waiter<'_> {
         self.queue.lock().failing_since()
     }
 
+    /// Returns `true` if another client has published a release since the queue's last request.
+    pub(super) fn has_message_from_other_client(&mut self) -> bool {
+        let subscription = self
+            .head_state()
+            .and_then(|state| state.subscription.as_ref());
+        subscription.is_some_and(Subscription::has_message_from_other_client)
+    }
+
     /// Records that a request is about to be sent. Its reply supersedes earlier notifications.
     pub(super) fn on_request(&mut self, now: Timestamp) {
         let Some(state) = self.head_state() else {
