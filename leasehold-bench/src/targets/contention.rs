@@ -21,8 +21,9 @@ const DELAYS: [u64; 4] = [1, 1, 1, 2];
 /// Tasks per client.
 const TASKS: usize = 8;
 const MAX_ROUNDS: u32 = 3;
-/// The length of a run as a multiple of `--seconds`.
-const DURATION_FACTOR: u32 = 8;
+/// The length of a run as a multiple of `--seconds`. The clients adapt their pauses over seconds,
+/// so a short run would not show the steady state.
+const DURATION_FACTOR: u32 = 60;
 /// A run must be longer than the longest acceptable wait, or that target could not be missed.
 const MIN_DURATION: Duration = Duration::from_secs(2);
 const REDLOCK_SERVERS: usize = 3;
