@@ -216,6 +216,32 @@ async fn a_client_with_short_holds_does_not_lengthen_the_turns_of_a_busy_one() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
+    let memory = Memory::new();
+    let [ours, theirs] = [(); 2].map(|()| Client::builder().memory(&memory).permit_semaphore("x"));
+    ours.try_set_permits(2).await.unwrap();
+    let mut permit = ours.acquire().await.unwrap();
+    let mut workers = JoinSet::new();
+    // The other client has a waiter that is never served, and holds without ever yielding.
+    let (waiter, holder) = (theirs.clone(), theirs);
+    workers.spawn(async move { drop(waiter.acquire_many(3).await) });
+    workers.spawn(async move {
+        while let Some(permit) = holder.try_acquire().await.unwrap() {
+            sleep(300 * HOLD).await;
+            permit.release().await.unwrap();
+            tokio::task::yield_now().await;
+        }
+    });
+    // The second release ends this client's turn.
+    for _ in 0..2 {
+        sleep(100 * HOLD).await;
+        permit.release().await.unwrap();
+        permit = ours.try_acquire().await.unwrap().unwrap();
+    }
+    step("the waiter", ours.acquire()).await.unwrap();
+}
+
 #[tokio::test]
 async fn a_task_that_reacquires_at_once_does_not_starve_local_waiters_for_a_permit() {
     let server = Server::start().await;

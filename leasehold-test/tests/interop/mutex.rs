@@ -60,8 +60,7 @@ pub(crate) async fn a_release_wakes_a_waiter(fixture: &Fixture) -> Option<Durati
         "multi" => fixture.lock.with("wait", LONG_MS),
         _ => fixture.lock.clone(),
     };
-    let channels = async || fixture.server().channels().await.len();
-    let (mut times, other_channels) = (vec![], channels().await);
+    let mut times = vec![];
     for _ in 0..ROUNDS {
         fixture.holder.lock(&lock).await;
         let waiting = fixture.start_waiter(&fixture.other, &wanted).await;
@@ -71,8 +70,11 @@ pub(crate) async fn a_release_wakes_a_waiter(fixture: &Fixture) -> Option<Durati
         if fixture.other.library == Library::Leasehold {
             // Its release would count the old subscription as a client to yield to in a later
             // round, and a waiter that yields tries only once.
-            let is_unsubscribed = async || channels().await <= other_channels;
-            eventually("the waiter has unsubscribed", is_unsubscribed).await;
+            eventually("the waiter has unsubscribed", async || {
+                let channels = fixture.server().channels().await;
+                channels.iter().all(|name| name.starts_with("__sentinel__"))
+            })
+            .await;
         }
         fixture.other.unlock(&lock).await;
     }

@@ -273,6 +273,9 @@ impl<'a> Acquisition<'a> {
         let (shared, name, deadline) = (self.shared(), self.blocked_on, self.deadline);
         let _yielding = shared.stats.count_yield();
         let mut subscription = self.subscription();
+        if (subscription.as_deref()).is_some_and(Subscription::has_message_from_other_client) {
+            shared.turns.on_other_release(name);
+        }
         let pauses = async {
             while let Some(pause) = shared.turns.next_pause(name, shared.clock.now()) {
                 let end = shared.clock.now().after(pause).min(deadline);

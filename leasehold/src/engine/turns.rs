@@ -75,7 +75,7 @@ impl Turn {
     }
 
     /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
-    /// holder and the yielding clients call this at the same releases, so their counts agree.
+    /// holder and the yielding clients call this at the same releases, so they roughly agree.
     fn advance(&mut self, now: Timestamp, length: Duration) -> bool {
         let is_over = now.since(self.started) >= length;
         if is_over {
