@@ -239,7 +239,7 @@ async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
         permit.release().await.unwrap();
         permit = ours.try_acquire().await.unwrap().unwrap();
     }
-    step("the waiter", ours.acquire()).await.unwrap();
+    let _permit = step("the waiter", ours.acquire()).await.unwrap();
 }
 
 #[tokio::test]
