@@ -170,7 +170,8 @@ async fn sp_01_a_lock_granted_at_the_deadline_is_returned_or_released() {
         let held = near.mutex(&name).lock().await.unwrap();
         let (near, mutex) = (near.mutex(&name), far.mutex(&name));
         let mutex = mutex.wait(Wait::Poll(Backoff::constant(10 * MILLI)));
-        let freed = 380 * MILLI + random.up_to(140 * MILLI);
+        // The waiter's last request reaches the server after 465 to 525 ms.
+        let freed = 380 * MILLI + random.up_to(260 * MILLI);
         rounds.spawn(async move {
             // Staggered, so that one stall cannot make every round miss its deadline.
             sleep(round * 60 * MILLI).await;
