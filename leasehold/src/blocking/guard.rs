@@ -10,8 +10,8 @@ use super::driver::Driver;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::lock::fail_if_lost;
 use crate::lock::guard::{self, Exclusive, Leased, Reading, Side, Writing};
+use crate::lock::{Scoped, WorkOutcome};
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
@@ -168,11 +168,31 @@ impl<S: Side> Guard<S> {
         self.driver.call(self.inner.extend(lease))
     }
 
-    /// Runs `work`, then releases the lock. Fails only if the lock was lost.
+    /// Runs `work` on the calling thread, releases the lock, and reports whether it was lost.
+    ///
+    /// Unlike [`with`](super::Mutex::with), this returns the output even if the lock was lost. A
+    /// thread cannot be canceled, so the outcome is [`Canceled`](WorkOutcome::Canceled) only if the
+    /// lock was already lost, in which case `work` is not called. See the async
+    /// [`run`](crate::guard::Guard::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[track_caller]
+    pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.scope(work).outcome
+    }
+
     #[track_caller]
     pub(super) fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        let output = work(self.lease());
-        fail_if_lost(self.release()).map(|()| output)
+        self.scope(work).into_result()
+    }
+
+    #[track_caller]
+    fn scope<T>(self, work: impl FnOnce(Lease) -> T) -> Scoped<T> {
+        let lease = self.lease();
+        lease.run(work).after_release(self.release(), lease.loss())
     }
 
     /// Returns another guard for the same acquisition.

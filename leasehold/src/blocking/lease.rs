@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use crate::error::Error;
+use crate::lock::Scoped;
 use crate::model::lease::LeaseState;
+use crate::model::{Loss, Token};
 use crate::store::Clock;
 
 /// The interval at which a thread checks a lease after its client has closed.
@@ -58,6 +60,33 @@ impl Lease {
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.inner.remaining()
+    }
+
+    /// Returns the fencing token, or `None` if the lock was acquired without one.
+    ///
+    /// See the async [`token`](crate::Lease::token).
+    #[doc(alias = "fencing_token")]
+    #[doc(alias = "getToken")]
+    #[must_use]
+    pub fn token(&self) -> Option<Token> {
+        self.inner.token()
+    }
+
+    /// Returns the fencing token of the [`MultiLock`](super::MultiLock) member named `name`.
+    ///
+    /// See the async [`member_token`](crate::Lease::member_token).
+    #[must_use]
+    pub fn member_token(&self, name: &str) -> Option<Token> {
+        self.inner.member_token(name)
+    }
+
+    /// Returns why the lock was lost, or `None` unless the state is [`LeaseState::Lost`].
+    ///
+    /// See the async [`loss`](crate::Lease::loss).
+    #[doc(alias = "loss_reason")]
+    #[must_use]
+    pub fn loss(&self) -> Option<Loss> {
+        self.inner.loss()
     }
 
     /// Returns the error that is causing background renewal to fail, if any.
@@ -111,6 +140,15 @@ impl Lease {
         if self.driver.call(expiring).is_err() {
             self.park_until_zero(|lease| lease.remaining().saturating_sub(margin));
         }
+    }
+
+    /// Calls `work` unless the lease has ended.
+    ///
+    /// The lease is checked again afterward, because the release does not report a loss if the
+    /// client is closed or another guard shares the hold.
+    pub(super) fn run<T>(&self, work: impl FnOnce(Self) -> T) -> Scoped<T> {
+        let output = self.is_held().then(|| work(self.clone()));
+        Scoped::new(output, self.inner.end())
     }
 
     /// Blocks for up to `wait` until the lock is lost or released.

@@ -13,6 +13,7 @@ mod permit_semaphore;
 mod red_lock;
 mod rw_lock;
 mod semaphore;
+mod try_with;
 
 pub use client::{Client, ClientBuilder};
 pub use counter::{Counter, FloatCounter};

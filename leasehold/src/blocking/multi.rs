@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::driver::Driver;
+use super::try_with::try_with;
 use super::{FairMutex, Interrupt, Lease, Mutex, RwLock};
 use crate::error::{Error, Result};
-use crate::lock::{LockOptions, MultiHold, fail_if_lost, setters};
+use crate::lock::{LockOptions, MultiHold, Scoped, WorkOutcome, setters};
 use crate::model::lease::LeaseState;
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
@@ -236,9 +237,13 @@ impl MultiLock {
     /// panic propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        let guard = self.lock()?;
-        let output = work(guard.lease());
-        fail_if_lost(guard.release()).map(|()| output)
+        self.lock()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_lock;
+        pub fn try_with_for = try_lock_for;
     }
 
     #[track_caller]
@@ -288,6 +293,30 @@ impl MultiGuard {
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.drivers[0].call(self.inner.release())
+    }
+
+    /// Runs `work` on the calling thread, releases the locks, and reports whether one was lost.
+    ///
+    /// See [`Guard::run`](super::Guard::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the locks are released and the
+    /// panic propagates.
+    #[track_caller]
+    pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.scope(work).outcome
+    }
+
+    #[track_caller]
+    fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.scope(work).into_result()
+    }
+
+    #[track_caller]
+    fn scope<T>(self, work: impl FnOnce(Lease) -> T) -> Scoped<T> {
+        let lease = self.lease();
+        lease.run(work).after_release(self.release(), lease.loss())
     }
 
     /// Waits until any of the locks is lost. Returns immediately if one is already lost.

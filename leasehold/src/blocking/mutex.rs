@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::driver::Driver;
+use super::try_with::try_with;
 use super::{Interrupt, Lease, MutexGuard};
 use crate::error::Result;
 use crate::lock::fair::{Fair, Order, Unfair};
@@ -273,6 +274,12 @@ impl<O: Order> Mutex<O> {
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.lock()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_lock;
+        pub fn try_with_for = try_lock_for;
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.

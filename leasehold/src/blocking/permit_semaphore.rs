@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::driver::Driver;
+use super::try_with::try_with;
 use super::{Interrupt, Lease, Permit};
 #[cfg(doc)]
 use crate::error::Error;
@@ -221,6 +222,12 @@ impl PermitSemaphore {
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.acquire()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_acquire;
+        pub fn try_with_for = try_acquire_for;
     }
 
     /// Takes ownership of a permit that another client acquired.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::driver::Driver;
+use super::try_with::try_with;
 use super::{Client, Interrupt, Lease};
 use crate::error::{Error, Result};
-use crate::lock::{LockOptions, fail_if_lost, setters};
+use crate::lock::{LockOptions, Scoped, WorkOutcome, setters};
 use crate::model::{Token, Wire};
 
 /// A lock that is held on a majority of independent servers and tolerates failure of the rest.
@@ -198,9 +199,13 @@ impl RedLock {
     /// propagates.
     #[track_caller]
     pub fn with<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
-        let guard = self.lock()?;
-        let output = work(guard.lease());
-        fail_if_lost(guard.release()).map(|()| output)
+        self.lock()?.run_and_release(work)
+    }
+
+    try_with! {
+        with:
+        pub fn try_with = try_lock;
+        pub fn try_with_for = try_lock_for;
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.
@@ -279,6 +284,30 @@ impl RedLockGuard {
     #[track_caller]
     pub fn release(self) -> Result<()> {
         self.drivers[0].call(self.inner.release())
+    }
+
+    /// Runs `work` on the calling thread, releases the lock, and reports whether it was lost.
+    ///
+    /// See [`Guard::run`](super::Guard::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. If `work` panics, the lock is released and the panic
+    /// propagates.
+    #[track_caller]
+    pub fn run<T>(self, work: impl FnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.scope(work).outcome
+    }
+
+    #[track_caller]
+    fn run_and_release<T>(self, work: impl FnOnce(Lease) -> T) -> Result<T> {
+        self.scope(work).into_result()
+    }
+
+    #[track_caller]
+    fn scope<T>(self, work: impl FnOnce(Lease) -> T) -> Scoped<T> {
+        let lease = self.lease();
+        lease.run(work).after_release(self.release(), lease.loss())
     }
 
     /// Extends a fixed lease to `lease` from now, on every server on which the lock is held.

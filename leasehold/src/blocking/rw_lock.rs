@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::driver::Driver;
+use super::try_with::try_with;
 use super::{Interrupt, Lease, ReadGuard, WriteGuard};
 use crate::error::Result;
 use crate::lock::{Holder, LockOptions, Status, setters};
@@ -188,6 +189,12 @@ impl RwLock {
         self.read()?.run_and_release(work)
     }
 
+    try_with! {
+        with_read:
+        pub fn try_with_read = try_read;
+        pub fn try_with_read_for = try_read_for;
+    }
+
     /// Acquires the exclusive write lock, blocking until there is no other reader or writer.
     ///
     /// To cancel the wait from another thread, use
@@ -273,6 +280,12 @@ impl RwLock {
     #[track_caller]
     pub fn with_write<T>(&self, work: impl FnOnce(Lease) -> T) -> Result<T> {
         self.write()?.run_and_release(work)
+    }
+
+    try_with! {
+        with_write:
+        pub fn try_with_write = try_write;
+        pub fn try_with_write_for = try_write_for;
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.

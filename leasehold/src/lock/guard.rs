@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lease::Lease;
+use super::outcome::WorkOutcome;
 use crate::engine::{self, Hold, OwnedHold};
 #[cfg(doc)]
 use crate::error::Error;
@@ -99,7 +100,7 @@ mod sealed {
 ///
 /// There are three ways to release a lock, in order of preference:
 ///
-/// - [`with`] releases it automatically and reports whether it was lost.
+/// - [`with`] and [`run`](Self::run) release it automatically and report whether it was lost.
 /// - [`release`] waits for the store's reply and reports whether the lock was lost.
 /// - Dropping the guard stops renewal immediately and queues the release for a background task.
 ///   This needs no runtime context, never blocks and never fails. If the client's runtime has shut
@@ -215,8 +216,41 @@ impl<S: Side> Guard<S> {
         self.lease().while_held(work).await
     }
 
+    /// Runs `work`, releases the lock, and reports what happened to both.
+    ///
+    /// Like [`with`](crate::Mutex::with), this cancels `work` if the lock is lost. Unlike `with`,
+    /// it tells canceled work from finished work, and returns the output even if the lock was lost.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and releases the lock.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// # async fn charge() -> u32 { 7 }
+    /// use leasehold::WorkOutcome;
+    ///
+    /// let client = leasehold::Client::memory();
+    /// let guard = client.mutex("lock:orders:42").lock().await?;
+    /// match guard.run(async |_lease| charge().await).await {
+    ///     WorkOutcome::Completed(receipt) => println!("paid: {receipt}"),
+    ///     WorkOutcome::CompletedButLost(receipt, loss) => {
+    ///         println!("paid: {receipt}; check for a second payment, because {loss}");
+    ///     }
+    ///     WorkOutcome::Canceled(loss) => println!("payment status unknown, because {loss}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.lease().run(work, self.release()).await.outcome
+    }
+
     pub(super) async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        self.lease().scope(work, self.release()).await
+        self.lease().run(work, self.release()).await.into_result()
     }
 
     /// Returns the name of the lock, without the client's prefix.

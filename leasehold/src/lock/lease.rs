@@ -4,9 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::outcome::Scoped;
 use crate::engine::{Hold, LeaseSet};
 use crate::error::{Error, Result};
-use crate::model::lease::{End, LeaseState, LossReason};
+use crate::model::lease::{End, LeaseState};
+use crate::model::{Loss, Token};
 
 /// A read-only view of a lock's lease, for checking its remaining time and detecting its loss.
 ///
@@ -22,6 +24,9 @@ use crate::model::lease::{End, LeaseState, LossReason};
 #[derive(Clone)]
 pub struct Lease {
     holds: Holds,
+    token: Option<Token>,
+    /// The names and tokens of a MultiLock's fenced members, if it has any.
+    member_tokens: Option<Arc<[(String, Token)]>>,
 }
 
 #[derive(Clone)]
@@ -42,13 +47,29 @@ macro_rules! delegate {
 
 impl Lease {
     pub(crate) fn new(hold: &Arc<Hold>) -> Self {
-        let holds = Holds::One(Arc::clone(hold));
-        Self { holds }
+        Self {
+            holds: Holds::One(Arc::clone(hold)),
+            token: hold.token(),
+            member_tokens: None,
+        }
     }
 
-    pub(crate) fn from_set(holds: &Arc<LeaseSet>) -> Self {
-        let holds = Holds::Set(Arc::clone(holds));
-        Self { holds }
+    /// Creates the lease of a RedLock.
+    pub(super) fn from_quorum(holds: &Arc<LeaseSet>, token: Option<Token>) -> Self {
+        Self {
+            holds: Holds::Set(Arc::clone(holds)),
+            token,
+            member_tokens: None,
+        }
+    }
+
+    /// Creates the lease of a MultiLock, given the names and tokens of its fenced members.
+    pub(super) fn from_members(holds: &Arc<LeaseSet>, tokens: Vec<(String, Token)>) -> Self {
+        Self {
+            holds: Holds::Set(Arc::clone(holds)),
+            token: only_token(tokens.iter()),
+            member_tokens: (!tokens.is_empty()).then(|| tokens.into()),
+        }
     }
 
     #[cfg(feature = "test-util")]
@@ -81,6 +102,41 @@ impl Lease {
     #[must_use]
     pub fn remaining(&self) -> Duration {
         delegate!(self, holds => holds.remaining())
+    }
+
+    /// Returns the fencing token, or `None` if the lock was acquired without one.
+    ///
+    /// This is the guard's [`token`](crate::guard::Guard::token), and is still returned after the
+    /// lock is lost or released.
+    ///
+    /// Each member of a [`MultiLock`](crate::MultiLock) has its own sequence of tokens, so its
+    /// lease has a token only if exactly one member does. Otherwise, use
+    /// [`member_token`](Self::member_token).
+    #[doc(alias = "fencing_token")]
+    #[doc(alias = "getToken")]
+    #[must_use]
+    pub fn token(&self) -> Option<Token> {
+        self.token
+    }
+
+    /// Returns the fencing token of the [`MultiLock`](crate::MultiLock) member named `name`.
+    ///
+    /// `name` does not include the client's prefix. Returns `None` unless this is the lease of a
+    /// `MultiLock` in which exactly one member of that name has a token.
+    #[must_use]
+    pub fn member_token(&self, name: &str) -> Option<Token> {
+        let members = self.member_tokens.as_deref()?.iter();
+        only_token(members.filter(|(member, _)| member == name))
+    }
+
+    /// Returns why the lock was lost, or `None` unless the state is [`LeaseState::Lost`].
+    ///
+    /// If the lease covers several locks or servers, this is the reason for one of those that were
+    /// lost. A loss that only the release detects is reported by the release, not by the lease.
+    #[doc(alias = "loss_reason")]
+    #[must_use]
+    pub fn loss(&self) -> Option<Loss> {
+        delegate!(self, holds => holds.loss()).map(Loss::of)
     }
 
     /// Returns the error that is causing background renewal to fail, if any.
@@ -126,26 +182,37 @@ impl Lease {
     /// Returns [`Error::Lost`] if `work` was canceled, or if the lock is no longer held when `work`
     /// completes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        self.until_ended(work).await.into_result()
+    }
+
+    /// Returns how the lease ended, if it has. A loss takes precedence, because a MultiLock
+    /// releases its other members after one.
+    pub(crate) fn end(&self) -> Option<End> {
+        let loss = delegate!(self, holds => holds.loss()).map(End::Lost);
+        loss.or_else(|| delegate!(self, holds => holds.end_reason()))
+    }
+
+    async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Scoped<T> {
         let output = tokio::select! {
             biased;
             () = async { delegate!(self, holds => holds.ended().await) } => None,
             output = work => Some(output),
         };
-        let loss = delegate!(self, holds => holds.loss()).map(End::Lost);
-        match loss.or_else(|| delegate!(self, holds => holds.end_reason())) {
-            Some(end) => Err(end.into()),
-            None => output.ok_or_else(|| LossReason::Expired.into()),
-        }
+        Scoped::new(output, self.end())
     }
 
-    /// Implements the `with` methods: runs `work` while the lock is held, and then `release`.
-    pub(super) async fn scope<T>(
+    /// Implements `run` and the `with` methods: runs `work` while the lock is held, and then
+    /// `release`. After a loss it drops `release`, and with it the guard, instead of waiting.
+    pub(super) async fn run<T>(
         self,
         work: impl AsyncFnOnce(Self) -> T,
         release: impl Future<Output = Result<()>>,
-    ) -> Result<T> {
-        let output = self.while_held(work(self.clone())).await?;
-        fail_if_lost(release.await).map(|()| output)
+    ) -> Scoped<T> {
+        let scoped = self.until_ended(work(self.clone())).await;
+        if !scoped.is_completed() {
+            return scoped;
+        }
+        scoped.after_release(release.await, self.loss())
     }
 }
 
@@ -166,11 +233,8 @@ impl fmt::Debug for Lease {
     }
 }
 
-/// Filters the result of the release that ends a `with` call. Only a lost lock is an error: if the
-/// store merely did not confirm the release, the work still ran under the lock.
-pub(crate) fn fail_if_lost(release: Result<()>) -> Result<()> {
-    match release {
-        Err(lost @ Error::Lost(_)) => Err(lost),
-        Ok(()) | Err(_) => Ok(()),
-    }
+/// Returns the token if there is exactly one.
+fn only_token<'a>(mut members: impl Iterator<Item = &'a (String, Token)>) -> Option<Token> {
+    let (_, token) = members.next()?;
+    members.next().is_none().then_some(*token)
 }

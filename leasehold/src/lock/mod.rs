@@ -11,12 +11,14 @@ mod lease;
 mod multi;
 mod mutex;
 mod options;
+mod outcome;
 mod permit_semaphore;
 mod red_lock;
 mod rw_lock;
 mod semaphore;
 mod setters;
 mod status;
+mod try_with;
 
 pub use counter::{Counter, FloatCounter};
 pub use fair::FairMutex;
@@ -26,6 +28,7 @@ pub use lease::Lease;
 pub use multi::{Member, MultiGuard, MultiHold, MultiLock};
 pub use mutex::Mutex;
 pub(crate) use options::LeaseMode;
+pub use outcome::WorkOutcome;
 pub use permit_semaphore::PermitSemaphore;
 pub use red_lock::{RedLock, RedLockGuard};
 pub use rw_lock::RwLock;
@@ -33,4 +36,4 @@ pub use semaphore::Semaphore;
 pub(crate) use status::add_client_details;
 pub use status::{Holder, Status};
 #[cfg(feature = "blocking")]
-pub(crate) use {lease::fail_if_lost, options::LockOptions, setters::setters};
+pub(crate) use {options::LockOptions, outcome::Scoped, setters::setters};

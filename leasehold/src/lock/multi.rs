@@ -9,8 +9,10 @@ use super::fair::FairMutex;
 use super::lease::Lease;
 use super::mutex::Mutex;
 use super::options::{LockOptions, WAIT_ENDED};
+use super::outcome::WorkOutcome;
 use super::rw_lock::RwLock;
 use super::setters::setters;
+use super::try_with::try_with;
 use crate::engine::multi::{self, MultiHolds};
 use crate::engine::{Engine, Kind, OwnedHold, WaitLimit};
 #[cfg(doc)]
@@ -214,8 +216,13 @@ impl MultiLock {
     ///
     /// Dropping the future cancels `work` and releases the locks.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        let guard = self.lock().await?;
-        guard.lease().scope(work, guard.release()).await
+        self.lock().await?.scope(work).await
+    }
+
+    try_with! {
+        with:
+        pub async fn try_with = try_lock;
+        pub async fn try_with_for = try_lock_for;
     }
 
     async fn acquire(&self, wait: Option<Duration>) -> Result<Option<MultiGuard>> {
@@ -355,9 +362,11 @@ impl MultiGuard {
             hold: owned.hold().id().clone(),
             token: owned.hold().token(),
         };
-        let holds = owned.iter().map(describe).collect();
+        let holds: Vec<_> = owned.iter().map(describe).collect();
+        let token = |hold: &MultiHold| hold.token.map(|token| (hold.name.clone(), token));
+        let tokens = holds.iter().filter_map(token).collect();
         let owned = MultiHolds::new(owned);
-        let lease = Lease::from_set(owned.leases());
+        let lease = Lease::from_members(owned.leases(), tokens);
         Self {
             owned,
             lease,
@@ -413,6 +422,21 @@ impl MultiGuard {
     /// Returns [`Error::Lost`] if a lock is lost before `work` finishes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.lease.while_held(work).await
+    }
+
+    /// Runs `work`, releases the locks, and reports whether `work` finished and a lock was lost.
+    ///
+    /// See [`Guard::run`](crate::guard::Guard::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and releases the locks.
+    pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.lease().run(work, self.release()).await.outcome
+    }
+
+    async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
+        self.lease().run(work, self.release()).await.into_result()
     }
 
     /// Consumes the guard without releasing the locks, and returns their names and hold IDs.

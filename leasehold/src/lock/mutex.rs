@@ -11,6 +11,7 @@ use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status, add_client_details};
+use super::try_with::try_with;
 use crate::engine::{self, AcquireRequest, Engine, Kind, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
@@ -289,8 +290,9 @@ impl<O: Order> Mutex<O> {
 
     /// Acquires the lock, runs `work`, and releases the lock.
     ///
-    /// `work` receives the [`Lease`], which reports the remaining time. If the lock is lost, `work`
-    /// is canceled by dropping its future.
+    /// `work` receives the [`Lease`], which reports the remaining time and the fencing token. If
+    /// the lock is lost, `work` is canceled by dropping its future. To tell canceled work from work
+    /// that finished without the lock, use [`MutexGuard::run`].
     ///
     /// # Errors
     ///
@@ -322,6 +324,12 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "with_lock")]
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.lock().await?.scope(work).await
+    }
+
+    try_with! {
+        with:
+        pub async fn try_with = try_lock;
+        pub async fn try_with_for = try_lock_for;
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.

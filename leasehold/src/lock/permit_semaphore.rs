@@ -9,6 +9,7 @@ use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status};
+use super::try_with::try_with;
 use crate::engine::{self, Engine, Kind, WaitLimit};
 use crate::error::{Error, Result};
 #[cfg(doc)]
@@ -258,6 +259,12 @@ impl PermitSemaphore {
     /// Dropping the future cancels `work` and releases the permit.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.acquire().await?.scope(work).await
+    }
+
+    try_with! {
+        with:
+        pub async fn try_with = try_acquire;
+        pub async fn try_with_for = try_acquire_for;
     }
 
     /// Takes ownership of a permit that another client acquired.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::lease::Lease;
 use super::mutex::Mutex;
 use super::options::{LockOptions, WAIT_ENDED};
+use super::outcome::WorkOutcome;
 use super::setters::setters;
+use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
 use crate::error::{Error, Result};
@@ -262,8 +264,13 @@ impl RedLock {
     ///
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
-        let guard = self.lock().await?;
-        guard.lease().scope(work, guard.release()).await
+        self.lock().await?.scope(work).await
+    }
+
+    try_with! {
+        with:
+        pub async fn try_with = try_lock;
+        pub async fn try_with_for = try_lock_for;
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.
@@ -388,7 +395,7 @@ impl RedLockGuard {
         Self {
             name: Arc::clone(name),
             max_ttl,
-            lease: Lease::from_set(hold.leases()),
+            lease: Lease::from_quorum(hold.leases(), hold.token()),
             hold,
         }
     }
@@ -487,6 +494,21 @@ impl RedLockGuard {
     /// Returns [`Error::Lost`] if the lock is lost before `work` finishes.
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.lease.while_held(work).await
+    }
+
+    /// Runs `work`, releases the lock, and reports whether `work` finished and the lock was lost.
+    ///
+    /// See [`Guard::run`](crate::guard::Guard::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and releases the lock.
+    pub async fn run<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> WorkOutcome<T> {
+        self.lease().run(work, self.release()).await.outcome
+    }
+
+    async fn scope<T>(self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
+        self.lease().run(work, self.release()).await.into_result()
     }
 
     /// Returns the fencing token, or `None` if the lock is not [fenced](super::RedLock::fenced).

@@ -9,6 +9,7 @@ use super::lease::Lease;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use super::status::{Holder, Status, add_client_details};
+use super::try_with::try_with;
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
 use crate::error::{Error, Result};
 #[cfg(doc)]
@@ -262,6 +263,12 @@ impl RwLock {
         self.read().await?.scope(work).await
     }
 
+    try_with! {
+        with_read:
+        pub async fn try_with_read = try_read;
+        pub async fn try_with_read_for = try_read_for;
+    }
+
     /// Acquires the write lock, runs `work`, and releases the lock.
     ///
     /// See [`Mutex::with`](crate::Mutex::with).
@@ -276,6 +283,12 @@ impl RwLock {
     /// Dropping the future cancels `work` and releases the lock.
     pub async fn with_write<T>(&self, work: impl AsyncFnOnce(Lease) -> T) -> Result<T> {
         self.write().await?.scope(work).await
+    }
+
+    try_with! {
+        with_write:
+        pub async fn try_with_write = try_write;
+        pub async fn try_with_write_for = try_write_for;
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.

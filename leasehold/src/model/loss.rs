@@ -1,0 +1,62 @@
+//! The public reason for a lost lock.
+
+use std::fmt;
+
+use super::lease::LossReason;
+use crate::error::Error;
+
+/// The reason why a lock was lost.
+///
+/// [`Lease::loss`](crate::Lease::loss) and [`WorkOutcome`](crate::WorkOutcome) report it. It
+/// converts into [`Error::Lost`].
+#[doc(alias = "LossReason")]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Loss {
+    /// The lease expired.
+    ///
+    /// The work outlasted a fixed lease or the maximum hold time, or no renewal succeeded in time.
+    /// [`Lease::renewal_error`](crate::Lease::renewal_error) tells why renewals failed.
+    Expired,
+    /// The store no longer had the lock, although its lease had not expired.
+    ///
+    /// Typical causes are a force-unlock, a deleted or evicted key, and a server restart or
+    /// failover.
+    #[doc(alias = "deleted", alias = "evicted")]
+    Removed,
+    /// [`Client::close_and_release`](crate::Client::close_and_release) released the lock.
+    ClientClosed,
+}
+
+impl Loss {
+    const fn message(self) -> &'static str {
+        match self {
+            Self::Expired => LossReason::Expired.message(),
+            Self::Removed => LossReason::NotInStore.message(),
+            Self::ClientClosed => LossReason::ClientClosed.message(),
+        }
+    }
+
+    /// Drops the detail of which request detected the loss.
+    pub(crate) const fn of(reason: LossReason) -> Self {
+        match reason {
+            LossReason::Expired => Self::Expired,
+            LossReason::NotInStore | LossReason::MissingAtRenewal | LossReason::NoMajority => {
+                Self::Removed
+            }
+            LossReason::ClientClosed => Self::ClientClosed,
+        }
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.message())
+    }
+}
+
+impl From<Loss> for Error {
+    fn from(loss: Loss) -> Self {
+        Self::Lost(loss.message())
+    }
+}
