@@ -16,6 +16,8 @@ mod permit_semaphore;
 mod red_lock;
 mod rw_lock;
 mod semaphore;
+#[cfg(feature = "serde")]
+mod serialize;
 mod setters;
 mod status;
 mod try_with;

@@ -1,5 +1,6 @@
 //! The state of one lease: held, uncertain or lost.
 
+use std::fmt;
 use std::time::Duration;
 
 use super::{Timestamp, Ttl};
@@ -21,6 +22,25 @@ pub enum LeaseState {
     Lost,
     /// This client released the lock.
     Released,
+}
+
+impl LeaseState {
+    /// Returns `"held"`, `"uncertain"`, `"lost"` or `"released"`.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Held => "held",
+            Self::Uncertain => "uncertain",
+            Self::Lost => "lost",
+            Self::Released => "released",
+        }
+    }
+}
+
+impl fmt::Display for LeaseState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
 }
 
 /// Whether a lease is renewed, and how long it lasts.

@@ -8,6 +8,7 @@ pub(crate) mod loss;
 pub(crate) mod name;
 pub(crate) mod owner;
 pub(crate) mod quorum;
+mod text;
 pub(crate) mod time;
 pub(crate) mod token;
 pub(crate) mod ttl;

@@ -1,5 +1,7 @@
 //! The key formats of a mutex.
 
+use std::fmt;
+
 /// The key format of a mutex, which determines the libraries that it interoperates with.
 ///
 /// All clients must use the same format for a given name. An operation on a key in the other format
@@ -19,4 +21,21 @@ pub enum Wire {
     /// from 20 ms to 250 ms. Requires Redis 6.2 or later, or Valkey, when used with a server.
     #[doc(alias = "SETNX")]
     Plain,
+}
+
+impl Wire {
+    /// Returns `"redisson"` or `"plain"`.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Redisson => "redisson",
+            Self::Plain => "plain",
+        }
+    }
+}
+
+impl fmt::Display for Wire {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
 }
