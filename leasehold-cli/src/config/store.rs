@@ -89,6 +89,12 @@ impl StoreConfig {
             return Err(format!("{source}: the URL is empty"));
         }
         let parsed = parse(&urls).map_err(|error| format!("{source}: {error}"))?;
+        if parsed.iter().any(StoreUrl::is_memory) {
+            return Err(format!(
+                "{source}: a memory: URL keeps its locks inside one process, so the command would \
+                 exclude nobody; use local: or a server URL"
+            ));
+        }
         let distributed = !parsed.is_empty() && !parsed.iter().any(StoreUrl::is_local);
         // CMD would resolve a relative `local:` path in the file against its own directory.
         let is_relative = |(url, text): (&StoreUrl, &String)| {

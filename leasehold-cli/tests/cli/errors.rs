@@ -26,6 +26,12 @@ const INVALID: &[(&str, &[&str])] = &[
     ("LEASEHOLD_PREFIX=a ls --prefix {}", &["--prefix"]),
     ("LEASEHOLD_PREFIX=a --prefix {} ls", &["--prefix"]),
     ("ls --url local: --replicas 1", &["--replicas"]),
+    ("run k --url memory: -- true", &["--url", "one process"]),
+    ("doctor --url memory:a --url memory:b", &["one process"]),
+    (
+        "LEASEHOLD_URL=memory:a ls",
+        &["LEASEHOLD_URL", "one process"],
+    ),
     ("run k --replicas 1 -- true", &["--replicas", "WAIT"]),
     (
         "LEASEHOLD_REPLICAS=1 ls --url local:",

@@ -29,6 +29,7 @@ impl Client {
     /// | `redis-cluster://[user:password@]host[:port],host[:port]` | A Redis Cluster with these seed nodes |
     /// | `unix:///path[?db=1&user=name&pass=word]` | A server on a Unix socket (not on Windows) |
     /// | `local:` or `local:/path` | The local store: lock files in a directory on this host (not on Windows) |
+    /// | `memory:` or `memory:NAME` | An [in-memory store](crate::manual::testing#memory-urls) that the clients of this process share |
     ///
     /// `valkey` and `valkeys` are aliases for `redis` and `rediss`, including in the `-sentinel`
     /// and `-cluster` schemes. The manual lists the
@@ -196,8 +197,8 @@ impl ClientBuilder {
     /// and releases do not. Replicas may lag by up to three quarters of
     /// [`response_timeout`](Self::response_timeout).
     ///
-    /// The in-memory store needs no replicas and ignores this setting. The local store rejects a
-    /// nonzero value.
+    /// A client created with [`memory`](Self::memory) ignores this setting. Connecting to a
+    /// `local:` or `memory:` URL fails with a nonzero value.
     ///
     /// # Examples
     ///
@@ -365,6 +366,12 @@ impl ClientBuilder {
         let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.engine_config());
         let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
         let store = match &url.target {
+            Target::Memory(name) => {
+                self.check_memory_settings()?;
+                let store = MemoryStore::new(&Memory::named(name), events);
+                store.write_client_record(&config.client_info);
+                Store::Memory(store)
+            }
             Target::Local(_) if self.tls.is_set() => {
                 return Err(Error::config(
                     "a TLS certificate is configured, but the local store does not use TLS; \
@@ -392,6 +399,34 @@ impl ClientBuilder {
         let url = Some(url);
         let engine = Engine::start(store, subscriptions, EngineConfig { url, ..config });
         Ok(Client { engine })
+    }
+
+    /// Rejects the settings that promise something a `memory:` URL cannot provide, and warns about
+    /// those that merely have no effect.
+    fn check_memory_settings(&self) -> Result<()> {
+        if self.tls.is_set() {
+            return Err(Error::config(
+                "a TLS certificate is configured, but the in-memory store does not use TLS; \
+                 remove it or use a rediss:// URL",
+            ));
+        }
+        if self.replicas > 0 {
+            return Err(Error::config(format!(
+                "`replicas` is {}, but the in-memory store has no replicas; remove the setting or \
+                 use a Redis URL",
+                self.replicas
+            )));
+        }
+        for (setting, is_set) in [
+            ("map_addresses", !self.address_map.is_empty()),
+            ("sharded_pubsub", self.sharded.is_some()),
+        ] {
+            if is_set {
+                let warning = format!("ignoring `{setting}`: the in-memory store has no servers");
+                telemetry::config_warning(&warning);
+            }
+        }
+        Ok(())
     }
 
     /// Creates a client on a shared in-memory store.
@@ -455,7 +490,7 @@ impl ClientBuilder {
     pub async fn examine(self, url: &str) -> Result<Vec<Examined>> {
         self.validate()?;
         let url = parse_url(url)?;
-        if !url.is_local() {
+        if !url.is_local() && !url.is_memory() {
             let client_info = engine::client_info(ClientId::random(), "");
             let settings = self.redis_settings(&url, &client_info)?;
             return RedisStore::examine_url(&url, &settings, &self.prefix).await;

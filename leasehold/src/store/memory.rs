@@ -1,6 +1,6 @@
 //! The memory store: a [`Keyspace`] behind a mutex.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,9 +17,15 @@ use crate::sync::{self, Mutex, task};
 /// The connection ID of every request: the keyspace's mutex orders them all.
 const CONNECTION: u64 = 1;
 
+/// The stores of `memory:` URLs, by name. Like a server, they outlive their clients.
+static NAMED: Mutex<BTreeMap<String, Memory>> = Mutex::new(BTreeMap::new());
+
 /// An in-memory store, shared by all clients that are created from it or its clones.
 ///
 /// It uses tokio's clock, so a test with paused time can expire a lease without waiting for it.
+///
+/// To select an in-memory store by configuration instead, use a
+/// [`memory:` URL](crate::manual::testing#memory-urls).
 #[doc(alias = "InMemory", alias = "mock")]
 #[derive(Clone, Debug)]
 pub struct Memory {
@@ -40,10 +46,27 @@ impl Memory {
     /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
+        Self::with_clock(Clock::tokio(), unix_time())
+    }
+
+    /// Returns the store of the URL `memory:NAME`, creating it on first use.
+    ///
+    /// It uses the OS clock, because clients on any runtime can reach it. With tokio's clock, a
+    /// runtime that skips ahead would expire leases that their holders still consider valid.
+    pub(crate) fn named(name: &str) -> Self {
+        let create = || {
+            let origin = unix_time().saturating_sub(Clock::Boot.now().since_origin());
+            Self::with_clock(Clock::Boot, origin)
+        };
+        let mut stores = NAMED.lock();
+        stores.entry(name.to_owned()).or_insert_with(create).clone()
+    }
+
+    fn with_clock(clock: Clock, created_at: Duration) -> Self {
         Self {
             inner: Arc::new(Inner {
-                clock: Clock::tokio(),
-                created_at: unix_time(),
+                clock,
+                created_at,
                 keyspace: Mutex::default(),
                 subscribers: Mutex::default(),
             }),

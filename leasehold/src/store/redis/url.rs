@@ -26,7 +26,7 @@ impl Servers {
                 .collect()
         };
         Ok(match &url.target {
-            Target::Local(_) => return Err(no_server()),
+            Target::Local(_) | Target::Memory(_) => return Err(no_server()),
             Target::Socket(path) => Self::Listed(vec![Endpoint::unix(path, url, settings)?]),
             Target::Hosts(hosts) => Self::Listed(endpoints(hosts)?),
             Target::Cluster(hosts) => Self::Cluster(endpoints(hosts)?),

@@ -39,6 +39,9 @@ fn parse(text: &str) -> Result<StoreUrl> {
     if scheme == "local" {
         return local(rest);
     }
+    if scheme == "memory" {
+        return memory(rest);
+    }
     // As the URL standard requires, ignore tabs, line breaks and trailing spaces.
     let rest = rest.trim_end_matches(|c| c <= ' ');
     let rest = rest.replace(['\t', '\r', '\n'], "");
@@ -110,6 +113,24 @@ fn local(rest: &str) -> Result<StoreUrl> {
         options: Options::default(),
         redacted,
         warnings: Vec::from_iter(path.contains('?').then(|| warning.to_owned())),
+    })
+}
+
+/// Parses the text after `memory:`, which is the name of the store.
+fn memory(rest: &str) -> Result<StoreUrl> {
+    let name = rest.strip_prefix("//").unwrap_or(rest);
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
+    if !name.chars().all(is_name_char) {
+        return Err(invalid(
+            "a memory: URL has no credentials or parameters, and its name may contain only ASCII \
+             letters, digits and - _ . : /",
+        ));
+    }
+    Ok(StoreUrl {
+        target: Target::Memory(name.to_owned()),
+        options: Options::default(),
+        redacted: format!("memory:{rest}").into(),
+        warnings: Vec::new(),
     })
 }
 

@@ -32,6 +32,8 @@ pub struct StoreUrl {
 pub(crate) enum Target {
     /// The local store, in this directory or the default one.
     Local(Option<PathBuf>),
+    /// The in-memory store of this name, which may be empty.
+    Memory(String),
     Socket(PathBuf),
     /// One server, or a master and its replicas.
     Hosts(Vec<Host>),
@@ -76,6 +78,12 @@ impl StoreUrl {
     #[must_use]
     pub fn is_local(&self) -> bool {
         matches!(self.target, Target::Local(_))
+    }
+
+    /// Returns `true` if the URL names an in-memory store, which other processes cannot share.
+    #[must_use]
+    pub fn is_memory(&self) -> bool {
+        matches!(self.target, Target::Memory(_))
     }
 
     /// Returns the database number, which defaults to 0.
