@@ -371,6 +371,17 @@ impl ClientBuilder {
         Self { inner }
     }
 
+    /// Sets the default TTL of this client's locks and permits, which are renewed automatically.
+    ///
+    /// See the async [`ttl`](crate::ClientBuilder::ttl).
+    #[doc(alias = "default_ttl")]
+    #[doc(alias = "lockWatchdogTimeout")]
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> Self {
+        let inner = self.inner.ttl(ttl);
+        Self { inner }
+    }
+
     /// Sets a prefix, such as `lock:`, that is prepended to every lock name.
     ///
     /// See the async [`prefix`](crate::ClientBuilder::prefix).

@@ -61,8 +61,8 @@ impl PermitSemaphore {
         /// See the async [`PermitSemaphore::fixed_lease`](crate::PermitSemaphore::fixed_lease).
         pub fn fixed_lease(..);
 
-        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30
-        /// s.
+        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to
+        /// the [client's TTL](crate::ClientBuilder::ttl).
         ///
         /// See the async [`PermitSemaphore::ttl`](crate::PermitSemaphore::ttl).
         pub fn ttl(..);

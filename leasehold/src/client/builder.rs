@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Client;
 use crate::engine::{self, Engine, EngineConfig, Subscriptions};
 use crate::error::{Error, Result};
-use crate::model::{ClientId, Examined, Name};
+use crate::model::{ClientId, Examined, Name, Ttl};
 use crate::store::closable::Closable;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
@@ -79,6 +79,7 @@ pub struct ClientBuilder {
     connect_timeout: Duration,
     response_timeout: Duration,
     call_timeout: Duration,
+    ttl: Duration,
     prefix: String,
     label: String,
     replicas: u32,
@@ -94,6 +95,7 @@ impl Default for ClientBuilder {
             connect_timeout: Duration::from_secs(3),
             response_timeout: Duration::from_secs(2),
             call_timeout: Duration::from_secs(5),
+            ttl: Ttl::DEFAULT.as_duration(),
             prefix: String::new(),
             label: String::new(),
             replicas: 0,
@@ -133,6 +135,38 @@ impl ClientBuilder {
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {
         self.call_timeout = timeout;
+        self
+    }
+
+    /// Sets the default TTL of this client's locks and permits, which are renewed automatically.
+    ///
+    /// Defaults to 30 seconds, and must be between 150 ms and 100 years. A handle's own
+    /// [`ttl`](crate::Mutex::ttl) or [`fixed_lease`](crate::Mutex::fixed_lease) overrides it.
+    ///
+    /// Each member of a [`MultiLock`](crate::MultiLock) uses the default of its own client. Unless
+    /// a [`RedLock`](crate::RedLock) sets its own lease, all of its clients must have the same
+    /// default, which must not exceed its [`longest_lease`](crate::RedLock::longest_lease).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use std::time::Duration;
+    ///
+    /// let ttl = Duration::from_secs(10);
+    /// let client = leasehold::Client::builder().ttl(ttl).connect("memory:").await?;
+    /// let guard = client.mutex("lock:orders:42").lock().await?;
+    /// assert!(guard.lease().remaining() <= ttl);
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "default_ttl")]
+    #[doc(alias = "lockWatchdogTimeout")]
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.ttl = ttl;
         self
     }
 
@@ -353,7 +387,7 @@ impl ClientBuilder {
     ///
     /// Returns the same errors as [`Client::connect`], and [`Error::Config`] if:
     ///
-    /// - a timeout, the label or a mapped address is invalid;
+    /// - a timeout, the TTL, the label or a mapped address is invalid;
     /// - the prefix has an empty or unbalanced hash tag;
     /// - [`replicas`](Self::replicas) is set and the store does not support `WAIT`;
     /// - a certificate cannot be parsed, or is set for a URL without TLS.
@@ -454,6 +488,7 @@ impl ClientBuilder {
             client_info: engine::client_info(id, &self.label),
             prefix: self.validate().map(|()| self.prefix.clone()),
             call_timeout: self.call_timeout,
+            default_ttl: self.ttl,
             url: None,
         }
     }
@@ -524,6 +559,7 @@ impl ClientBuilder {
                 )));
             }
         }
+        Ttl::renewed(self.ttl)?;
         if self.label.len() > MAX_LABEL_BYTES {
             return Err(Error::config(format!(
                 "`label` must be at most {MAX_LABEL_BYTES} bytes long, got {} bytes",

@@ -36,6 +36,8 @@ pub(crate) struct EngineConfig {
     pub(crate) client_info: Arc<SharedClientInfo>,
     /// The prefix of every lock name, or the error of a builder that had no way to return it.
     pub(crate) prefix: Result<String>,
+    /// The TTL of handles that set no lease of their own.
+    pub(crate) default_ttl: Duration,
     pub(crate) call_timeout: Duration,
     pub(crate) url: Option<StoreUrl>,
 }
@@ -53,6 +55,7 @@ pub(crate) struct Engine {
     pub(super) store_identity: StoreIdentity,
     id: ClientId,
     prefix: Result<String>,
+    default_ttl: Duration,
     next_serial: AtomicU64,
     /// The default kind and fencing mode of mutexes, so that one test suite can cover them all.
     #[cfg(feature = "test-util")]
@@ -97,6 +100,7 @@ impl Engine {
             },
             id: config.id,
             prefix: config.prefix,
+            default_ttl: config.default_ttl,
             next_serial: AtomicU64::new(1),
             #[cfg(feature = "test-util")]
             test_defaults: std::sync::OnceLock::new(),
@@ -198,6 +202,11 @@ impl Engine {
             Some(Err(_)) => Err(ShutdownReason::RuntimeShutDown.into()),
             None => Err(Error::Timeout(self.shared.call_timeout)),
         }
+    }
+
+    /// Returns the TTL of a new handle.
+    pub(crate) fn default_ttl(&self) -> Duration {
+        self.default_ttl
     }
 
     /// Returns the kind and fencing mode of a new mutex handle.

@@ -146,7 +146,8 @@ impl<O: Order> Mutex<O> {
         /// The client renews the lease every third of the TTL. If the holder crashes, other clients
         /// wait up to one TTL for the lock.
         ///
-        /// Defaults to 30 seconds, and must be between 150 ms and 100 years. Overrides an earlier
+        /// Defaults to the [client's TTL](crate::ClientBuilder::ttl), normally 30 seconds, and must
+        /// be between 150 ms and 100 years. Overrides an earlier
         /// [`fixed_lease`](Self::fixed_lease).
         #[doc(alias = "lockWatchdogTimeout")]
         #[doc(alias = "watchdog")]

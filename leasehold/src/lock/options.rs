@@ -45,9 +45,9 @@ impl LockOptions {
     pub(super) fn new(engine: Arc<Engine>, name: &str) -> Self {
         Self {
             key: engine.name(name),
+            lease: LeaseMode::Renewed(engine.default_ttl()),
             engine,
             name: name.into(),
-            lease: LeaseMode::Renewed(Ttl::DEFAULT.as_duration()),
             max_hold: None,
             outage: Duration::from_secs(30),
             polling: None,

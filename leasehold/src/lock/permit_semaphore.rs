@@ -107,8 +107,8 @@ impl PermitSemaphore {
         #[doc(alias = "leaseTime")]
         pub fn fixed_lease(..);
 
-        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to 30
-        /// s.
+        /// Sets the TTL of permits, which the client renews every third of the TTL. Defaults to
+        /// the [client's TTL](crate::ClientBuilder::ttl).
         ///
         /// If a holder crashes, its permits stay unavailable for up to one TTL. The TTL must be
         /// between 150 ms and 100 years, and overrides an earlier call to

@@ -127,6 +127,9 @@ impl RedLock {
 
         /// Sets the TTL of the lock and enables automatic renewal.
         ///
+        /// Defaults to the [clients' TTL](crate::ClientBuilder::ttl), which must then be the same
+        /// for all of them.
+        ///
         /// `ttl` must not exceed [`longest_lease`](Self::longest_lease). See [`Mutex::ttl`].
         pub fn ttl(..);
 
@@ -160,7 +163,8 @@ impl RedLock {
     ///
     /// A restarted server that may have lost data does not count toward the quorum until it has
     /// been up for this long. Every program that uses the lock must set the same value. Acquiring
-    /// or extending the lock with a longer lease returns [`Error::Config`].
+    /// or extending the lock with a longer lease returns [`Error::Config`], even if that lease is
+    /// the [clients' default](crate::ClientBuilder::ttl).
     #[doc(alias = "max_ttl")]
     #[must_use]
     pub fn longest_lease(mut self, longest: Duration) -> Self {
@@ -335,14 +339,21 @@ impl RedLock {
         if let Some(nodes) = self.nodes.get() {
             return Ok(nodes);
         }
-        let mut nodes = vec![];
+        let (mut nodes, mut first_ttl) = (vec![], None);
         for (index, member) in self.members.iter().enumerate() {
-            nodes.push(Node::new(
-                index,
-                &member.options.engine,
-                member.request()?,
-                self.max_ttl,
-            ));
+            let request = member.request()?;
+            // Setters apply to all members, so only the clients' defaults can differ.
+            let ttl = request.term.ttl().as_duration();
+            let first = *first_ttl.get_or_insert(ttl);
+            if ttl != first {
+                return Err(Error::config(format!(
+                    "the clients of RedLock {:?} have different TTLs ({first:?} and {ttl:?}); give \
+                     them the same `ttl`, or set `ttl` or `fixed_lease` on the lock",
+                    self.name
+                )));
+            }
+            let engine = &member.options.engine;
+            nodes.push(Node::new(index, engine, request, self.max_ttl));
         }
         if !(1..=MAX_SERVERS).contains(&nodes.len()) {
             return Err(server_count_error(nodes.len()));

@@ -101,7 +101,7 @@ impl RwLock {
 
         /// Sets the TTL of an automatically renewed lease for read and write locks.
         ///
-        /// Defaults to 30 seconds. See [`Mutex::ttl`](crate::Mutex::ttl).
+        /// Defaults to the client's TTL. See [`Mutex::ttl`](crate::Mutex::ttl).
         #[doc(alias = "lockWatchdogTimeout")]
         pub fn ttl(..);
 
