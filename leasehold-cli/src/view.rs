@@ -143,3 +143,16 @@ fn holder_json(holder: &Holder) -> Value {
         "since_ms": since.map(millis),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_json_equals_the_librarys_serde_format() {
+        let lock = leasehold::Client::memory().rw_lock("m");
+        let _reader = lock.read().await.unwrap();
+        let status = lock.status().await.unwrap().unwrap();
+        assert_eq!(json(&status), serde_json::to_value(&status).unwrap());
+    }
+}

@@ -15,7 +15,7 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
-use leasehold::Client;
+use leasehold::{Client, WorkOutcome};
 use tokio::net::TcpListener;
 
 #[tokio::main]
@@ -54,15 +54,15 @@ async fn pay(State(client): State<Client>, Path(id): Path<u64>) -> (StatusCode, 
         }
     };
 
-    // `while_held` cancels the work if the lock is lost.
-    let charged = guard.while_held(charge(id)).await;
-    // A failed release does not undo the payment, so it does not fail the request.
-    if let Err(error) = guard.release().await {
-        eprintln!("cannot release the lock of order {id}: {error}");
-    }
-    match charged {
-        Ok(()) => (StatusCode::OK, "paid\n"),
-        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "payment status unknown\n"),
+    // `run` cancels the work if the lock is lost, and releases the lock.
+    match guard.run(async |_lease| charge(id).await).await {
+        WorkOutcome::Completed(()) => (StatusCode::OK, "paid\n"),
+        // Losing the lock does not undo the payment, so it does not fail the request.
+        WorkOutcome::CompletedButLost((), loss) => {
+            eprintln!("order {id} was paid, but its lock was lost: {loss}");
+            (StatusCode::OK, "paid\n")
+        }
+        WorkOutcome::Canceled(_) => (StatusCode::SERVICE_UNAVAILABLE, "payment status unknown\n"),
     }
 }
 

@@ -11,6 +11,7 @@
 //! | [`reentrancy`] | Reentrant locking, owners, and transferring a lock |
 //! | [`blocking`](crate::blocking) | Using locks from synchronous code |
 //! | [`testing`] | Testing your code without a Redis server |
+//! | [`serializing`] | IDs, tokens and status reports as text and JSON |
 //! | [`operations`] | ACLs, persistence, eviction and `leasehold doctor` |
 //! | [`observing`] | Spans, events and metrics |
 //! | [`the_command`] | The `leasehold` CLI and its exit codes |
@@ -49,6 +50,9 @@ pub mod operations {}
 
 #[doc = include_str!("reentrancy.md")]
 pub mod reentrancy {}
+
+#[doc = include_str!("serializing.md")]
+pub mod serializing {}
 
 #[doc = include_str!("testing.md")]
 pub mod testing {}

@@ -8,6 +8,7 @@ mod multi_lock;
 mod mutex;
 mod permits;
 mod read_write;
+mod scoped;
 mod support;
 mod thread_owners;
 

@@ -10,4 +10,5 @@ mod multi;
 mod mutex;
 mod permits;
 mod rw;
+mod scoped;
 mod semaphore;
