@@ -32,6 +32,10 @@ impl Runtime {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         task::spawn(task);
     }
+
+    pub(crate) fn block_exit(&self, wait: impl FnOnce() + Send + 'static) {
+        wait();
+    }
 }
 
 /// Keeps a request in flight while other tasks run.

@@ -36,6 +36,31 @@ impl Runtime {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.0.spawn(task);
     }
+
+    /// Runs `wait`, which blocks, without stalling another runtime.
+    ///
+    /// If the caller is within another runtime, `wait` goes to that one's blocking pool, so that it
+    /// still delays that runtime's shutdown.
+    pub(crate) fn block_exit(&self, wait: impl FnOnce() + Send + 'static) {
+        match tokio::runtime::Handle::try_current() {
+            Ok(current) if current.id() != self.0.id() => {
+                // A pool that shuts down drops its queued closures instead of calling them.
+                let wait = CallOnDrop(Some(wait));
+                current.spawn_blocking(move || drop(wait));
+            }
+            _ => wait(),
+        }
+    }
+}
+
+struct CallOnDrop<F: FnOnce()>(Option<F>);
+
+impl<F: FnOnce()> Drop for CallOnDrop<F> {
+    fn drop(&mut self) {
+        if let Some(call) = self.0.take() {
+            call();
+        }
+    }
 }
 
 impl PartialEq for Runtime {

@@ -377,7 +377,7 @@ pub(crate) struct Unlock {
 
     /// Confirm the force-unlock (required)
     ///
-    /// The holder does not notice until its next renewal, so it may still be working when another
+    /// The holder needs time to notice and to stop, so it may still be working when another
     /// client acquires the lock.
     #[arg(long)]
     pub(crate) force: bool,

@@ -104,8 +104,8 @@ impl Proxy {
         }
     }
 
-    /// Returns the URL that clients connect to. A client's first connection carries commands. Its
-    /// second carries pub/sub, and is opened when the client first waits.
+    /// Returns the URL that clients connect to. A client's first connection carries commands. It
+    /// opens one for pub/sub when it first waits, and one for renewals when a hold needs it.
     #[must_use]
     pub fn url(&self) -> String {
         format!("redis://{}/", self.address)

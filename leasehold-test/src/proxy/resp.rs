@@ -42,9 +42,9 @@ pub(super) fn args(request: &[u8]) -> Vec<String> {
     args
 }
 
-/// Returns `true` if a frame from the server is a pub/sub message instead of a reply.
+/// Returns `true` if a frame from the server is a pub/sub message or an invalidation, not a reply.
 pub(super) fn is_message(frame: &[u8]) -> bool {
-    let kinds: [&[u8]; 3] = [b"message", b"pmessage", b"smessage"];
+    let kinds: [&[u8]; 4] = [b"message", b"pmessage", b"smessage", b"invalidate"];
     let kind = frame.split(|byte| *byte == b'\n').nth(2);
     let kind = kind.and_then(|line| line.strip_suffix(b"\r"));
     frame.first() == Some(&b'>') && kind.is_some_and(|kind| kinds.contains(&kind))

@@ -81,3 +81,17 @@ async fn a_cancelled_close_still_disconnects() {
     assert_tasks_drop_to(IDLE_TASKS).await;
     assert!(server.keys().await.is_empty());
 }
+
+#[tokio::test]
+async fn try_lock_waits_for_the_release_of_a_guard_that_was_dropped_while_disconnected() {
+    let server = Server::start().await;
+    let client = connect(&server, LONG).await;
+    let mutex = client.mutex("x").ttl(LONG);
+    for pass in 0..5 {
+        let guard = mutex.try_lock().await.unwrap();
+        assert!(guard.is_some(), "pass {pass}");
+        server
+            .query::<u64>(&["CLIENT", "KILL", "TYPE", "normal"])
+            .await;
+    }
+}

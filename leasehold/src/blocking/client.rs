@@ -19,14 +19,14 @@ use crate::store::memory::Memory;
 /// A blocking client for one lock store, such as a Redis deployment.
 ///
 /// Cloning is cheap, and all clones share the same connections and state. The client owns a
-/// background thread, named `leasehold`, that runs renewals, connections and queued releases. Calls
-/// run on the calling thread, and any number of threads can make calls concurrently.
+/// background thread, named `leasehold`, that runs its connections and queued releases. Calls run
+/// on the calling thread, and any number of threads can make calls concurrently.
 ///
 /// # Closing
 ///
 /// [`close`](Self::close) sends queued releases and waits for the background thread. Dropping the
-/// last client, handle and guard also closes the client, but does not wait. If the process exits
-/// before the releases are sent, those locks stay held until their TTL expires.
+/// last client, handle and guard also closes the client, and waits up to two seconds for the
+/// releases. See [exiting](crate::manual::cancelling#exiting).
 ///
 /// # Panics
 ///
@@ -276,6 +276,24 @@ impl Client {
         self.driver.call(self.driver.client.list(pattern))
     }
 
+    /// Checks that the store can serve requests now, as for a readiness probe.
+    ///
+    /// See the async [`check_health`](crate::Client::check_health).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "ping")]
+    #[doc(alias = "health_check")]
+    #[track_caller]
+    pub fn check_health(&self) -> Result<()> {
+        self.driver.call(self.driver.client.check_health())
+    }
+
     /// Checks whether the store is configured safely for locking.
     ///
     /// See the async [`examine`](crate::Client::examine).
@@ -289,7 +307,6 @@ impl Client {
     /// Panics if called from an async context.
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
-    #[doc(alias = "health_check")]
     #[track_caller]
     pub fn examine(&self) -> Result<Vec<Examined>> {
         self.driver.call(self.driver.client.examine())
@@ -475,6 +492,17 @@ impl ClientBuilder {
     #[must_use]
     pub fn lazy(self) -> Self {
         let inner = self.inner.lazy();
+        Self { inner }
+    }
+
+    /// Sets whether leases are renewed on the process's renewal thread, with their own connection.
+    ///
+    /// With `false`, the client's own thread renews them. See the async
+    /// [`renewal_thread`](crate::ClientBuilder::renewal_thread).
+    #[doc(alias = "watchdog")]
+    #[must_use]
+    pub fn renewal_thread(self, enabled: bool) -> Self {
+        let inner = self.inner.renewal_thread(enabled);
         Self { inner }
     }
 

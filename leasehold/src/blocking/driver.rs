@@ -7,7 +7,9 @@ use std::thread::JoinHandle;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{oneshot, watch};
 
+use super::exit_hook;
 use crate::client::{Client, CloseReport};
+use crate::engine;
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
 
@@ -69,6 +71,7 @@ impl RuntimeThread {
 
     /// Attaches `client`, which must have been created on this thread's runtime.
     pub(super) fn into_driver(self, client: Client) -> Arc<Driver> {
+        exit_hook::register(client.engine());
         Arc::new(Driver {
             client,
             handle: self.handle,
@@ -103,7 +106,8 @@ fn run(
     report_tx.send_replace(report);
 }
 
-/// An async client and its runtime thread. Dropping it closes the client without waiting.
+/// An async client and its runtime thread. Dropping it closes the client, and waits briefly for its
+/// queued releases.
 #[derive(Debug)]
 pub(super) struct Driver {
     pub(super) client: Client,
@@ -118,6 +122,7 @@ impl Driver {
     /// Runs `future` on the calling thread.
     #[track_caller]
     pub(super) fn call<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
+        exit_hook::install();
         self.handle.block_on(async {
             let _call = self.calls.enter()?;
             tokio::select! {
@@ -158,6 +163,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
+        engine::flush_releases(self.client.engine(), engine::warn_unreleased);
         self.request_close(false);
     }
 }

@@ -38,8 +38,8 @@ pub type WriteGuard = Guard<Writing>;
 /// # Release
 ///
 /// Prefer [`with`](super::Mutex::with) or [`release`](Self::release), which report whether the lock
-/// was lost. Dropping the guard queues the release for the client's background thread. Call
-/// [`close`](super::Client::close) before the process exits to wait for queued releases.
+/// was lost. Dropping the guard queues the release for the client's background thread, and an
+/// [ordinary exit](crate::manual::cancelling#exiting) waits for it.
 ///
 /// # Panics
 ///

@@ -3,6 +3,7 @@
 mod client;
 mod counter;
 mod driver;
+mod exit_hook;
 mod guard;
 mod interrupt;
 mod latch;

@@ -74,6 +74,36 @@ impl Client {
         Ok(found)
     }
 
+    /// Checks that the store can serve requests now, as for a readiness probe.
+    ///
+    /// On Redis, this pings every master and verifies its role. Unlike other calls it does not
+    /// retry: while the client cannot connect, it fails at once with the reason. It only waits for
+    /// a connection whose first attempt is still in progress.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Unavailable`] or [`Error::Timeout`] if a master is unreachable or does not reply
+    ///   within the [response timeout](crate::ClientBuilder::response_timeout).
+    /// - [`Error::Refused`] or [`Error::Config`] if a [lazy](crate::ClientBuilder::lazy) client has
+    ///   wrong credentials or settings.
+    /// - [`Error::Closed`] if the client is closed.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() {
+    /// let client = leasehold::Client::memory();
+    /// let status = if client.check_health().await.is_ok() { 200 } else { 503 };
+    /// assert_eq!(status, 200);
+    /// # }
+    /// ```
+    #[doc(alias = "ping")]
+    #[doc(alias = "health_check")]
+    pub async fn check_health(&self) -> Result<()> {
+        self.engine().check_health().await
+    }
+
     /// Checks whether the store is configured safely for locking.
     ///
     /// The [checks](crate::manual::operations#checking-a-deployment-with-doctor) cover eviction,
@@ -116,7 +146,6 @@ impl Client {
     /// ```
     #[doc(alias = "doctor")]
     #[doc(alias = "diagnose")]
-    #[doc(alias = "health_check")]
     pub async fn examine(&self) -> Result<Vec<Examined>> {
         admin::examine(self.engine()).await
     }
@@ -124,8 +153,8 @@ impl Client {
     /// Releases the lock named `name` regardless of kind or holder, and returns `true` if it was
     /// held.
     ///
-    /// This wakes the lock's waiters. Previous holders do not detect the loss until their next
-    /// renewal, so critical sections may overlap until then. For a
+    /// This wakes the lock's waiters. Critical sections may overlap until the previous holders have
+    /// [detected the loss](crate::manual::leases_and_loss#detecting-a-loss) and stopped. For a
     /// [`PermitSemaphore`](crate::PermitSemaphore), all acquired permits are released.
     ///
     /// # Errors

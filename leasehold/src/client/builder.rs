@@ -87,6 +87,7 @@ pub struct ClientBuilder {
     address_map: Vec<(String, String)>,
     sharded: Option<bool>,
     lazy: bool,
+    renewal_thread: bool,
 }
 
 impl Default for ClientBuilder {
@@ -103,6 +104,7 @@ impl Default for ClientBuilder {
             address_map: Vec::new(),
             sharded: None,
             lazy: false,
+            renewal_thread: true,
         }
     }
 }
@@ -356,8 +358,8 @@ impl ClientBuilder {
     /// service start while Redis is down or still starting, or for the clients of a
     /// [`RedLock`](crate::RedLock), which needs only a majority of its servers.
     ///
-    /// A wrong address or password is then reported by later calls instead of by `connect`. With
-    /// Sentinel or Cluster, `connect` still needs a reply from one sentinel or seed node.
+    /// A wrong address or password is then reported by later calls instead of by `connect`.
+    /// [`Client::check_health`] tells whether the client is connected.
     ///
     /// # Examples
     ///
@@ -376,6 +378,22 @@ impl ClientBuilder {
     #[must_use]
     pub fn lazy(mut self) -> Self {
         self.lazy = true;
+        self
+    }
+
+    /// Sets whether leases are renewed on a background thread. Defaults to `true`.
+    ///
+    /// All clients of a process share that thread. A client opens a second connection from it once
+    /// a lock needs a renewal or has been held for about a second, so neither a blocked runtime nor
+    /// a backlog of requests can delay a renewal.
+    ///
+    /// With `false`, renewals use the client's runtime and its main connection. That saves a
+    /// connection, and lets the locks of a process expire while its runtime is blocked. The
+    /// in-memory store always behaves like this, so that it follows tokio's pausable clock.
+    #[doc(alias = "watchdog")]
+    #[must_use]
+    pub fn renewal_thread(mut self, enabled: bool) -> Self {
+        self.renewal_thread = enabled;
         self
     }
 
@@ -489,6 +507,7 @@ impl ClientBuilder {
             prefix: self.validate().map(|()| self.prefix.clone()),
             call_timeout: self.call_timeout,
             default_ttl: self.ttl,
+            renewal_thread: self.renewal_thread,
             url: None,
         }
     }

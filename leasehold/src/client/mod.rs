@@ -27,16 +27,16 @@ pub use builder::ClientBuilder;
 ///
 /// # Runtime
 ///
-/// The client's connections and its watchdog (the task that renews leases) run on the tokio runtime
-/// that created it. Once that runtime shuts down, every call fails with [`Error::Closed`]. Each
-/// `#[tokio::test]` has its own runtime, so create a client per test instead of sharing one in a
-/// `static`.
+/// The client's connections run on the tokio runtime that created it. Its watchdog (the task that
+/// renews leases) runs on a [background thread](ClientBuilder::renewal_thread). Once the runtime
+/// shuts down, renewal stops and every call fails with [`Error::Closed`]. Each `#[tokio::test]` has
+/// its own runtime, so create a client per test instead of sharing one in a `static`.
 ///
 /// # Closing
 ///
-/// Dropping a guard queues its release for a background task. Call [`Client::close`] before `main`
-/// returns; otherwise queued releases may not be sent, and those locks stay held until their TTL
-/// expires.
+/// Dropping a guard queues its release for a background task. The runtime's shutdown waits up to
+/// two seconds for those releases, so an [ordinary exit](crate::manual::cancelling#exiting) leaves
+/// no lock held. [`Client::close`] waits longer, and reports the result.
 ///
 /// # Examples
 ///
@@ -179,7 +179,7 @@ impl Client {
     ///
     /// Waiting calls fail with [`Error::Closed`]. Locks that still have a guard are not released,
     /// because their critical sections may still be running; renewal stops and their leases expire.
-    /// Release or drop the guards first, or use [`Client::close_and_release`].
+    /// Dropping such a guard later still releases its lock.
     ///
     /// If the store does not confirm a release within the [call timeout], the lock is left to
     /// expire. The client disconnects once no release is pending and no guard has a valid lease.

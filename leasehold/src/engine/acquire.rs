@@ -115,6 +115,10 @@ struct Acquisition<'a> {
     failing_since: Option<Timestamp>,
     retry: Retry,
     polls: u32,
+    /// Why the last wait ended.
+    wake_cause: Option<WakeCause>,
+    /// The call has waited for this client's own delayed releases.
+    has_awaited_own_release: bool,
     queue_changes: u32,
 }
 
@@ -162,6 +166,8 @@ impl<'a> Acquisition<'a> {
             failing_since: None,
             retry: Retry::default(),
             polls: 0,
+            wake_cause: None,
+            has_awaited_own_release: false,
             queue_changes: 0,
         }
     }
@@ -385,9 +391,20 @@ impl<'a> Acquisition<'a> {
             self.history.has_seen_other_client |= waiter.has_message_from_other_client();
             waiter.on_request(sent_at);
         }
+        attempt.track = self.must_track();
+        let own_release = self.overtaken_release();
         let outcome = attempt
             .send(self.parent_write_hold.as_ref(), deadline)
             .await;
+        if let (Some(released), Outcome::Done(Acquired::Busy(_) | Acquired::OtherBusy(_))) =
+            (own_release, &outcome)
+        {
+            self.has_awaited_own_release = true;
+            if clock.timeout_at(deadline, released).await.is_some() {
+                self.attempt = Some(attempt);
+                return Ok(NextStep::Retry);
+            }
+        }
         if let (Some(waiter), Outcome::Done(_)) = (&self.waiter, &outcome) {
             waiter.on_reply();
         }
@@ -431,6 +448,25 @@ impl<'a> Acquisition<'a> {
         };
         self.attempt = Some(attempt);
         Ok(self.on_failure(sent_at, error))
+    }
+
+    /// Returns `true` if the lock's holder has not been publishing, so that the next request should
+    /// make the store report a change of the key.
+    fn must_track(&self) -> bool {
+        !self.request.kind.publishes_release()
+            && self
+                .wake_cause
+                .is_some_and(|cause| cause != WakeCause::Message)
+            && self.shared().store.has_foreign_clients()
+    }
+
+    /// Returns the end of this client's releases that a request sent now can overtake. The lock
+    /// must not be reported as busy because of them.
+    fn overtaken_release(&self) -> Option<BoxFuture<'static, ()>> {
+        if self.has_awaited_own_release || matches!(self.limit, WaitLimit::Unbounded { .. }) {
+            return None;
+        }
+        (self.shared().delayed_releases).finished(self.request.names())
     }
 
     /// Tells the queued waiters that acquire requests are failing.
@@ -529,13 +565,14 @@ impl<'a> Acquisition<'a> {
         }
         let next_poll = self.next_poll();
         let (owner, parent_write_hold) = (self.owner.clone(), self.parent_write_hold.clone());
-        let subscription = self.subscription();
+        let (subscription, mut wake_cause) = (self.subscription(), None);
         let released = async {
             let Some(subscription) = subscription else {
                 return shared.clock.sleep_until(next_poll.min(deadline)).await;
             };
             let woken = wait_for_release(shared, subscription, busy_until, next_poll, deadline);
-            if let Some(cause) = woken.await {
+            wake_cause = woken.await;
+            if let Some(cause) = wake_cause {
                 shared.stats.count_wakeup(cause);
                 shared.telemetry.woken(name, cause);
             }
@@ -555,6 +592,7 @@ impl<'a> Acquisition<'a> {
             }
         };
         shared.telemetry.waiting(name, pin!(wait)).await;
+        self.wake_cause = wake_cause;
         shared.clock.is_before(deadline)
     }
 

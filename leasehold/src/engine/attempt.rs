@@ -44,6 +44,8 @@ pub(super) struct Attempt<'a> {
     enqueue: Option<WaiterTtl>,
     queue_entry: Option<QueueEntry>,
     has_sent: bool,
+    /// Makes the next request track the lock's key.
+    pub(super) track: bool,
     state: State,
 }
 
@@ -81,6 +83,7 @@ impl<'a> Attempt<'a> {
             enqueue,
             queue_entry: None,
             has_sent: false,
+            track: false,
             state: State::Open,
         };
         for name in request.names_except(first) {
@@ -115,6 +118,7 @@ impl<'a> Attempt<'a> {
         let mut options = self.spec.options(deadline);
         // Later requests follow a busy lock or a lost reply.
         options.optimistic = !std::mem::replace(&mut self.has_sent, true);
+        options.track = self.track;
         let response = if self.extra.is_empty() {
             let args = AcquireArgs {
                 count: 1,

@@ -56,6 +56,27 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
     (engine.reaper.stats(), outstanding)
 }
 
+/// Blocks for a bounded time until no background release is pending, and then calls `on_timeout` if
+/// one still is. The client's runtime must have its own thread.
+#[cfg(feature = "blocking")]
+pub(crate) fn flush_releases(engine: &Engine, on_timeout: fn()) {
+    use std::sync::mpsc::{self, RecvTimeoutError};
+
+    if engine.reaper.stats().pending == 0 {
+        return;
+    }
+    let (reaper, (sender, drained)) = (engine.reaper.clone(), mpsc::channel());
+    engine.reaper.spawn(async move {
+        reaper.drained().await;
+        let _ = sender.send(());
+    });
+    engine.reaper.runtime().block_exit(move || {
+        if drained.recv_timeout(super::exit::EXIT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            on_timeout();
+        }
+    });
+}
+
 /// Disconnects once the returned sender is dropped, `holds` have ended or been forgotten, and no
 /// release is pending. Lock handles may outlive the client, so `Drop` would be too late.
 fn disconnect_after(engine: &Engine, holds: Vec<Arc<Hold>>) -> oneshot::Sender<()> {

@@ -20,6 +20,7 @@ use crate::telemetry::Telemetry;
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub(super) spec: HoldSpec,
+    pub(super) created_at: Timestamp,
     token: Option<Token>,
     clock: Clock,
     state: Mutex<State>,
@@ -75,6 +76,7 @@ impl Hold {
         });
         Arc::new(Self {
             spec,
+            created_at: shared.clock.now(),
             token,
             clock: shared.clock,
             state,
@@ -225,7 +227,7 @@ impl Hold {
             if condition() {
                 return;
             }
-            // The watchdog normally reports an expiry, but its runtime may be blocked.
+            // The watchdog normally reports an expiry, but it may run on a blocked runtime.
             let next_check = if self.has_ended() {
                 Timestamp::NEVER
             } else {

@@ -39,6 +39,10 @@ pub(crate) fn renewal_batches(engine: &Engine) -> u64 {
     engine.shared.stats.renewal_batches.load(Ordering::Relaxed)
 }
 
+pub(crate) fn checks(engine: &Engine) -> u64 {
+    engine.shared.stats.checks.load(Ordering::Relaxed)
+}
+
 pub(crate) fn yields_started(engine: &Engine) -> u64 {
     engine.shared.stats.yields_started.load(Ordering::Relaxed)
 }

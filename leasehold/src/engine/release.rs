@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::FutureExt;
 use tracing::{Instrument, Span};
 
+use super::delayed_releases::DelayedRelease;
 use super::dispatch;
+use super::exit::EXIT_TIMEOUT;
 use super::hand_off::HandOff;
 use super::hold::Hold;
 use super::reaper::PendingRelease;
@@ -149,18 +152,26 @@ struct BackgroundRelease {
     /// `false` for a rollback or a lost hold, which must not publish unless it frees the lock.
     is_held: bool,
     hand_off: Option<HandOff>,
-    pending: PendingRelease,
+    /// `None` once the release has finished.
+    pending: Option<PendingRelease>,
+}
+
+struct FirstRequest {
+    response: Response<Released>,
+    /// Exists if a later request can overtake this one.
+    delayed: Option<DelayedRelease>,
 }
 
 impl BackgroundRelease {
     fn new(engine: &Engine, spec: HoldSpec, ttl: Ttl) -> Self {
+        engine.shared.exit.task_started();
         Self {
             shared: Arc::clone(&engine.shared),
             spec,
             ttl: ttl.as_duration(),
             is_held: false,
             hand_off: None,
-            pending: engine.reaper.pending_release(),
+            pending: Some(engine.reaper.pending_release()),
         }
     }
 
@@ -168,12 +179,14 @@ impl BackgroundRelease {
     fn start(self, engine: &Engine) {
         let (spec, deadline) = (&self.spec, self.shared.clock.now().after(self.ttl));
         let span = self.shared.telemetry.release_span(&spec.name, &spec.id);
-        let first = self.submit(self.hand_off.as_ref(), deadline);
-        let run = self.run(first, deadline, span.clone());
+        let is_delayed = !self.shared.store.queues_at_once(&spec.name);
+        let delayed = is_delayed.then(|| self.shared.delayed_releases.add(&spec.name));
+        let response = self.submit(self.hand_off.as_ref(), deadline);
+        let run = self.run(FirstRequest { response, delayed }, deadline, span.clone());
         engine.reaper.spawn(run.instrument(span));
     }
 
-    async fn run(mut self, first: Response<Released>, deadline: Timestamp, span: Span) {
+    async fn run(mut self, first: FirstRequest, deadline: Timestamp, span: Span) {
         let hand_off = self.hand_off.take();
         let (shared, spec) = (&self.shared, &self.spec);
         let requests = async {
@@ -188,10 +201,14 @@ impl BackgroundRelease {
             biased;
             confirmed = requests => confirmed,
             // Permits without a lease never expire, so their rollback keeps all of its retries.
-            () = close_timeout(shared), if spec.kind.has_lease() => false,
+            () = close_timeout(shared), if spec.kind.has_lease() => {
+                warn_unreleased(spec, &Error::Timeout(shared.call_timeout));
+                false
+            }
         };
+        let mut pending = self.pending.take();
         let outcome = if confirmed {
-            self.pending.confirm();
+            pending.iter_mut().for_each(PendingRelease::confirm);
             ReleaseOutcome::Freed
         } else {
             ReleaseOutcome::Unconfirmed
@@ -209,10 +226,21 @@ impl BackgroundRelease {
     }
 
     /// Retries until the store has replied to a release.
-    async fn retry(&self, first: Response<Released>, deadline: Timestamp) -> Option<Released> {
-        let mut first = Some(first);
-        let attempt = || first.take().unwrap_or_else(|| self.submit(None, deadline));
+    async fn retry(&self, first: FirstRequest, deadline: Timestamp) -> Option<Released> {
+        let outcome = first.response.await;
+        if let Outcome::Done(reply) = outcome {
+            return Some(reply);
+        }
+        let _delayed = self.shared.delayed_releases.add(&self.spec.name);
+        drop(first.delayed);
+        let mut failed = Some(std::future::ready(outcome).left_future());
+        let resubmit = || self.submit(None, deadline).right_future();
+        let attempt = || failed.take().unwrap_or_else(resubmit);
         let result = retry(self.shared.clock, deadline, attempt).await;
+        if matches!(result, Err(Error::Closed(_))) && !self.shared.store.is_disconnected() {
+            // The runtime is shutting down, and is about to drop this task.
+            std::future::pending::<()>().await;
+        }
         if let Err(error) = &result
             && !error.is_retryable()
             && !matches!(error, Error::Closed(_))
@@ -241,11 +269,48 @@ impl BackgroundRelease {
     }
 }
 
-/// Also runs if the runtime drops the task. On the local store too, the TTL then ends the hold.
+/// Moves the release to the background thread if the client's runtime has dropped it unfinished.
 impl Drop for BackgroundRelease {
     fn drop(&mut self) {
-        self.spec.unregister();
+        let (shared, unfinished) = (&self.shared, self.pending.take());
+        match unfinished.and_then(|pending| shared.store.background_runtime().zip(Some(pending))) {
+            Some((runtime, pending)) => {
+                let moved = shared.exit.release_moved();
+                let release =
+                    release_after_shutdown(Arc::clone(shared), self.spec.clone(), pending);
+                runtime.spawn(async move {
+                    release.await;
+                    drop(moved);
+                });
+            }
+            // If the store still has the hold, the TTL ends it, on the local store too.
+            None => self.spec.unregister(),
+        }
+        shared.exit.task_dropped();
     }
+}
+
+/// Releases a hold whose client's runtime has shut down. The process is probably about to exit, so
+/// this does not wait for a store that is down.
+async fn release_after_shutdown(shared: Arc<Shared>, spec: HoldSpec, mut pending: PendingRelease) {
+    let mut options = spec.options(shared.clock.now().after(EXIT_TIMEOUT));
+    (options.background, options.fail_fast) = (true, true);
+    let attempt = || async {
+        match dispatch::release(&shared.store, &spec, options.clone()).await {
+            Outcome::NotExecuted(error) => Outcome::Done(Err(error)),
+            outcome => outcome.map(Ok),
+        }
+    };
+    match retry(shared.clock, options.deadline, attempt).await {
+        Ok(Ok(_)) => pending.confirm(),
+        Ok(Err(error)) | Err(error) => warn_unreleased(&spec, &error),
+    }
+    spec.unregister();
+}
+
+fn warn_unreleased(spec: &HoldSpec, error: &Error) {
+    tracing::warn!(lock = spec.name.as_str(), %error,
+        "cannot release the lock at shutdown; it may stay held until its lease expires");
 }
 
 /// Lowers the stored count of a hold that still has other entries.

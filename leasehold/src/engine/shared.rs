@@ -5,12 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+
+use super::delayed_releases::DelayedReleases;
+use super::exit::ExitFlush;
 use super::retry::retry;
 use super::shutdown::Shutdown;
 use super::turns::Turns;
 use crate::error::Result;
 use crate::model::Timestamp;
 use crate::store::{Clock, Outcome, RequestOptions, Response, Store};
+use crate::sync::Runtime;
 use crate::telemetry::{Telemetry, WakeCause};
 
 /// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
@@ -22,14 +27,21 @@ pub(super) struct Shared {
     pub(super) shutdown: Shutdown,
     /// Limits a call that does not wait for a lock, including its retries.
     pub(super) call_timeout: Duration,
+    /// The runtime of the watchdog, unless that is the client's own.
+    pub(super) renewal_runtime: Option<Handle>,
+    pub(super) delayed_releases: Arc<DelayedReleases>,
+    pub(super) exit: ExitFlush,
     pub(super) telemetry: Arc<Telemetry>,
     pub(super) turns: Turns,
     pub(super) stats: Stats,
 }
 
 impl Shared {
-    pub(super) fn new(store: Store, call_timeout: Duration) -> Self {
+    pub(super) fn new(store: Store, call_timeout: Duration, renewal_thread: bool) -> Self {
         Self {
+            renewal_runtime: renewal_thread.then(|| store.background_runtime()).flatten(),
+            delayed_releases: Arc::default(),
+            exit: ExitFlush::new(Runtime::current()),
             clock: store.clock(),
             telemetry: Arc::new(Telemetry::new(store.label())),
             store,
@@ -43,6 +55,14 @@ impl Shared {
     /// Returns the deadline of a call that starts now.
     pub(super) fn call_deadline(&self) -> Timestamp {
         self.clock.now().after(self.call_timeout)
+    }
+
+    /// Returns the options for a request of the watchdog.
+    pub(super) fn watchdog_options(&self, deadline: Timestamp) -> RequestOptions {
+        RequestOptions {
+            background: self.renewal_runtime.is_some(),
+            ..RequestOptions::new(deadline)
+        }
     }
 
     /// Submits a request and retries it until `deadline`. A request that is not idempotent is only
@@ -81,6 +101,7 @@ impl Shared {
 pub(super) struct Stats {
     pub(super) wakeups: [AtomicU64; WakeCause::ALL.len()],
     pub(super) renewal_batches: AtomicU64,
+    pub(super) checks: AtomicU64,
     pub(super) yields_started: AtomicU64,
     pub(super) yields_ended: AtomicU64,
 }

@@ -39,6 +39,7 @@ pub(crate) struct EngineConfig {
     /// The TTL of handles that set no lease of their own.
     pub(crate) default_ttl: Duration,
     pub(crate) call_timeout: Duration,
+    pub(crate) renewal_thread: bool,
     pub(crate) url: Option<StoreUrl>,
 }
 
@@ -73,8 +74,7 @@ pub(super) struct StoreIdentity {
 }
 
 impl Engine {
-    /// Starts the engine's tasks on the caller's runtime. `store` must deliver its events to
-    /// `subscriptions`.
+    /// Starts the engine's tasks. `store` must deliver its events to `subscriptions`.
     #[track_caller]
     pub(crate) fn start(
         store: Store,
@@ -82,10 +82,20 @@ impl Engine {
         config: EngineConfig,
     ) -> Arc<Self> {
         let reaper = Reaper::new(Runtime::current());
-        let shared = Arc::new(Shared::new(store, config.call_timeout));
+        let shared = Arc::new(Shared::new(
+            store,
+            config.call_timeout,
+            config.renewal_thread,
+        ));
+        // Created outside the task, because a runtime can drop a task that it has never polled.
+        let close_on_drop = CloseOnDrop(Arc::clone(&shared));
+        reaper.spawn(async move {
+            close_on_drop.0.shutdown.triggered().await;
+            drop(close_on_drop);
+        });
         let record = RecordRefresher::new(&shared, config.client_info);
         Arc::new(Self {
-            watchdog: Watchdog::start(&shared, &record, subscriptions.reconnects()),
+            watchdog: Watchdog::start(&shared, &record, &subscriptions),
             heartbeats: Heartbeats::start(&shared, &subscriptions),
             shared,
             reaper,
@@ -209,6 +219,14 @@ impl Engine {
         self.default_ttl
     }
 
+    /// Checks that the store can serve requests now.
+    pub(crate) async fn check_health(&self) -> Result<()> {
+        self.prefix()?;
+        let shared = &self.shared;
+        let check = std::pin::pin!(shared.store.check_health(shared.call_deadline()));
+        shared.shutdown.while_open(check).await
+    }
+
     /// Returns the kind and fencing mode of a new mutex handle.
     pub(crate) fn mutex_defaults(&self) -> (Kind, bool) {
         #[cfg(feature = "test-util")]
@@ -216,6 +234,15 @@ impl Engine {
             return *defaults;
         }
         (Kind::Mutex, false)
+    }
+}
+
+/// Closes the client when its runtime shuts down and drops the task that owns this.
+struct CloseOnDrop(Arc<Shared>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.shutdown.trigger(ShutdownReason::RuntimeShutDown);
     }
 }
 

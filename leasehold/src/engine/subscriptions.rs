@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::invalidations::Invalidations;
 use super::shared::Shared;
 use crate::model::Name;
 use crate::planted::{Fault, planted};
@@ -21,6 +22,7 @@ pub(crate) struct Subscriptions {
     /// the lock on `channels`, because the store may report an event during the call.
     subscribe_lock: Mutex<()>,
     reconnects: watch::Sender<()>,
+    pub(super) invalidations: Invalidations,
 }
 
 #[derive(Debug, Default)]
@@ -159,6 +161,14 @@ impl EventHandler for Subscriptions {
             }),
             Event::Lagged(channel) => self.update(channel, ChannelState::add_gap),
             Event::Reconnected => self.reconnects.send_replace(()),
+            Event::Invalidated(key) => {
+                for name in Name::of_key(key) {
+                    // The holder of a plain lock may have released it without publishing.
+                    self.update(&name.plain_channel(), ChannelState::add_gap);
+                    self.invalidations.add(name);
+                }
+            }
+            Event::InvalidatedAll => self.invalidations.add_all(),
         }
     }
 }

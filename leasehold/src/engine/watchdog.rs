@@ -1,4 +1,7 @@
 //! The watchdog: one task per client that renews its holds in batches and detects their loss.
+//!
+//! Its requests make the store track the holds' keys. When the store reports a change, the watchdog
+//! checks the affected holds without waiting for their next renewal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,25 +12,27 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tracing::{Instrument, Span};
 
-use super::client_record::{ActivePeriod, RecordRefresher};
+use super::client_record::RecordRefresher;
 use super::dispatch;
 use super::hold::Hold;
+use super::invalidations::Invalidated;
 use super::kind::Kind;
+use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
 use super::shared::Shared;
-use super::shutdown::ShutdownReason;
+use super::subscriptions::Subscriptions;
 use crate::error::Error;
 use crate::model::lease::LossReason;
 use crate::model::{Timestamp, Ttl};
 use crate::op::renew::Renewal;
 use crate::planted::{Fault, planted};
-use crate::store::{Outcome, RequestOptions};
+use crate::store::{Outcome, Response};
 use crate::sync::task::{self, JoinSet};
 use crate::sync::{Mutex, MutexGuard};
 
 /// The maximum number of holds per request.
 const MAX_BATCH: usize = 100;
-/// A hold is renewed at most this much too early in order to join a batch.
-const MAX_EARLY_RENEWAL: Duration = Duration::from_secs(5);
+/// The minimum time between two checks of invalidated locks. A shared lock can change constantly.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -39,11 +44,12 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the watchdog's task, which runs until the client is closed.
+    /// Starts the watchdog's task, which runs until the client is closed. It runs on the background
+    /// thread, unless the client has opted out or the store has no use for it.
     pub(super) fn start(
         shared: &Arc<Shared>,
         record: &Arc<RecordRefresher>,
-        reconnects: watch::Receiver<()>,
+        subscriptions: &Arc<Subscriptions>,
     ) -> Arc<Self> {
         let watchdog = Arc::new(Self {
             shared: Arc::clone(shared),
@@ -51,13 +57,12 @@ impl Watchdog {
             schedule: Mutex::default(),
             alarm_advanced: tokio::sync::Notify::new(),
         });
-        // Created outside the task, because a runtime can drop a task that it has never polled.
-        let close_on_drop = CloseOnDrop(Arc::clone(shared));
-        let run = Arc::clone(&watchdog).run(reconnects);
-        task::spawn(async move {
-            let _close_on_drop = close_on_drop;
-            run.await;
-        });
+        let (reconnects, subscriptions) = (subscriptions.reconnects(), Arc::clone(subscriptions));
+        let run = Arc::clone(&watchdog).run(reconnects, subscriptions);
+        match &shared.renewal_runtime {
+            Some(runtime) => drop(runtime.spawn(run)),
+            None => drop(task::spawn(run)),
+        }
         watchdog
     }
 
@@ -109,9 +114,14 @@ impl Watchdog {
         }
     }
 
-    async fn run(self: Arc<Self>, mut reconnects: watch::Receiver<()>) {
+    async fn run(
+        self: Arc<Self>,
+        mut reconnects: watch::Receiver<()>,
+        subscriptions: Arc<Subscriptions>,
+    ) {
         let clock = self.shared.clock;
-        let (mut renewals, mut record_refresh) = (JoinSet::new(), JoinSet::new());
+        let (mut requests, mut record_refresh) = (JoinSet::new(), JoinSet::new());
+        let mut next_check = clock.now();
         loop {
             let alarm = {
                 let now = clock.now();
@@ -126,19 +136,35 @@ impl Watchdog {
                 }
                 schedule.set_alarm(now, refresh_at)
             };
+            let invalidated = async {
+                clock.sleep_until(next_check).await;
+                subscriptions.invalidations.next().await
+            };
+            let mut checks = vec![];
             tokio::select! {
                 _ = self.shared.shutdown.triggered() => return,
                 () = clock.sleep_until(alarm), if alarm < Timestamp::NEVER => {}
                 () = self.alarm_advanced.notified() => {}
-                Some(_) = renewals.join_next() => {}
+                Some(_) = requests.join_next() => {}
                 Some(_) = record_refresh.join_next() => {}
                 Ok(()) = reconnects.changed() => self.on_reconnect(),
+                invalidated = invalidated => {
+                    checks = self.tracked_holds(invalidated);
+                    next_check = clock.now().after(MIN_CHECK_INTERVAL);
+                }
             }
-            let due = self.schedule.lock().take_due(clock.now());
+            let due = {
+                let (now, mut schedule) = (clock.now(), self.schedule.lock());
+                checks.extend(schedule.take_untracked(now));
+                schedule.take_due(now)
+            };
             for (kind, batch) in self.batches(due) {
                 let span = self.shared.telemetry.renew_span(batch.len());
                 let renewal = Arc::clone(&self).renew(kind, batch, span.clone());
-                renewals.spawn(renewal.instrument(span));
+                requests.spawn(renewal.instrument(span));
+            }
+            for (kind, batch) in self.batches(checks) {
+                requests.spawn(Arc::clone(&self).check(kind, batch));
             }
         }
     }
@@ -150,15 +176,40 @@ impl Watchdog {
             return;
         }
         let now = self.shared.clock.now();
-        let mut schedule = self.schedule.lock();
-        let watched: Vec<_> = schedule.watched.values().cloned().collect();
-        for (hold, due) in watched {
-            hold.mark_uncertain(Duration::ZERO);
-            // A batch in flight reschedules its holds when it ends.
-            if due.is_some() {
-                schedule.insert(&hold, now);
+        self.schedule.lock().mark_all_uncertain(now);
+    }
+
+    fn tracked_holds(&self, invalidated: Invalidated) -> Vec<Arc<Hold>> {
+        let schedule = self.schedule.lock();
+        match invalidated {
+            Invalidated::Names(names) => {
+                let holds = names.into_iter().flat_map(|name| schedule.tracked_of(name));
+                holds.cloned().collect()
             }
+            Invalidated::All => schedule.all_tracked().cloned().collect(),
         }
+    }
+
+    /// Checks that the store still has the holds, and makes it track their keys.
+    ///
+    /// A check changes no key, so two clients that share a lock do not invalidate each other in
+    /// turn. Nor does it affect the lease: if it fails, the next renewal takes its place.
+    async fn check(self: Arc<Self>, kind: Kind, holds: Vec<Arc<Hold>>) {
+        let checks = holds.iter().map(|hold| renewal(hold, None)).collect();
+        let deadline = self.shared.call_deadline();
+        if let Outcome::Done(held) = self.submit(kind, checks, deadline).await {
+            for (hold, _) in holds.iter().zip(held).filter(|(_, held)| !held) {
+                hold.mark_lost(LossReason::MissingAtRenewal);
+                self.unwatch(hold);
+            }
+            (self.shared.stats.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
+        }
+    }
+
+    fn submit(&self, kind: Kind, batch: Vec<Renewal>, deadline: Timestamp) -> Response<Vec<bool>> {
+        let mut options = self.shared.watchdog_options(deadline);
+        options.track = true;
+        dispatch::renew_all(&self.shared.store, kind, batch, options)
     }
 
     /// Groups the holds that can share a request, and drops those that need no renewal.
@@ -234,28 +285,25 @@ impl Watchdog {
             if ttl.is_some() {
                 deadline = deadline.min(hold.deadline());
             }
-            let (name, hold) = (hold.name().clone(), hold.id().clone());
-            renewals.push(Renewal { name, hold, ttl });
+            renewals.push(renewal(hold, ttl));
         }
-        let options = RequestOptions::new(deadline);
-        let (error, rejected) =
-            match dispatch::renew_all(&shared.store, kind, renewals, options).await {
-                Outcome::Done(held) if held.len() == holds.len() => {
-                    for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
-                        self.on_reply(hold, held, sent_at, ttl);
-                    }
-                    return Ok(());
+        let (error, rejected) = match self.submit(kind, renewals, deadline).await {
+            Outcome::Done(held) if held.len() == holds.len() => {
+                for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
+                    self.on_reply(hold, held, sent_at, ttl);
                 }
-                Outcome::Done(_) => {
-                    let message = "the renewal reply does not have one result per lock";
-                    (Error::protocol(message), false)
-                }
-                Outcome::NotExecuted(error)
-                | Outcome::Unknown(error @ Error::Unavailable { source: None, .. }) => {
-                    (error, shared.clock.is_before(deadline))
-                }
-                Outcome::Unknown(error) => (error, false),
-            };
+                return Ok(());
+            }
+            Outcome::Done(_) => {
+                let message = "the renewal reply does not have one result per lock";
+                (Error::protocol(message), false)
+            }
+            Outcome::NotExecuted(error)
+            | Outcome::Unknown(error @ Error::Unavailable { source: None, .. }) => {
+                (error, shared.clock.is_before(deadline))
+            }
+            Outcome::Unknown(error) => (error, false),
+        };
         Err(Failure { error, rejected })
     }
 
@@ -289,13 +337,9 @@ struct Failure {
     rejected: bool,
 }
 
-/// Closes the client when its runtime drops the watchdog's task.
-struct CloseOnDrop(Arc<Shared>);
-
-impl Drop for CloseOnDrop {
-    fn drop(&mut self) {
-        self.0.shutdown.trigger(ShutdownReason::RuntimeShutDown);
-    }
+fn renewal(hold: &Hold, ttl: Option<Ttl>) -> Renewal {
+    let (name, hold) = (hold.name().clone(), hold.id().clone());
+    Renewal { name, hold, ttl }
 }
 
 /// Returns the order of magnitude of the time that a renewal of `hold` can wait for its reply.
@@ -305,134 +349,4 @@ impl Drop for CloseOnDrop {
 fn timeout_class(hold: &Hold) -> u32 {
     let timeout = hold.term().ttl().period().min(hold.remaining());
     timeout.min(MAX_EARLY_RENEWAL).as_millis().max(1).ilog2()
-}
-
-/// The watched holds, ordered by their due time.
-#[derive(Debug)]
-struct Schedule {
-    by_due_time: BTreeMap<(Timestamp, Key), Arc<Hold>>,
-    /// Every watched hold with its due time. A hold has none while its renewal is in flight.
-    watched: BTreeMap<Key, (Arc<Hold>, Option<Timestamp>)>,
-    /// `None` while no hold is watched.
-    active: Option<ActivePeriod>,
-    /// When the watchdog's task wakes up next.
-    alarm: Timestamp,
-}
-
-/// The address of a hold. Its ID is not unique: a Java thread uses one ID for all of its locks, and
-/// this client can adopt them.
-type Key = usize;
-
-fn key(hold: &Hold) -> Key {
-    std::ptr::from_ref(hold).addr()
-}
-
-impl Default for Schedule {
-    fn default() -> Self {
-        Self {
-            by_due_time: BTreeMap::new(),
-            watched: BTreeMap::new(),
-            active: None,
-            alarm: Timestamp::NEVER,
-        }
-    }
-}
-
-impl Schedule {
-    fn holds(&self) -> impl Iterator<Item = &Arc<Hold>> {
-        self.watched.values().map(|(hold, _)| hold)
-    }
-
-    fn insert(&mut self, hold: &Arc<Hold>, now: Timestamp) {
-        let (key, due, max_ttl) = (key(hold), hold.due(), hold.max_ttl());
-        let since = now;
-        let active = self.active.get_or_insert(ActivePeriod { since, max_ttl });
-        active.max_ttl = active.max_ttl.max(max_ttl);
-        if let Some((_, Some(old))) = self.watched.insert(key, (Arc::clone(hold), Some(due))) {
-            self.by_due_time.remove(&(old, key));
-        }
-        self.by_due_time.insert((due, key), Arc::clone(hold));
-        debug_assert!(self.by_due_time.len() <= self.watched.len());
-    }
-
-    /// Recomputes the due time of `hold`, unless it is no longer watched.
-    fn update(&mut self, hold: &Arc<Hold>, now: Timestamp) {
-        if self.watched.contains_key(&key(hold)) {
-            self.insert(hold, now);
-        }
-    }
-
-    fn remove(&mut self, hold: &Hold) {
-        if let Some((_, Some(due))) = self.watched.remove(&key(hold)) {
-            self.by_due_time.remove(&(due, key(hold)));
-        }
-        if self.watched.is_empty() {
-            self.active = None;
-        }
-    }
-
-    /// Returns the longest TTL of the current holds. `insert` only ever raises the cached value.
-    fn recompute_max_ttl(&mut self) -> Ttl {
-        let max_ttl = self.holds().map(|hold| hold.max_ttl()).max();
-        let max_ttl = max_ttl.unwrap_or(Ttl::DEFAULT);
-        if let Some(active) = &mut self.active {
-            active.max_ttl = max_ttl;
-        }
-        max_ttl
-    }
-
-    fn next_due(&self) -> Timestamp {
-        let first = self.by_due_time.keys().next();
-        first.map_or(Timestamp::NEVER, |(due, _)| *due)
-    }
-
-    /// Sets the alarm to the next due time, or to `latest` if that is earlier.
-    ///
-    /// An earlier alarm stays set even if its hold is gone. Otherwise each short hold would have to
-    /// set it again, which wakes the task.
-    fn set_alarm(&mut self, now: Timestamp, latest: Timestamp) -> Timestamp {
-        let next = self.next_due().min(latest);
-        if self.alarm <= now || next < self.alarm {
-            self.alarm = next;
-        }
-        self.alarm
-    }
-
-    /// Takes the holds that are due and, if there are any, those that will be due soon.
-    fn take_due(&mut self, now: Timestamp) -> Vec<Arc<Hold>> {
-        if self.next_due() > now {
-            return vec![];
-        }
-        let lead = |hold: &Hold| MAX_EARLY_RENEWAL.min(hold.term().ttl().period() / 2);
-        let last = (now.after(MAX_EARLY_RENEWAL), Key::MAX);
-        let candidates = self.by_due_time.range(..=last);
-        let ready = candidates.filter(|((due, _), hold)| *due <= now.after(lead(hold)));
-        let entries: Vec<_> = ready.map(|(entry, _)| *entry).collect();
-        let taken = entries.into_iter().filter_map(|entry| {
-            let hold = self.by_due_time.remove(&entry)?;
-            self.watched.insert(entry.1, (Arc::clone(&hold), None));
-            Some(hold)
-        });
-        taken.collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_alarm_stays_set_until_it_fires_or_an_earlier_one_replaces_it() {
-        let at = |seconds| Timestamp::from_origin(Duration::from_secs(seconds));
-        let mut schedule = Schedule {
-            alarm: at(10),
-            ..Schedule::default()
-        };
-        assert_eq!(schedule.set_alarm(at(1), Timestamp::NEVER), at(10));
-        assert_eq!(schedule.set_alarm(at(2), at(5)), at(5));
-        assert_eq!(
-            schedule.set_alarm(at(5), Timestamp::NEVER),
-            Timestamp::NEVER
-        );
-    }
 }

@@ -103,8 +103,8 @@ mod sealed {
 /// - [`with`] and [`run`](Self::run) release it automatically and report whether it was lost.
 /// - [`release`] waits for the store's reply and reports whether the lock was lost.
 /// - Dropping the guard stops renewal immediately and queues the release for a background task.
-///   This needs no runtime context, never blocks and never fails. If the client's runtime has shut
-///   down, the lock stays held until its TTL expires.
+///   This needs no runtime context, never blocks a running runtime and never fails. The release is
+///   also sent if the [program exits](crate::manual::cancelling#exiting).
 ///
 /// If [`reenter`] has created several guards, only the last remaining one releases the lock.
 ///

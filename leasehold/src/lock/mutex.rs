@@ -335,8 +335,8 @@ impl<O: Order> Mutex<O> {
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.
     ///
-    /// This wakes a waiter. The previous holder does not detect the loss until its next renewal, so
-    /// two critical sections may overlap until then.
+    /// This wakes a waiter. Two critical sections may overlap until the previous holder has
+    /// [detected the loss](crate::manual::leases_and_loss#detecting-a-loss) and stopped.
     ///
     /// # Errors
     ///

@@ -107,6 +107,12 @@ impl Name {
         named.into_iter().chain(bare).map(str::to_owned)
     }
 
+    /// Returns the names of the locks whose holds may be stored at `key`.
+    pub(crate) fn of_key(key: &str) -> impl Iterator<Item = Self> {
+        let names = std::iter::once(key.to_owned()).chain(Self::of_permits(key));
+        names.filter_map(|name| Self::new(&name).ok())
+    }
+
     /// Returns the channel of a latch. As in Redisson, it adds braces even if the name has some.
     pub(crate) fn latch_channel(&self) -> String {
         [LATCH_PREFIX, &self.0, "}"].concat()

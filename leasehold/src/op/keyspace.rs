@@ -28,6 +28,12 @@ pub(crate) struct Keyspace {
     /// The number of subscribers of each channel, which the store maintains.
     #[serde(skip)]
     subscribers: BTreeMap<String, u32>,
+    /// The keys whose next loss of data the store must report.
+    #[serde(skip)]
+    tracked: BTreeSet<String>,
+    /// The tracked keys that have lost data, which the store has yet to report.
+    #[serde(skip)]
+    invalidated: Vec<String>,
     /// The time of the next scan of all keys.
     #[serde(skip)]
     next_scan: u64,
@@ -183,6 +189,7 @@ impl Keyspace {
             if fields.is_empty() {
                 self.remove(key);
             }
+            self.invalidate(key);
         }
     }
 
@@ -205,7 +212,12 @@ impl Keyspace {
         if empty {
             self.remove(key);
         } else if let Some(entry) = self.keys.get_mut(key) {
+            let has_shrunk = matches!((&entry.value, &value),
+                (Value::SortedSet(old), Value::SortedSet(new)) if new.len() < old.len());
             entry.value = value;
+            if has_shrunk {
+                self.invalidate(key);
+            }
         } else {
             self.put(key, value);
         }
@@ -218,6 +230,7 @@ impl Keyspace {
 
     /// Sets `key` to a value without a TTL.
     pub(crate) fn put(&mut self, key: &str, value: Value) {
+        self.invalidate(key);
         self.keys.insert(
             key.to_owned(),
             Entry {
@@ -239,7 +252,26 @@ impl Keyspace {
 
     /// Removes a key. Returns `true` if it existed.
     pub(crate) fn remove(&mut self, key: &str) -> bool {
+        self.invalidate(key);
         self.keys.remove(key).is_some()
+    }
+
+    /// Reports when an existing key is next deleted or overwritten, or loses a field or member.
+    /// Returns `false` if the key is missing.
+    pub(crate) fn track(&mut self, key: &str) -> bool {
+        let exists = self.keys.contains_key(key);
+        if exists {
+            self.tracked.insert(key.to_owned());
+        }
+        exists
+    }
+
+    fn invalidate(&mut self, key: &str) {
+        self.invalidated.extend(self.tracked.take(key));
+    }
+
+    pub(crate) fn take_invalidated(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.invalidated)
     }
 
     /// Returns the TTL like `PTTL`: -2 for a missing key, and -1 for a key without a TTL.

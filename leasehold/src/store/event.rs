@@ -13,6 +13,10 @@ pub(crate) enum Event<'a> {
     Lagged(&'a str),
     /// The store has a new connection. The server may have restarted or failed over, and lost data.
     Reconnected,
+    /// A [tracked](super::RequestOptions::track) key may have changed, and is no longer tracked.
+    Invalidated(&'a str),
+    /// The same for every key.
+    InvalidatedAll,
 }
 
 /// Receives a store's events. The store calls it from its own tasks, so it must not block.

@@ -39,8 +39,12 @@ struct Inner {
     /// clock.
     created_at: Duration,
     keyspace: Mutex<Keyspace>,
-    subscribers: Mutex<HashMap<String, Vec<Weak<dyn EventHandler>>>>,
+    subscribers: Mutex<Handlers>,
+    /// The clients that track each key. Locked after `keyspace`.
+    trackers: Mutex<Handlers>,
 }
+
+type Handlers = HashMap<String, Vec<Weak<dyn EventHandler>>>;
 
 impl Memory {
     /// Creates an empty store.
@@ -69,6 +73,7 @@ impl Memory {
                 created_at,
                 keyspace: Mutex::default(),
                 subscribers: Mutex::default(),
+                trackers: Mutex::default(),
             }),
         }
     }
@@ -81,11 +86,20 @@ impl Memory {
     /// Runs `change` on the keyspace, then delivers the notifications that it published.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Keyspace, Now) -> T) -> T {
         let now = self.now();
-        let (result, notifications) = {
+        let (result, notifications, invalidated) = {
             let mut keyspace = self.inner.keyspace.lock();
             keyspace.expire(now.mono_ms);
-            (change(&mut keyspace, now), keyspace.take_notifications())
+            let result = change(&mut keyspace, now);
+            let keys = keyspace.take_invalidated().into_iter();
+            let invalidated = keys.filter_map(|key| self.inner.trackers.lock().remove_entry(&key));
+            let invalidated: Vec<_> = invalidated.collect();
+            (result, keyspace.take_notifications(), invalidated)
         };
+        for (key, handlers) in invalidated {
+            for handler in handlers.iter().filter_map(Weak::upgrade) {
+                handler.on_event(Event::Invalidated(&key));
+            }
+        }
         if !planted(Fault::PublishBeforeDelete) {
             self.deliver(&notifications);
         }
@@ -160,7 +174,12 @@ impl MemoryStore {
             return self.memory.clone().publish_then_apply(op).boxed();
         }
         options.in_flight.sent(CONNECTION);
-        let result = self.memory.with(|keyspace, now| op.apply(keyspace, now));
+        let result = self.memory.with(|keyspace, now| {
+            if options.track {
+                self.track(keyspace, &op.keys());
+            }
+            op.apply(keyspace, now)
+        });
         #[cfg(feature = "test-util")]
         if let Some(callback) = { self.before_reply.lock().take() } {
             callback();
@@ -170,6 +189,17 @@ impl MemoryStore {
             options.in_flight.completed(CONNECTION);
             result.into()
         })
+    }
+
+    fn track(&self, keyspace: &mut Keyspace, keys: &[&str]) {
+        let own = Arc::downgrade(&self.events);
+        for &key in keys.iter().filter(|key| keyspace.track(key)) {
+            let mut trackers = self.memory.inner.trackers.lock();
+            let handlers = trackers.entry(key.to_owned()).or_default();
+            if !handlers.iter().any(|handler| handler.ptr_eq(&own)) {
+                handlers.push(Weak::clone(&own));
+            }
+        }
     }
 
     pub(crate) fn write_client_record(&self, info: &SharedClientInfo) {

@@ -4,6 +4,7 @@
 //! replication are handled below it. [`Store::subscribe`] delivers notifications to the store's
 //! [`EventHandler`].
 
+mod background;
 mod client_info;
 pub(crate) mod clock;
 pub(crate) mod closable;
@@ -19,6 +20,7 @@ pub(crate) mod url;
 use std::sync::Arc;
 
 use futures_util::future::FutureExt;
+use tokio::runtime::Handle;
 
 use crate::error::Result;
 use crate::model::{
@@ -57,7 +59,12 @@ impl Store {
             Self::Memory(store) => store.submit(op, options),
             Self::Local(store) => {
                 let store = Arc::clone(store);
-                async move { store.run(&op, &options.in_flight, options.deadline).await }.boxed()
+                Box::pin(async move {
+                    if options.track {
+                        store.track(&op.keys());
+                    }
+                    store.run(&op, &options.in_flight, options.deadline).await
+                })
             }
             Self::Redis(store) => match store.get() {
                 Ok(store) => store.submit(op, options),
@@ -72,6 +79,29 @@ impl Store {
         match self {
             Self::Memory(_) | Self::Redis(_) => true,
             Self::Local(_) => false,
+        }
+    }
+
+    /// Returns `true` if a request for `name` that is submitted now precedes all later ones.
+    pub(crate) fn queues_at_once(&self, name: &Name) -> bool {
+        match self {
+            Self::Memory(_) => true,
+            Self::Local(_) => false,
+            Self::Redis(store) => store.get().is_ok_and(|store| store.is_connected_for(name)),
+        }
+    }
+
+    /// Returns `true` if other libraries, which may not publish their releases, can use the store.
+    pub(crate) fn has_foreign_clients(&self) -> bool {
+        matches!(self, Self::Redis(_))
+    }
+
+    /// Returns the runtime for [background](RequestOptions::background) requests. The memory store
+    /// has none, because its clock belongs to the client's runtime.
+    pub(crate) fn background_runtime(&self) -> Option<Handle> {
+        match self {
+            Self::Memory(_) => None,
+            Self::Local(_) | Self::Redis(_) => background::runtime(),
         }
     }
 
@@ -129,6 +159,20 @@ impl Store {
         match self {
             Self::Memory(_) | Self::Local(_) => true,
             Self::Redis(store) => store.get().is_ok_and(|store| store.is_connected()),
+        }
+    }
+
+    /// Returns `true` after [`Store::disconnect`].
+    pub(crate) fn is_disconnected(&self) -> bool {
+        matches!(self, Self::Redis(store) if store.get().is_err())
+    }
+
+    /// Checks that the store can serve requests now.
+    pub(crate) async fn check_health(&self, deadline: Timestamp) -> Result<()> {
+        match self {
+            Self::Memory(_) => Ok(()),
+            Self::Local(store) => store.check_health(),
+            Self::Redis(store) => store.get()?.check_health(deadline).await,
         }
     }
 

@@ -39,6 +39,14 @@ impl LocalStore {
         match *self {}
     }
 
+    pub(crate) fn track(&self, _: &[&str]) {
+        match *self {}
+    }
+
+    pub(crate) fn check_health(&self) -> Result<()> {
+        match *self {}
+    }
+
     pub(crate) async fn write_client_info(&self, _: &SharedClientInfo) {
         match *self {}
     }

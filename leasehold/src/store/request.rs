@@ -57,6 +57,12 @@ pub(crate) struct RequestOptions {
     pub(crate) sets_deadline: bool,
     /// The caller expects the operation's common case, so the store may try a native command first.
     pub(crate) optimistic: bool,
+    /// The request must not depend on the client's runtime. It is not ordered with other requests.
+    pub(crate) background: bool,
+    /// Once connecting has failed, the request fails instead of waiting for the next attempt.
+    pub(crate) fail_fast: bool,
+    /// The store should report the next change to the request's keys. This is best effort.
+    pub(crate) track: bool,
 }
 
 impl RequestOptions {
@@ -72,6 +78,9 @@ impl RequestOptions {
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             optimistic: false,
+            background: false,
+            fail_fast: false,
+            track: false,
         }
     }
 }

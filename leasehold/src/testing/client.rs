@@ -22,6 +22,8 @@ pub struct Stats {
     pub woken_to_look: u64,
     /// The number of renewal batches sent.
     pub renewal_batches: u64,
+    /// The number of times that the watchdog has checked a hold for a loss between renewals.
+    pub checks: u64,
     /// The number of times that a waiter has postponed a request to let other clients go first.
     pub yields_started: u64,
     /// The number of those yields that have ended.
@@ -60,6 +62,7 @@ pub fn stats(client: &Client) -> Stats {
         woken_by_timer: introspect::wakeups(engine, WakeCause::Timer),
         woken_to_look: introspect::wakeups(engine, WakeCause::Poll),
         renewal_batches: introspect::renewal_batches(engine),
+        checks: introspect::checks(engine),
         yields_started: introspect::yields_started(engine),
         yields_ended: introspect::yields_ended(engine),
         watched: usage.watched_holds,

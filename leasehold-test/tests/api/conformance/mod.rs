@@ -5,6 +5,7 @@ mod suite;
 mod admin;
 mod counter;
 mod fair;
+mod invalidation;
 mod latch;
 mod multi;
 mod mutex;

@@ -23,6 +23,7 @@ mod subscriptions;
 mod sweep;
 mod sys;
 mod tokens;
+mod tracking;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
@@ -35,6 +36,7 @@ use self::file::{CommitError, LockedFile};
 use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, Shared};
 use self::sweep::Sweeper;
+use self::tracking::Tracker;
 use super::{Clock, EventHandler, InFlight, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
@@ -49,6 +51,7 @@ pub(crate) struct LocalStore {
     batches: Batches,
     results: RequestResults,
     sweeper: Arc<Sweeper>,
+    tracker: Arc<Tracker>,
     tasks: [AbortHandle; 3],
 }
 
@@ -61,7 +64,7 @@ impl Drop for LocalStore {
 impl LocalStore {
     /// Opens `dir`, or the current user's default directory.
     pub(crate) fn open(dir: Option<&Path>, events: Arc<dyn EventHandler>) -> Result<Self> {
-        let (shared, socket) = Shared::open(dir, events)?;
+        let (shared, socket) = Shared::open(dir, Arc::clone(&events))?;
         let sweeper = Arc::new(Sweeper::new(Arc::clone(&shared)));
         let backlog = sweeper.sweep();
         let tasks = [
@@ -70,6 +73,7 @@ impl LocalStore {
             tokio::spawn(Arc::clone(&shared).poll_periodically()),
         ];
         Ok(Self {
+            tracker: Tracker::new(&shared.boot_id, events),
             shared,
             batches: Batches::default(),
             results: RequestResults::default(),
@@ -153,6 +157,18 @@ impl LocalStore {
             Err(error) if queued.cancel() => Some(Outcome::NotExecuted(error)),
             Ok(()) | Err(_) => outcome.await.ok(),
         }
+    }
+
+    /// Reports when one of `keys`, which share a lock file, loses a hold.
+    pub(crate) fn track(&self, keys: &[&str]) {
+        if let Ok(path) = self.shared.lock_file_path(keys) {
+            self.tracker.track(path, keys);
+        }
+    }
+
+    /// Checks that the lock directory is usable.
+    pub(crate) fn check_health(&self) -> Result<()> {
+        self.shared.restore_directory()
     }
 
     /// Writes the client record. Failures are only logged.

@@ -163,15 +163,19 @@ impl Cluster {
         }
     }
 
-    /// Waits until `deadline` for a connection to every master.
-    pub(super) async fn sessions(&self, deadline: Timestamp) -> Result<Vec<Arc<Session>>> {
-        let slots = self.shared.routes.borrow().slots.one_per_master();
-        let mut connections = vec![];
-        for slot in slots {
-            // Look up by slot, not by address, to follow a failover during the wait.
-            connections.push(self.session(slot, deadline).await?);
-        }
-        Ok(connections)
+    /// Returns `true` if the slot has no master, or the latest attempt to connect to it failed.
+    pub(super) fn is_down(&self, slot: u16) -> bool {
+        let routes = self.shared.routes.borrow();
+        (routes.server(slot)).is_none_or(|server| server.node.is_down())
+    }
+
+    /// Returns one slot of each master.
+    pub(super) fn one_slot_per_master(&self) -> Vec<u16> {
+        self.shared.routes.borrow().slots.one_per_master()
+    }
+
+    pub(super) fn has_all_slots(&self) -> bool {
+        self.shared.routes.borrow().slots.is_complete()
     }
 
     /// Returns the connections to the masters that are currently connected.

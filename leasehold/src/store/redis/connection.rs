@@ -91,9 +91,9 @@ impl Connection {
         self.queue.submit(commands)
     }
 
-    /// Queues a command whose reply is discarded.
-    pub(super) fn submit_detached(&self, command: Cmd) {
-        self.queue.submit_detached(command);
+    /// Queues a request whose reply is discarded.
+    pub(super) fn submit_detached(&self, commands: Commands) {
+        self.queue.submit_detached(commands);
     }
 
     /// Sends a command and waits for its reply, which may be a server error.

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
-use redis::{Pipeline, Value};
+use redis::{Pipeline, PushInfo, Value};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
@@ -30,6 +31,7 @@ pub(super) struct Dialled {
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) connection: RawConnection,
     pub(super) peer: Option<Peer>,
+    pub(super) pushes: mpsc::UnboundedReceiver<PushInfo>,
 }
 
 /// Connects to the master among `masters`.
@@ -94,11 +96,13 @@ async fn dial_after(
     Clock::Boot
         .sleep_until(Clock::Boot.now().after(delay))
         .await;
-    match endpoint.dial(None, handshake).await {
+    let (sender, pushes) = mpsc::unbounded_channel();
+    match endpoint.dial(Some(sender), handshake).await {
         Ok((connection, peer)) => Ok(Dialled {
             endpoint,
             connection,
             peer,
+            pushes,
         }),
         Err(error) => Err((endpoint, error)),
     }

@@ -1,20 +1,24 @@
 //! The Redis store, which is the only module that uses the `redis` crate.
 //!
-//! Each master has one pipelined connection for commands, and a second one for pub/sub once a
-//! caller waits. This module opens and supervises both. The `redis` crate only encodes commands and
-//! matches replies to them. It never reconnects or resends, which would hide unknown outcomes.
+//! Each master has one pipelined connection for commands, one for pub/sub once a caller waits, and
+//! one for renewals once a hold needs it. This module opens and supervises them. The `redis` crate
+//! only encodes commands and matches replies to them. It never reconnects or resends, which would
+//! hide unknown outcomes.
 //!
 //! A request passes through `request`, `topology`, `connection` and `pipeline`.
 
 mod address;
 mod address_map;
+mod background;
 mod backoff;
 mod cluster;
 mod connection;
 mod dial;
+mod discovery;
 mod doctor;
 mod epoch;
 mod error;
+mod health;
 mod master;
 mod native;
 mod node;
@@ -33,11 +37,13 @@ mod slots;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod topology;
+mod tracking;
 mod url;
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 
 use super::url::StoreUrl;
 use super::{EventHandler, Outcome, RequestOptions};
@@ -45,6 +51,8 @@ use crate::error::Result;
 use crate::model::{Examined, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
 
+use background::BackgroundConnections;
+use discovery::Discovery;
 use doctor::Doctor;
 pub(crate) use settings::Settings;
 pub(crate) use tls::TlsConfig;
@@ -53,7 +61,8 @@ use topology::Topology;
 /// One client's connections. They close when this and all pending responses are dropped.
 #[derive(Debug)]
 pub(crate) struct RedisStore {
-    topology: Arc<Topology>,
+    main: Discovery,
+    background: BackgroundConnections,
     replicas: u32,
     doctor: Doctor,
 }
@@ -64,16 +73,26 @@ impl RedisStore {
         settings: Settings,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
-        let topology = Topology::connect(url, &settings, events).await?;
-        if settings.replicas > 0 {
-            for session in topology.open_sessions() {
-                replicas::probe(&session.connection).await?;
+        // This also validates the settings of a lazy client.
+        let doctor = Doctor::new(url, &settings)?;
+        let background = BackgroundConnections::new(url, &settings, Arc::clone(&events));
+        let replicas = settings.replicas;
+        let main = if settings.lazy {
+            Discovery::start(&Handle::current(), url.clone(), settings, events)
+        } else {
+            let topology = Topology::connect(url, &settings, events).await?;
+            if replicas > 0 {
+                for session in topology.open_sessions() {
+                    replicas::probe(&session.connection).await?;
+                }
             }
-        }
+            Discovery::ready(topology)
+        };
         Ok(Self {
-            topology: Arc::new(topology),
-            replicas: settings.replicas,
-            doctor: Doctor::new(url, &settings)?,
+            main,
+            background,
+            replicas,
+            doctor,
         })
     }
 
@@ -96,31 +115,48 @@ impl RedisStore {
         op: O,
         options: RequestOptions,
     ) -> BoxFuture<'static, Outcome<O::Reply>> {
-        request::submit(&self.topology, self.replicas, op, options)
+        if options.background {
+            return self.background.submit(&self.main, op, options);
+        }
+        request::submit(&self.main, self.replicas, op, options)
     }
 
     pub(super) fn subscribe(&self, channel: &str) {
-        self.topology.subscribe(channel);
+        self.main.subscribe(channel);
     }
 
     pub(super) fn unsubscribe(&self, channel: &str) {
-        self.topology.unsubscribe(channel);
+        self.main.unsubscribe(channel);
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        !self.topology.open_sessions().is_empty()
+        (self.main.get()).is_some_and(|topology| !topology.open_sessions().is_empty())
+    }
+
+    pub(super) fn is_connected_for(&self, name: &Name) -> bool {
+        self.main.get().is_some_and(|topology| {
+            let slot = topology.route(|| Some(name.as_str()));
+            topology.try_session(slot).is_some()
+        })
+    }
+
+    pub(super) async fn check_health(&self, deadline: Timestamp) -> Result<()> {
+        health::check(&self.main, deadline).await
     }
 
     pub(super) fn cached_epoch(&self) -> Option<ServerEpoch> {
-        match &*self.topology {
+        match &**self.main.get()? {
             Topology::Single { node, .. } => node.try_session()?.cached_epoch(),
             Topology::Cluster(_) => None,
         }
     }
 
     pub(super) async fn epoch(&self, name: &Name, deadline: Timestamp) -> ServerEpoch {
-        let slot = self.topology.route(|| Some(name.as_str()));
-        match self.topology.session(slot, deadline).await {
+        let Ok(topology) = self.main.wait(&RequestOptions::new(deadline)).await else {
+            return epoch::unknown();
+        };
+        let slot = topology.route(|| Some(name.as_str()));
+        match topology.session(slot, deadline).await {
             Ok(session) => session.epoch(deadline).await,
             Err(_) => epoch::unknown(),
         }
@@ -131,10 +167,15 @@ impl RedisStore {
         pattern: &str,
         deadline: Timestamp,
     ) -> Result<Vec<String>> {
-        scan::names(&self.topology, pattern, deadline).await
+        let topology = self.main.wait(&RequestOptions::new(deadline)).await?;
+        scan::names(&topology, pattern, deadline).await
     }
 
     pub(super) fn slot(&self, name: &Name) -> u64 {
-        self.topology.slot(name)
+        match self.main.get() {
+            Some(topology) => topology.slot(name),
+            // Names of one hash slot can share a request on every topology.
+            None => slots::slot_of(name.as_str()).into(),
+        }
     }
 }

@@ -12,6 +12,7 @@ use super::dial::Endpoint;
 use super::master::{Dialled, dial, wait_for_demotion};
 use super::peers::Peers;
 use super::session::Session;
+use super::tracking::Tracking;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, Event, EventHandler};
@@ -33,6 +34,9 @@ enum State {
     /// The first attempt to connect has not finished.
     New,
     Up(Arc<Session>),
+    /// The connection was lost, and no attempt to reconnect has finished.
+    Lost(Error),
+    /// The latest attempt to connect failed.
     Down(Error),
 }
 
@@ -80,6 +84,11 @@ impl Node {
         }
     }
 
+    /// Returns `true` if the latest attempt to connect failed.
+    pub(super) fn is_down(&self) -> bool {
+        matches!(*self.state.borrow(), State::Down(_))
+    }
+
     /// Waits for an open session until `deadline`, unless connecting has failed permanently.
     pub(super) async fn session(&self, deadline: Timestamp) -> Result<Arc<Session>> {
         if let Some(session) = self.try_session() {
@@ -89,7 +98,7 @@ impl Node {
         let decided = state.wait_for(|state| match state {
             State::Up(session) => session.connection.is_open(),
             State::Down(error) => !error.is_retryable(),
-            State::New => false,
+            State::New | State::Lost(_) => false,
         });
         let (state, timed_out) = match Clock::Boot.timeout_at(deadline, decided).await {
             Some(Ok(state)) => (state, false),
@@ -102,7 +111,7 @@ impl Node {
                 session.connection.server
             ))),
             State::Up(session) => Ok(Arc::clone(session)),
-            State::Down(error) => Err(error.clone()),
+            State::Lost(error) | State::Down(error) => Err(error.clone()),
             State::New => Err(Error::unavailable("not connected to the server yet")),
         }
     }
@@ -167,7 +176,7 @@ impl Supervisor {
                 ConnectionKind::Commands.disconnected(&server, reason);
                 let error = format!("the connection to {server} was lost: {reason}");
                 self.state
-                    .send_replace(State::Down(Error::unavailable(error)));
+                    .send_replace(State::Lost(Error::unavailable(error)));
                 self.on_trouble.notify_one();
             }
             let dialled = self.redial(&server, &mut backoff, is_reconnect).await;
@@ -256,7 +265,8 @@ impl Supervisor {
             self.peers.insert(connection.id, peer);
         }
         let mut tasks = raw.driver;
-        let session = Session::new(connection, Arc::clone(&self.peers), &mut tasks);
+        let tracking = Tracking::start(dialled.pushes, Arc::clone(&self.events), &mut tasks);
+        let session = Session::new(connection, Arc::clone(&self.peers), tracking, &mut tasks);
         let session = Arc::new(session);
         ActiveSession { session, tasks }
     }

@@ -70,10 +70,9 @@ impl RequestQueue {
         self.enqueue(|reply| QueuedRequest::Commands(commands, Some(reply)))
     }
 
-    /// Queues a command that cannot be canceled, and whose reply is discarded.
-    pub(super) fn submit_detached(&self, command: Cmd) {
-        let request = QueuedRequest::Commands(Commands::One(command), None);
-        let _ = self.0.send(request);
+    /// Queues a request that cannot be canceled, and whose reply is discarded.
+    pub(super) fn submit_detached(&self, commands: Commands) {
+        let _ = self.0.send(QueuedRequest::Commands(commands, None));
     }
 
     /// Queues commands that no other request may separate.

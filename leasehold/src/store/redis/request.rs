@@ -11,6 +11,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use redis::{Cmd, Value};
 
+use super::discovery::Discovery;
 use super::error::{ErrorClass, Redirect};
 use super::pipeline::{Commands, PendingReply};
 use super::pubsub::PubSubMode;
@@ -26,6 +27,24 @@ const MAX_REDIRECTS: u32 = 5;
 
 /// Queues `op` on its master's connection if that is open, and returns the future of its outcome.
 pub(super) fn submit<O: Operation>(
+    discovery: &Discovery,
+    replicas: u32,
+    op: O,
+    options: RequestOptions,
+) -> BoxFuture<'static, Outcome<O::Reply>> {
+    if let Some(topology) = discovery.get() {
+        return submit_to(topology, replicas, op, options);
+    }
+    let topology = discovery.wait(&options);
+    Box::pin(async move {
+        match topology.await {
+            Ok(topology) => submit_to(&topology, replicas, op, options).await,
+            Err(error) => Outcome::NotExecuted(error),
+        }
+    })
+}
+
+fn submit_to<O: Operation>(
     topology: &Arc<Topology>,
     replicas: u32,
     op: O,
@@ -138,11 +157,20 @@ impl Request {
             Commands::One(call.command(mode))
         });
         let target = self.mark_in_flight(session, false)?;
+        let reply = target.session.connection.submit(commands);
+        self.track(call, &target.session);
         Ok(Sent {
-            reply: target.session.connection.submit(commands),
             target,
+            reply,
             is_native,
         })
+    }
+
+    fn track(&self, call: &dyn Call, session: &Session) {
+        if self.options.track {
+            let (connection, is_background) = (&session.connection, self.options.background);
+            (session.tracking).track(connection, &call.keys(), is_background);
+        }
     }
 
     fn send_when_connected<'a>(
@@ -151,10 +179,7 @@ impl Request {
         try_native: bool,
     ) -> BoxFuture<'a, Outcome<()>> {
         Box::pin(async move {
-            let session = self
-                .topology
-                .session(self.slot, self.options.deadline)
-                .await;
+            let session = self.topology.session_for(self.slot, &self.options).await;
             match session.and_then(|session| self.send(call, session, try_native)) {
                 Ok(sent) => self.receive(call, sent).await,
                 Err(error) => Outcome::NotExecuted(error),
@@ -210,7 +235,10 @@ impl Request {
         let command = call.command(self.topology.pubsub_mode());
         for redirects in 0.. {
             let rejection = match self.load_if_missing(call, &command, &target, reply).await {
-                Ok(Ok(reply)) => return self.accept(call, &target, script::raw(reply)).await,
+                Ok(Ok(reply)) => {
+                    self.track(call, &target.session);
+                    return self.accept(call, &target, script::raw(reply)).await;
+                }
                 Ok(Err(rejection)) => rejection,
                 Err(error) => {
                     self.topology.mark_stale();

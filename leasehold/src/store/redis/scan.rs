@@ -6,7 +6,7 @@ use super::topology::Topology;
 use super::{error, reply};
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
-use crate::store::glob;
+use crate::store::{RequestOptions, glob};
 
 /// The `COUNT` of each `SCAN`.
 const PAGE_SIZE: u32 = 500;
@@ -36,7 +36,7 @@ async fn scan(
     deadline: Timestamp,
 ) -> Result<Vec<String>> {
     let mut found = vec![];
-    for session in topology.sessions(deadline).await? {
+    for session in topology.sessions(&RequestOptions::new(deadline)).await? {
         let mut cursor = "0".to_owned();
         loop {
             let mut scan = redis::cmd("SCAN");

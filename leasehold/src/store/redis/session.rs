@@ -8,7 +8,9 @@ use tokio::task::JoinSet;
 use super::connection::Connection;
 use super::native::DeleteIfEqualProbe;
 use super::peers::Peers;
+use super::pipeline::Commands;
 use super::replicas::Replication;
+use super::tracking::Tracking;
 use super::{epoch, script};
 use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
@@ -19,6 +21,7 @@ pub(super) struct Session {
     pub(super) connection: Arc<Connection>,
     pub(super) replication: Replication,
     pub(super) delete_if_equal: Arc<DeleteIfEqualProbe>,
+    pub(super) tracking: Tracking,
     /// Whether each script has been sent on this connection.
     loaded_scripts: [Once; SCRIPTS.len()],
     /// Shared with the earlier sessions of the same node.
@@ -29,13 +32,19 @@ pub(super) struct Session {
 
 impl Session {
     /// Creates a session, whose tasks are spawned on `tasks`.
-    pub(super) fn new(connection: Connection, peers: Arc<Peers>, tasks: &mut JoinSet<()>) -> Self {
+    pub(super) fn new(
+        connection: Connection,
+        peers: Arc<Peers>,
+        tracking: Tracking,
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
         let connection = Arc::new(connection);
         Self {
             replication: Replication::start(&connection, tasks),
             delete_if_equal: DeleteIfEqualProbe::start(&connection, tasks),
             loaded_scripts: [const { Once::new() }; SCRIPTS.len()],
             connection,
+            tracking,
             peers,
             epoch: OnceCell::new(),
         }
@@ -45,7 +54,7 @@ impl Session {
     /// cost a round trip, in which later requests could overtake the call. If the server rejects
     /// the load, the call reports that.
     pub(super) fn load_once(&self, script: Script) {
-        let load = || self.connection.submit_detached(script::load(script));
+        let load = || (self.connection).submit_detached(Commands::One(script::load(script)));
         self.loaded_scripts[script.index].call_once(load);
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -15,8 +16,11 @@ use super::slots::slot_of;
 use super::url::Servers;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
-use crate::store::EventHandler;
 use crate::store::url::StoreUrl;
+use crate::store::{Clock, EventHandler, RequestOptions};
+
+/// How often a request that must fail fast checks whether connecting has failed.
+const FAIL_FAST_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Dropping it closes all connections.
 #[derive(Debug)]
@@ -98,12 +102,46 @@ impl Topology {
         }
     }
 
-    /// Waits for a session with every master.
-    pub(super) async fn sessions(&self, deadline: Timestamp) -> Result<Vec<Arc<Session>>> {
-        match self {
-            Self::Single { node, .. } => Ok(vec![node.session(deadline).await?]),
-            Self::Cluster(cluster) => cluster.sessions(deadline).await,
+    /// Waits for a session with the slot's master, for as long as `options` allow.
+    pub(super) async fn session_for(
+        &self,
+        slot: u16,
+        options: &RequestOptions,
+    ) -> Result<Arc<Session>> {
+        if !options.fail_fast {
+            return self.session(slot, options.deadline).await;
         }
+        loop {
+            let next_check = Clock::Boot.now().after(FAIL_FAST_INTERVAL);
+            match self.session(slot, next_check.min(options.deadline)).await {
+                Err(error)
+                    if error.is_retryable()
+                        && next_check < options.deadline
+                        && !self.is_down(slot) => {}
+                result => return result,
+            }
+        }
+    }
+
+    fn is_down(&self, slot: u16) -> bool {
+        match self {
+            Self::Single { node, .. } => node.is_down(),
+            Self::Cluster(cluster) => cluster.is_down(slot),
+        }
+    }
+
+    /// Waits for a session with every master.
+    pub(super) async fn sessions(&self, options: &RequestOptions) -> Result<Vec<Arc<Session>>> {
+        let slots = match self {
+            Self::Single { .. } => vec![0],
+            Self::Cluster(cluster) => cluster.one_slot_per_master(),
+        };
+        let mut sessions = vec![];
+        for slot in slots {
+            // Look up by slot, not by address, to follow a failover during the wait.
+            sessions.push(self.session_for(slot, options).await?);
+        }
+        Ok(sessions)
     }
 
     pub(super) fn open_sessions(&self) -> Vec<Arc<Session>> {

@@ -70,7 +70,8 @@ macro_rules! common_mutex_tests {
             close::close_reports_outstanding_holds_without_releasing_them,
             close::close_and_release_marks_holds_lost_and_unlocks_immediately,
             close::renewal_stops_after_close,
-            runtime::a_blocked_runtime_makes_holds_uncertain_and_then_lost,
+            runtime::without_the_renewal_thread_a_blocked_runtime_loses_its_holds,
+            runtime::try_lock_succeeds_right_after_the_guard_is_dropped,
         }
     };
 }
@@ -186,8 +187,15 @@ macro_rules! on_all_stores_sync {
 on_all_stores_sync! {
     runtime::dropping_a_guard_on_a_plain_thread_releases_the_lock,
     runtime::dropping_a_guard_while_unwinding_releases_the_lock,
-    runtime::dropping_a_guard_after_runtime_shutdown_is_harmless,
+    runtime::dropping_a_guard_after_runtime_shutdown_releases_the_lock,
     runtime::a_client_returns_closed_after_runtime_shutdown,
+}
+
+/// The memory store follows tokio's clock, so it has no renewal thread.
+mod renewal_thread {
+    use super::runtime;
+    on_threads!(local Local; runtime::a_lease_is_renewed_while_the_runtime_is_blocked);
+    on_threads!(redis Redis; runtime::a_lease_is_renewed_while_the_runtime_is_blocked);
 }
 
 /// Tests that write a lock's key directly. The local store does not support that.

@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState, MutexGuard};
-use leasehold_test::{Backend, HANG, Kind};
+use leasehold::{Client, Error, Lease, LeaseState, MutexGuard};
+use leasehold_test::{Backend, HANG, Kind, LONG, PAST_TTL, TTL};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
@@ -58,21 +58,43 @@ pub(super) fn dropping_a_guard_while_unwinding_releases_the_lock(kind: Kind) {
     assert_acquirable(&runtime, &two);
 }
 
-pub(super) fn dropping_a_guard_after_runtime_shutdown_is_harmless(kind: Kind) {
-    let first = runtime();
-    let store = first.block_on(Backend::start(kind));
-    let client = first.block_on(store.client());
-    let mutex = client.mutex("m").ttl(Duration::from_millis(900));
-    let guard = first.block_on(mutex.lock()).unwrap();
-    drop((first, client, mutex));
-    let lease = guard.lease();
-    drop(guard);
-    assert_eq!(lease.remaining(), Duration::ZERO);
-    // No release was sent, so the lock expires with its TTL. The `Lease` does not keep it alive.
-    let second = runtime();
-    let client = second.block_on(store.client());
-    assert_acquirable(&second, &client);
-    drop(lease);
+pub(super) fn dropping_a_guard_after_runtime_shutdown_releases_the_lock(kind: Kind) {
+    let (first, second) = (runtime(), runtime());
+    let store = second.block_on(Backend::start(kind));
+    let (client, other) = (
+        first.block_on(store.client()),
+        second.block_on(store.client()),
+    );
+    let lock = |name| first.block_on(client.mutex(name).ttl(LONG).lock()).unwrap();
+    let (on_thread, in_runtime) = (lock("n"), lock("m"));
+    drop((first, client));
+    drop(on_thread);
+    assert!(!second.block_on(other.mutex("n").is_locked()).unwrap());
+    second.block_on(async { drop(in_runtime) });
+    assert_acquirable(&second, &other);
+}
+
+pub(super) fn a_lease_is_renewed_while_the_runtime_is_blocked(kind: Kind) {
+    let runtime = runtime();
+    let store = runtime.block_on(Backend::start(kind));
+    let client = runtime.block_on(store.client());
+    // `max_hold` keeps the local store from extending the lease of a live process.
+    let mutex = client.mutex("m").ttl(TTL).max_hold(LONG);
+    let work = async move |lease: Lease| {
+        block_until(kind, Instant::now() + PAST_TTL);
+        lease.is_held()
+    };
+    let task = runtime.spawn(async move { mutex.with(work).await });
+    assert!(runtime.block_on(task).unwrap().unwrap());
+}
+
+pub(super) async fn try_lock_succeeds_right_after_the_guard_is_dropped(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let client = store.client().await;
+    let mutex = client.mutex("m");
+    for pass in 0..50 {
+        assert!(mutex.try_lock().await.unwrap().is_some(), "pass {pass}");
+    }
 }
 
 pub(super) fn a_client_returns_closed_after_runtime_shutdown(kind: Kind) {
@@ -102,9 +124,9 @@ pub(super) fn a_client_returns_closed_after_runtime_shutdown(kind: Kind) {
     });
 }
 
-pub(super) async fn a_blocked_runtime_makes_holds_uncertain_and_then_lost(kind: Kind) {
+pub(super) async fn without_the_renewal_thread_a_blocked_runtime_loses_its_holds(kind: Kind) {
     let store = Backend::start(kind).await;
-    let client = store.client().await;
+    let client = store.build(Client::builder().renewal_thread(false)).await;
     let ttl = Duration::from_millis(3_000);
     let guard = client.mutex("m").ttl(ttl).lock().await.unwrap();
     let begun = Instant::now();

@@ -282,7 +282,7 @@ fn command_for(command: &str, kind: PubSubMode) -> String {
     }
 }
 
-const REQUIREMENTS: [Requirement; 12] = [
+const REQUIREMENTS: [Requirement; 13] = [
     Requirement {
         severity: Severity::Error,
         feature: "acquiring, renewing and releasing most kinds of lock",
@@ -370,6 +370,12 @@ const REQUIREMENTS: [Requirement; 12] = [
     },
     Requirement {
         severity: Severity::Note,
+        feature: "detecting a lost lock before its next renewal",
+        commands: "client|tracking, client|caching",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Note,
         feature: "holder details, early detection of a demoted or unresponsive server, and closing \
                stale connections",
         commands: "role, ping, time, client|info, client|setname, client|kill",
@@ -379,7 +385,7 @@ const REQUIREMENTS: [Requirement; 12] = [
 
 /// The probe for each command. The first one stores a string at the key, so the others either fail
 /// with `WRONGTYPE` or leave no other data behind.
-const PROBE_COMMANDS: [(&str, &str); 37] = [
+const PROBE_COMMANDS: [(&str, &str); 39] = [
     ("set", "SET KEY x PX 5000"),
     ("hset", "HSET KEY x x"),
     ("pexpire", "PEXPIRE KEY 5000"),
@@ -397,6 +403,8 @@ const PROBE_COMMANDS: [(&str, &str); 37] = [
     ("incrby", "INCRBY KEY 1"),
     ("decrby", "DECRBY KEY 1"),
     ("time", "TIME"),
+    ("client|tracking", "CLIENT TRACKING OFF"),
+    ("client|caching", "CLIENT CACHING YES"),
     ("llen", "LLEN KEY"),
     ("lindex", "LINDEX KEY 0"),
     ("lrange", "LRANGE KEY 0 0"),

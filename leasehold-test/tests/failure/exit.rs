@@ -1,0 +1,85 @@
+//! An ordinary exit releases a process's locks.
+
+use std::process::Stdio;
+
+use futures_util::stream::{self, StreamExt};
+use leasehold::{Client, testing};
+use leasehold_test::{Backend, Cluster, Group, HANG, Kind, LONG, Server, within};
+use tokio::process::Command;
+use tokio::runtime::Builder;
+
+/// How the process ends, and its exit code.
+const ENDINGS: [(&str, i32); 11] = [
+    ("return", 0),
+    ("current-thread", 0),
+    ("error", 1),
+    ("panic", 101),
+    ("close", 0),
+    ("task", 0),
+    ("blocking-return", 0),
+    ("blocking-error", 1),
+    ("blocking-panic", 101),
+    ("blocking-close", 0),
+    ("blocking-static", 0),
+];
+
+/// Runs `times` processes for each ending, and checks that none of them leaves its lock held.
+async fn assert_released_at_exit(url: &str, times: usize) {
+    let observer = Client::connect(url).await.unwrap();
+    let is_released = async |ending: &str, code, run| {
+        let name = format!("lock:{ending}:{run}");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_exiting"));
+        command.args([ending, url, &name]).stdin(Stdio::null());
+        let output = command.kill_on_drop(true).output().await.unwrap();
+        let ended = (output.status.code(), output.stdout.as_slice());
+        assert_eq!(ended, (Some(code), &b"held\n"[..]), "{output:?}");
+        !observer.mutex(&name).is_locked().await.unwrap()
+    };
+    for (ending, code) in ENDINGS {
+        let runs = stream::iter(0..times).map(|run| is_released(ending, code, run));
+        let results: Vec<_> = within(ending, runs.buffer_unordered(2).collect()).await;
+        let released = results.into_iter().filter(|&released| released).count();
+        assert_eq!(released, times, "{ending}");
+    }
+}
+
+#[tokio::test]
+async fn an_ordinary_exit_releases_the_lock_in_40_of_40_processes() {
+    let server = Server::start().await;
+    assert_released_at_exit(&server.url(), 40).await;
+}
+
+#[tokio::test]
+async fn an_ordinary_exit_releases_the_lock_on_every_topology_and_the_local_store() {
+    let (group, cluster, local) = tokio::join!(
+        Group::start(),
+        Cluster::start(),
+        Backend::start(Kind::Local)
+    );
+    for url in [group.url(), cluster.url(), local.url().unwrap()] {
+        assert_released_at_exit(&url, 3).await;
+    }
+}
+
+#[test]
+fn a_server_that_is_down_or_unresponsive_does_not_prevent_the_exit() {
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    for fail in [Server::kill, |server: &mut Server| server.pause()] {
+        let (outer, inner) = (runtime(), runtime());
+        let mut server = outer.block_on(Server::start());
+        let client = inner.block_on(Client::connect(&server.url())).unwrap();
+        let lock = |number| {
+            let mutex = client.mutex(&format!("lock:{number}")).ttl(LONG);
+            inner.block_on(mutex.lock()).unwrap()
+        };
+        let guards: Vec<_> = (0..30).map(lock).collect();
+        fail(&mut server);
+        let started = tokio::time::Instant::now();
+        // Each guard is dropped alone, and all of them share one timeout.
+        drop((inner, guards));
+        assert!(started.elapsed() < HANG);
+        outer.block_on(leasehold_test::eventually("the releases end", async || {
+            testing::stats(&client).owed == 0
+        }));
+    }
+}

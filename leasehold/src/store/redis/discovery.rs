@@ -1,0 +1,139 @@
+//! A [`Topology`] that may still be connecting.
+//!
+//! A sentinel or a seed node must reply before the masters are known. A lazy client, and every
+//! client's background connections, wait for that in a task.
+
+use std::collections::HashSet;
+use std::sync::{Arc, OnceLock};
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::backoff::ReconnectBackoff;
+use super::settings::Settings;
+use super::topology::Topology;
+use crate::error::{Error, Result};
+use crate::store::url::StoreUrl;
+use crate::store::{Clock, EventHandler, RequestOptions};
+use crate::sync::Mutex;
+
+/// Dropping it closes all connections, once their pending responses are dropped too.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    state: Arc<State>,
+    /// The result of the latest attempt. Closed when the task ends.
+    attempts: watch::Receiver<Option<Result<()>>>,
+    _task: JoinSet<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    topology: OnceLock<Arc<Topology>>,
+    /// The channels to subscribe to once the topology is known.
+    channels: Mutex<HashSet<String>>,
+}
+
+impl Discovery {
+    pub(super) fn ready(topology: Topology) -> Self {
+        let state = State::default();
+        state.complete(topology);
+        Self {
+            state: Arc::new(state),
+            attempts: watch::channel(Some(Ok(()))).1,
+            _task: JoinSet::new(),
+        }
+    }
+
+    /// Connects on `runtime`, retrying until it succeeds.
+    pub(super) fn start(
+        runtime: &Handle,
+        url: StoreUrl,
+        settings: Settings,
+        events: Arc<dyn EventHandler>,
+    ) -> Self {
+        let (state, (sender, attempts)) = (Arc::<State>::default(), watch::channel(None));
+        let (task_state, mut task) = (Arc::clone(&state), JoinSet::new());
+        let discover = async move {
+            let settings = Settings {
+                lazy: true,
+                ..settings
+            };
+            let mut backoff = ReconnectBackoff::default();
+            let topology = loop {
+                match Topology::connect(&url, &settings, Arc::clone(&events)).await {
+                    Ok(topology) => break topology,
+                    Err(error) => {
+                        if sender.send_replace(Some(Err(error.clone()))).is_none() {
+                            tracing::warn!(%error, "cannot find the master; retrying");
+                        }
+                    }
+                }
+                backoff.sleep().await;
+            };
+            task_state.complete(topology);
+            sender.send_replace(Some(Ok(())));
+        };
+        task.spawn_on(discover, runtime);
+        Self {
+            state,
+            attempts,
+            _task: task,
+        }
+    }
+
+    pub(super) fn get(&self) -> Option<&Arc<Topology>> {
+        self.state.topology.get()
+    }
+
+    /// Waits for the topology until the request's deadline, unless discovery fails permanently.
+    pub(super) fn wait(
+        &self,
+        options: &RequestOptions,
+    ) -> impl Future<Output = Result<Arc<Topology>>> + use<> {
+        let (state, mut attempts) = (Arc::clone(&self.state), self.attempts.clone());
+        let (deadline, fail_fast) = (options.deadline, options.fail_fast);
+        async move {
+            let is_final = |attempt: &Option<Result<()>>| match attempt {
+                Some(Err(error)) => fail_fast || !error.is_retryable(),
+                other => other.is_some(),
+            };
+            let decided = async { attempts.wait_for(is_final).await.is_ok() };
+            let is_running = Clock::Boot.timeout_at(deadline, decided).await != Some(false);
+            if let Some(topology) = state.topology.get() {
+                return Ok(Arc::clone(topology));
+            }
+            Err(match &*attempts.borrow() {
+                _ if !is_running => Error::Closed("the runtime that created it has shut down"),
+                Some(Err(error)) => error.clone(),
+                _ => Error::unavailable("not connected to the server yet"),
+            })
+        }
+    }
+
+    pub(super) fn subscribe(&self, channel: &str) {
+        let mut channels = self.state.channels.lock();
+        match self.get() {
+            Some(topology) => topology.subscribe(channel),
+            None => drop(channels.insert(channel.to_owned())),
+        }
+    }
+
+    pub(super) fn unsubscribe(&self, channel: &str) {
+        let mut channels = self.state.channels.lock();
+        match self.get() {
+            Some(topology) => topology.unsubscribe(channel),
+            None => drop(channels.remove(channel)),
+        }
+    }
+}
+
+impl State {
+    fn complete(&self, topology: Topology) {
+        let mut channels = self.channels.lock();
+        let topology = self.topology.get_or_init(|| Arc::new(topology));
+        for channel in channels.drain() {
+            topology.subscribe(&channel);
+        }
+    }
+}
