@@ -10,11 +10,15 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use crate::{LONG, eventually, step};
 
 /// Configures a client whose own timeouts cannot end a call before a hang guard does.
+///
+/// Key tracking is off too. Its first request depends on a hold's age, so on a slow machine it
+/// would disturb tests that count requests or select one for a fault.
 pub fn long_timeouts() -> ClientBuilder {
     Client::builder()
         .connect_timeout(LONG)
         .response_timeout(LONG)
         .call_timeout(LONG)
+        .key_tracking(false)
 }
 
 /// Waits until the waiters of `client` have subscribed and made the retry that follows, so that

@@ -506,6 +506,16 @@ impl ClientBuilder {
         Self { inner }
     }
 
+    /// Sets whether the store reports changes to the keys of held locks.
+    ///
+    /// See the async [`key_tracking`](crate::ClientBuilder::key_tracking).
+    #[doc(alias = "CLIENT TRACKING")]
+    #[must_use]
+    pub fn key_tracking(self, enabled: bool) -> Self {
+        let inner = self.inner.key_tracking(enabled);
+        Self { inner }
+    }
+
     /// Connects to the store at `url` with these settings.
     ///
     /// # Errors

@@ -88,6 +88,7 @@ pub struct ClientBuilder {
     sharded: Option<bool>,
     lazy: bool,
     renewal_thread: bool,
+    key_tracking: bool,
 }
 
 impl Default for ClientBuilder {
@@ -105,6 +106,7 @@ impl Default for ClientBuilder {
             sharded: None,
             lazy: false,
             renewal_thread: true,
+            key_tracking: true,
         }
     }
 }
@@ -397,6 +399,19 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets whether the store reports changes to the keys of held locks. Defaults to `true`.
+    ///
+    /// A holder then [learns of a loss](crate::manual::leases_and_loss#detecting-a-loss) at once.
+    /// That costs one request when a lock has been held for about a second, and one whenever another
+    /// client changes its key. With `false`, the client never sends `CLIENT TRACKING`, and the next
+    /// renewal detects a loss.
+    #[doc(alias = "CLIENT TRACKING")]
+    #[must_use]
+    pub fn key_tracking(mut self, enabled: bool) -> Self {
+        self.key_tracking = enabled;
+        self
+    }
+
     /// Connects to the store at `url` with these settings.
     ///
     /// See [`Client::connect`] for the URL formats.
@@ -508,6 +523,7 @@ impl ClientBuilder {
             call_timeout: self.call_timeout,
             default_ttl: self.ttl,
             renewal_thread: self.renewal_thread,
+            key_tracking: self.key_tracking,
             url: None,
         }
     }

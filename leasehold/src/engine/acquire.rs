@@ -457,6 +457,7 @@ impl<'a> Acquisition<'a> {
             && self
                 .wake_cause
                 .is_some_and(|cause| cause != WakeCause::Message)
+            && self.shared().key_tracking
             && self.shared().store.has_foreign_clients()
     }
 

@@ -23,6 +23,7 @@ pub(super) struct Schedule {
     by_due_time: BTreeMap<(Timestamp, Key), Arc<Hold>>,
     /// Every watched hold with its due time. A hold has none while its renewal is in flight.
     watched: BTreeMap<Key, (Arc<Hold>, Option<Timestamp>)>,
+    key_tracking: bool,
     /// The holds that were created until this time have had their first check.
     tracked_until: Option<Timestamp>,
     /// Those holds, by name.
@@ -44,9 +45,10 @@ fn key(hold: &Hold) -> Key {
     (hold.created_at, std::ptr::from_ref(hold).addr())
 }
 
-impl Default for Schedule {
-    fn default() -> Self {
+impl Schedule {
+    pub(super) fn new(key_tracking: bool) -> Self {
         Self {
+            key_tracking,
             by_due_time: BTreeMap::new(),
             watched: BTreeMap::new(),
             tracked_until: None,
@@ -55,9 +57,7 @@ impl Default for Schedule {
             alarm: Timestamp::NEVER,
         }
     }
-}
 
-impl Schedule {
     pub(super) fn holds(&self) -> impl Iterator<Item = &Arc<Hold>> {
         self.watched.values().map(|(hold, _)| hold)
     }
@@ -193,7 +193,7 @@ impl Schedule {
     }
 
     fn next_tracking(&self) -> Timestamp {
-        let oldest = self.untracked().next();
+        let oldest = self.untracked().next().filter(|_| self.key_tracking);
         oldest.map_or(Timestamp::NEVER, |hold| hold.created_at.after(TRACKING_AGE))
     }
 }
@@ -207,7 +207,7 @@ mod tests {
         let at = |seconds| Timestamp::from_origin(Duration::from_secs(seconds));
         let mut schedule = Schedule {
             alarm: at(10),
-            ..Schedule::default()
+            ..Schedule::new(true)
         };
         assert_eq!(schedule.set_alarm(at(1), Timestamp::NEVER), at(10));
         assert_eq!(schedule.set_alarm(at(2), at(5)), at(5));

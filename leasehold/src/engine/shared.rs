@@ -29,6 +29,8 @@ pub(super) struct Shared {
     pub(super) call_timeout: Duration,
     /// The runtime of the watchdog, unless that is the client's own.
     pub(super) renewal_runtime: Option<Handle>,
+    /// Whether requests may make the store report changes to their keys.
+    pub(super) key_tracking: bool,
     pub(super) delayed_releases: Arc<DelayedReleases>,
     pub(super) exit: ExitFlush,
     pub(super) telemetry: Arc<Telemetry>,
@@ -37,8 +39,14 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(store: Store, call_timeout: Duration, renewal_thread: bool) -> Self {
+    pub(super) fn new(
+        store: Store,
+        call_timeout: Duration,
+        renewal_thread: bool,
+        key_tracking: bool,
+    ) -> Self {
         Self {
+            key_tracking,
             renewal_runtime: renewal_thread.then(|| store.background_runtime()).flatten(),
             delayed_releases: Arc::default(),
             exit: ExitFlush::new(Runtime::current()),

@@ -40,6 +40,7 @@ pub(crate) struct EngineConfig {
     pub(crate) default_ttl: Duration,
     pub(crate) call_timeout: Duration,
     pub(crate) renewal_thread: bool,
+    pub(crate) key_tracking: bool,
     pub(crate) url: Option<StoreUrl>,
 }
 
@@ -86,6 +87,7 @@ impl Engine {
             store,
             config.call_timeout,
             config.renewal_thread,
+            config.key_tracking,
         ));
         // Created outside the task, because a runtime can drop a task that it has never polled.
         let close_on_drop = CloseOnDrop(Arc::clone(&shared));

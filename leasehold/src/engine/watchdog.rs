@@ -54,7 +54,7 @@ impl Watchdog {
         let watchdog = Arc::new(Self {
             shared: Arc::clone(shared),
             record: Arc::clone(record),
-            schedule: Mutex::default(),
+            schedule: Mutex::new(Schedule::new(shared.key_tracking)),
             alarm_advanced: tokio::sync::Notify::new(),
         });
         let (reconnects, subscriptions) = (subscriptions.reconnects(), Arc::clone(subscriptions));
@@ -208,7 +208,7 @@ impl Watchdog {
 
     fn submit(&self, kind: Kind, batch: Vec<Renewal>, deadline: Timestamp) -> Response<Vec<bool>> {
         let mut options = self.shared.watchdog_options(deadline);
-        options.track = true;
+        options.track = self.shared.key_tracking;
         dispatch::renew_all(&self.shared.store, kind, batch, options)
     }
 

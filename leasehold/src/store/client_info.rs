@@ -22,6 +22,14 @@ impl SharedClientInfo {
         }
     }
 
+    /// Creates the value for connections whose handshake writes no record.
+    pub(crate) fn none() -> Self {
+        Self {
+            record: Mutex::new(None),
+            was_requested: AtomicBool::new(false),
+        }
+    }
+
     /// Returns the request that writes the record, or `None` after [`withdraw`](Self::withdraw).
     pub(crate) fn record(&self) -> Option<WriteRecord> {
         self.was_requested.store(true, Ordering::Relaxed);

@@ -8,6 +8,7 @@ mod recorder;
 mod subscriber;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Client, Error, Memory, MutexGuard, RedLock};
@@ -20,23 +21,21 @@ use subscriber::Subscriber;
 
 const PASSWORD: &str = "hunter2-is-secret";
 
-/// Captures the tracing output and metrics of the test's thread, and therefore of its runtime.
+/// Captures the tracing output and metrics of the process, which includes the renewal thread.
 struct Capture {
     traces: Subscriber,
-    metrics: Recorder,
+    metrics: Arc<Recorder>,
 }
 
 impl Capture {
     async fn run<T>(script: impl AsyncFnOnce(&Self) -> T) -> (Self, T) {
         let capture = Self {
             traces: Subscriber::default(),
-            metrics: Recorder::default(),
+            metrics: Arc::default(),
         };
-        let done = {
-            let _subscriber = tracing::subscriber::set_default(capture.traces.clone());
-            let _recorder = metrics::set_default_local_recorder(&capture.metrics);
-            within("the script", script(&capture)).await
-        };
+        tracing::subscriber::set_global_default(capture.traces.clone()).unwrap();
+        assert!(metrics::set_global_recorder(Arc::clone(&capture.metrics)).is_ok());
+        let done = within("the script", script(&capture)).await;
         (capture, done)
     }
 

@@ -60,7 +60,7 @@ async fn a_renewal_detects_a_different_holder() {
 
 #[tokio::test(start_paused = true)]
 async fn a_renewal_does_not_recreate_a_deleted_lock() {
-    let client = Client::memory();
+    let client = Client::builder().key_tracking(false).memory(&Memory::new());
     let _guard = client.mutex("x").lock().await.unwrap();
     assert!(testing::delete(&client, "x").unwrap());
     sleep(11 * SECOND).await;

@@ -29,7 +29,8 @@ on_server! {
 }
 
 async fn tt_04_a_waiter_acquires_a_lock_without_a_ttl_once_it_is_freed(backend: Backend) {
-    let (a, b) = backend.clients().await;
+    let a = backend.build(Client::builder().key_tracking(false)).await;
+    let b = backend.client().await;
     let c = backend.client().await;
     // The lock is either released by its holder or force-unlocked.
     for force_unlocked in [false, true] {

@@ -502,7 +502,8 @@ fn a_client_reports_closed_after_its_runtime_shuts_down() {
 async fn a_lost_hold_is_not_renewed() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let builder = Client::builder().renewal_thread(false).key_tracking(false);
+    let client = builder.connect(&proxy.url()).await.unwrap();
     let mutex = client.mutex("x").ttl(MILLI * 3000);
     let guard = mutex.lock().await.unwrap();
     let renewal = || Trigger::script("renew");

@@ -13,7 +13,7 @@ use super::settings::Settings;
 use crate::error::Error;
 use crate::op::Operation;
 use crate::store::url::StoreUrl;
-use crate::store::{Event, EventHandler, Outcome, RequestOptions, background};
+use crate::store::{Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, background};
 
 pub(super) struct BackgroundConnections {
     url: StoreUrl,
@@ -26,7 +26,10 @@ impl BackgroundConnections {
     pub(super) fn new(url: &StoreUrl, settings: &Settings, events: Arc<dyn EventHandler>) -> Self {
         Self {
             url: url.clone(),
-            settings: settings.clone(),
+            settings: Settings {
+                client_info: Arc::new(SharedClientInfo::none()),
+                ..settings.clone()
+            },
             events: Arc::new(BackgroundEvents(events)),
             discovery: OnceLock::new(),
         }
