@@ -129,7 +129,6 @@ impl Server {
     /// Pauses the process with SIGSTOP. Connections stay open but receive no replies.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
-        process::wait_until_stopped(self.child.id());
     }
 
     /// Resumes the process with SIGCONT.
