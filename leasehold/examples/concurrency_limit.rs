@@ -20,9 +20,8 @@ async fn main() -> leasehold::Result<()> {
     };
 
     // Each permit has a lease, so the permits of a crashed process become available again.
-    let semaphore = client.permit_semaphore("lock:exports");
-    // Does nothing if the limit is already set, so every process can call it at startup.
-    semaphore.try_set_permits(3).await?;
+    // An acquire creates the semaphore with this size, and again if the server loses its data.
+    let semaphore = client.permit_semaphore("lock:exports").size(3);
 
     let mut exports = JoinSet::new();
     for id in 1..=8 {

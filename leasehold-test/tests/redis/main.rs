@@ -18,6 +18,7 @@ mod golden;
 mod host_lists;
 mod late_requests;
 mod lazy;
+mod permit_size;
 mod permits;
 mod pipelining;
 mod plain_format;

@@ -356,9 +356,10 @@ async fn eval(
             .arg(30_000)
             .arg(CHANNEL)
             .arg("PUBLISH")
+            .arg(0)
             .arg(id.as_bytes()),
         "permit_release" => eval.arg(CHANNEL).arg("PUBLISH").arg(id.as_bytes()),
-        "permit_inspect" => eval.arg(id.as_bytes()),
+        "permit_inspect" => eval.arg(0).arg(id.as_bytes()),
         "permit_set" => eval.arg("new").arg(3).arg(CHANNEL).arg("PUBLISH"),
         _ => &mut eval,
     };

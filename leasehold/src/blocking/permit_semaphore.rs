@@ -27,8 +27,7 @@ use crate::model::HoldId;
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let uploads = client.permit_semaphore("lock:uploads");
-/// uploads.try_set_permits(2)?;
+/// let uploads = client.permit_semaphore("lock:uploads").size(2);
 /// let permit = uploads.acquire()?;
 /// assert_eq!(uploads.available_permits()?, 1);
 /// permit.release()?;
@@ -53,6 +52,15 @@ impl PermitSemaphore {
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
+    }
+
+    /// Sets the total number of permits with which this handle creates a missing semaphore.
+    ///
+    /// See the async [`PermitSemaphore::size`](crate::PermitSemaphore::size).
+    #[must_use]
+    pub fn size(self, permits: u64) -> Self {
+        let inner = self.inner.size(permits);
+        Self { inner, ..self }
     }
 
     setters! {

@@ -107,6 +107,7 @@ struct Acquisition<'a> {
     /// The write hold that the last read request named as its parent.
     parent_write_hold: Option<HoldId>,
     has_seen_busy: bool,
+    has_warned_missing: bool,
     /// Applies to `blocked_on`.
     history: WaitHistory,
     /// The deadline has passed, so the next request is the last.
@@ -161,6 +162,7 @@ impl<'a> Acquisition<'a> {
             owner: request.owner.as_ref().map(slot),
             parent_write_hold: None,
             has_seen_busy: false,
+            has_warned_missing: false,
             history: WaitHistory::default(),
             is_expired: false,
             failing_since: None,
@@ -227,6 +229,7 @@ impl<'a> Acquisition<'a> {
                 kind: self.request.kind,
                 name: name.clone(),
                 polling: self.request.polling.clone(),
+                size: self.request.size,
             };
             engine.wait_queues.join(key)
         });
@@ -410,7 +413,7 @@ impl<'a> Acquisition<'a> {
         }
         let error = match outcome {
             Outcome::Done(Acquired::Held(token)) => return self.on_grant(attempt, sent_at, token),
-            Outcome::Done(Acquired::Busy(remaining)) => {
+            Outcome::Done(busy @ (Acquired::Busy(_) | Acquired::Missing)) => {
                 (self.attempt, self.failing_since) = (Some(attempt), None);
                 (self.retry, self.has_seen_busy) = (Retry::default(), true);
                 let was_head = self.is_head();
@@ -421,8 +424,7 @@ impl<'a> Acquisition<'a> {
                 if self.may_wait() && !was_head {
                     return Ok(NextStep::Retry);
                 }
-                let remaining = remaining.map_or(NO_TTL_POLL_INTERVAL, |ttl| ttl + TTL_RESOLUTION);
-                return Ok(NextStep::Wait(clock.now().after(remaining)));
+                return Ok(self.on_busy(busy));
             }
             Outcome::Done(Acquired::OtherBusy(position)) => {
                 drop(attempt);
@@ -468,6 +470,20 @@ impl<'a> Acquisition<'a> {
             return None;
         }
         (self.shared().delayed_releases).finished(self.request.names())
+    }
+
+    /// Waits until the holder's lease ends. Warns once if there is no semaphore to wait for.
+    fn on_busy(&mut self, reply: Acquired) -> NextStep {
+        let shared = self.shared();
+        if reply == Acquired::Missing && self.may_wait() && !self.has_warned_missing {
+            self.has_warned_missing = true;
+            shared.telemetry.semaphore_missing(self.blocked_on);
+        }
+        let remaining = match reply {
+            Acquired::Busy(Some(ttl)) => ttl + TTL_RESOLUTION,
+            _ => NO_TTL_POLL_INTERVAL,
+        };
+        NextStep::Wait(shared.clock.now().after(remaining))
     }
 
     /// Tells the queued waiters that acquire requests are failing.

@@ -64,7 +64,7 @@ pub(super) fn acquire(
         }
         Kind::Write => store.submit(rw::Write::new(exclusive(name, hold)), options),
         Kind::Permits(_) => {
-            let keys = permit::Keys::new(name);
+            let keys = permit::Keys::sized(name, spec.size);
             store.submit(permit::Acquire { keys, hold, ttl }, options)
         }
         Kind::Semaphore(permits) => {

@@ -1,5 +1,6 @@
 //! What a caller wants to acquire, and how long it will wait.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::kind::Kind;
@@ -21,6 +22,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) polling: Option<Backoff>,
     /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat.
     pub(crate) waiter_ttl: Option<WaiterTtl>,
+    /// For a permit semaphore, the total with which to create it if it is missing.
+    pub(crate) size: Option<NonZeroU64>,
     /// Makes the lock reentrant for this owner.
     pub(crate) owner: Option<Owner>,
     /// Further mutexes in the same slot, which are acquired atomically with `name`.
@@ -38,6 +41,7 @@ impl AcquireRequest {
             fenced: false,
             polling: None,
             waiter_ttl: None,
+            size: None,
             owner: None,
             extra_locks: vec![],
             downgrades: None,

@@ -1,5 +1,6 @@
 //! The identity of a hold, which exists before its first request is sent.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use super::kind::Kind;
@@ -14,6 +15,7 @@ pub(super) struct HoldSpec {
     pub(super) id: HoldId,
     pub(super) term: LeaseTerm,
     pub(super) fenced: bool,
+    pub(super) size: Option<NonZeroU64>,
     pub(super) in_flight: Arc<InFlight>,
     /// On the local store, the file that ties the hold to this process.
     pub(super) file: Option<Arc<HoldFile>>,
@@ -27,6 +29,7 @@ impl HoldSpec {
             id,
             term,
             fenced: false,
+            size: None,
             in_flight: Arc::default(),
             file: None,
         }

@@ -4,6 +4,7 @@
 //! latch waiters and fair waiters always do, so each has a private queue.
 
 use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(super) struct QueueKey {
     pub(super) kind: Kind,
     pub(super) name: Name,
     pub(super) polling: Option<Backoff>,
+    /// A waiter that can create a missing semaphore must not wait behind one that cannot.
+    pub(super) size: Option<NonZeroU64>,
 }
 
 #[derive(Debug, Default)]

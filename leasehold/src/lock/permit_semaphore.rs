@@ -1,6 +1,7 @@
 //! A distributed semaphore with expiring permits.
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,9 +38,12 @@ const COUNT_LIMIT: u64 = 1 << 53;
 ///
 /// # Initialization
 ///
-/// Set the number of permits with [`try_set_permits`](Self::try_set_permits). Until then the
-/// semaphore has no permits and [`acquire`](Self::acquire) waits. The semaphore itself does not
-/// expire; remove it with [`delete`](Self::delete).
+/// Give the handle a [`size`](Self::size). An acquire then creates the semaphore if it does not
+/// exist, including after the server has lost its data.
+///
+/// Without a size, the semaphore has no permits until a client calls
+/// [`try_set_permits`](Self::try_set_permits), and [`acquire`](Self::acquire) logs a warning and
+/// waits. The semaphore itself does not expire; remove it with [`delete`](Self::delete).
 ///
 /// # Lease
 ///
@@ -64,8 +68,7 @@ const COUNT_LIMIT: u64 = 1 << 53;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let uploads = client.permit_semaphore("lock:uploads");
-/// uploads.try_set_permits(3).await?; // only the first call has an effect
+/// let uploads = client.permit_semaphore("lock:uploads").size(3);
 /// let one = uploads.acquire().await?;
 /// let two = uploads.acquire_many(2).await?; // both or none
 /// assert!(uploads.try_acquire().await?.is_none());
@@ -85,18 +88,56 @@ const COUNT_LIMIT: u64 = 1 << 53;
 #[derive(Clone)]
 pub struct PermitSemaphore {
     options: LockOptions,
+    size: Option<u64>,
 }
 
 impl PermitSemaphore {
     pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
         let options = LockOptions::new(engine, name);
-        Self { options }
+        Self {
+            options,
+            size: None,
+        }
     }
 
     /// Returns the name passed to [`Client::permit_semaphore`](crate::Client::permit_semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.options.name
+    }
+
+    /// Sets the total number of permits with which this handle creates a missing semaphore.
+    ///
+    /// If the semaphore was never created, or was deleted or lost with the server's data, an
+    /// acquire creates it in the same request. Permits that the store still records count toward
+    /// the size. Queries and [`add_permits`](Self::add_permits) treat a missing semaphore as one of
+    /// this size.
+    ///
+    /// An existing total is never changed, even if it differs from `permits`. To resize a
+    /// semaphore, call [`set_permits`](Self::set_permits) and update the size in every program.
+    ///
+    /// `permits` must be between 1 and 2^53 - 1, and no acquire may request more. Otherwise the
+    /// call returns [`Error::Config`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// let client = leasehold::Client::memory();
+    /// let exports = client.permit_semaphore("lock:exports").size(2);
+    /// assert_eq!(exports.available_permits().await?, 2);
+    /// let permit = exports.acquire().await?;
+    /// assert_eq!(exports.available_permits().await?, 1);
+    /// permit.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("capacity", "limit"))]
+    #[must_use]
+    pub fn size(mut self, permits: u64) -> Self {
+        self.size = Some(permits);
+        self
     }
 
     setters! {
@@ -194,8 +235,8 @@ impl PermitSemaphore {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000. See
-    /// [`acquire`](Self::acquire) for other errors.
+    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000, or exceeds the handle's
+    /// [`size`](Self::size). See [`acquire`](Self::acquire) for other errors.
     ///
     /// # Cancel safety
     ///
@@ -212,8 +253,8 @@ impl PermitSemaphore {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000. See
-    /// [`try_acquire`](Self::try_acquire) for other errors.
+    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000, or exceeds the handle's
+    /// [`size`](Self::size). See [`try_acquire`](Self::try_acquire) for other errors.
     ///
     /// # Cancel safety
     ///
@@ -228,8 +269,8 @@ impl PermitSemaphore {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000. See
-    /// [`try_acquire_for`](Self::try_acquire_for) for other errors.
+    /// Returns [`Error::Config`] if `permits` is not between 1 and 1000, or exceeds the handle's
+    /// [`size`](Self::size). See [`try_acquire_for`](Self::try_acquire_for) for other errors.
     ///
     /// # Cancel safety
     ///
@@ -315,6 +356,7 @@ impl PermitSemaphore {
             )));
         };
         let count = u16::try_from(permits.count()).unwrap_or(MAX_PERMITS);
+        self.checked_size()?;
         let request = self.options.request(Kind::Permits(count))?;
         engine::adopt(&self.options.engine, &request, hold)
             .await
@@ -408,7 +450,9 @@ impl PermitSemaphore {
         Ok(u64::try_from(self.inspect().await?.acquired).unwrap_or(0))
     }
 
-    /// Returns the total number of permits, held or available, or 0 if it has not been set.
+    /// Returns the total number of permits, held or available.
+    ///
+    /// For a missing semaphore, returns the handle's [`size`](Self::size), or 0 if it has none.
     ///
     /// # Errors
     ///
@@ -435,7 +479,7 @@ impl PermitSemaphore {
     /// Deletes the semaphore and all its permits. Returns `true` if it existed.
     ///
     /// Holders detect the loss at their next renewal. Waiters keep waiting until the number of
-    /// permits is set again.
+    /// permits is set again, which the next acquire of a handle with a [`size`](Self::size) does.
     ///
     /// # Errors
     ///
@@ -455,7 +499,20 @@ impl PermitSemaphore {
     }
 
     async fn execute<O: Operation>(&self, op: impl FnOnce(Keys) -> O) -> Result<O::Reply> {
-        self.options.execute(|name| op(Keys::new(name))).await
+        let size = self.checked_size()?;
+        self.options
+            .execute(|name| op(Keys::sized(name, size)))
+            .await
+    }
+
+    fn checked_size(&self) -> Result<Option<NonZeroU64>> {
+        match self.size {
+            Some(size) if !(1..COUNT_LIMIT).contains(&size) => Err(Error::config(format!(
+                "`size` of semaphore {:?} must be between 1 and 2^53 - 1, got {size}",
+                self.name()
+            ))),
+            size => Ok(size.and_then(NonZeroU64::new)),
+        }
     }
 
     async fn acquire_permits(&self, permits: u16, limit: WaitLimit) -> Result<Option<Permit>> {
@@ -464,7 +521,16 @@ impl PermitSemaphore {
                 "number of permits to acquire must be between 1 and {MAX_PERMITS}, got {permits}"
             )));
         }
-        let request = self.options.request(Kind::Permits(permits))?;
+        let size = self.checked_size()?;
+        if let Some(size) = size.filter(|size| size.get() < u64::from(permits)) {
+            return Err(Error::config(format!(
+                "cannot acquire {permits} permits of semaphore {:?}, whose `size` is {size}; \
+                 request fewer or raise the size",
+                self.name()
+            )));
+        }
+        let mut request = self.options.request(Kind::Permits(permits))?;
+        request.size = size;
         Ok(self
             .options
             .acquire(&request, limit)

@@ -2,6 +2,7 @@
 //! of the acquired permits, scored by expiry time.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::check::{self, Expected, overflow};
@@ -19,18 +20,33 @@ const MAX_RECLAIMED: usize = 100;
 const COUNT_LIMIT: i64 = 1 << 53;
 /// The deadline that Redisson gives a permit without a lease. Later ones mean the same.
 pub(super) const NEVER: i64 = 922_337_203_685_477;
+/// The reply of an acquire without a size if the semaphore is missing.
+const MISSING: i64 = -2;
 
-/// The keys of a semaphore.
+/// The keys of a semaphore, and its size if the caller knows it.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     name: Name,
     permits_key: String,
+    /// The total of the semaphore while its count is missing.
+    size: Option<NonZeroU64>,
 }
 
 impl Keys {
     pub(crate) fn new(name: Name) -> Self {
-        let permits_key = name.permits_key();
-        Self { name, permits_key }
+        Self::sized(name, None)
+    }
+
+    pub(crate) fn sized(name: Name, size: Option<NonZeroU64>) -> Self {
+        Self {
+            permits_key: name.permits_key(),
+            name,
+            size,
+        }
+    }
+
+    fn size_arg(&self) -> u64 {
+        self.size.map_or(0, NonZeroU64::get)
     }
 
     fn all(&self) -> Vec<&str> {
@@ -63,6 +79,15 @@ impl Pool {
             state.replace(keys.name.as_str(), Value::String(available.to_string()));
         }
         state.replace(&keys.permits_key, Value::SortedSet(self.acquired));
+    }
+
+    /// Derives a missing count from the size, if there is one. Returns the size if it did.
+    fn restore(&mut self, keys: &Keys) -> Option<NonZeroU64> {
+        let size = keys.size.filter(|_| self.available.is_none())?;
+        // The total includes the permits that have outlived the count.
+        let total = i64::try_from(size.get()).unwrap_or(i64::MAX);
+        self.available = Some(total - count(&self.acquired));
+        Some(size)
     }
 
     /// Counts the expired permits.
@@ -173,7 +198,7 @@ pub(crate) fn extend_if_due(
     }
 }
 
-/// Acquires all the permits of a hold, or none.
+/// Acquires all the permits of a hold, or none. Creates a missing semaphore that has a size.
 #[derive(Clone, Debug)]
 pub(crate) struct Acquire {
     pub(crate) keys: Keys,
@@ -192,12 +217,14 @@ impl Operation for Acquire {
     fn args(&self, out: &mut Args<'_>) {
         out.number(self.ttl.as_millis());
         out.text(self.keys.name.semaphore_channel()).publish();
+        out.number(self.keys.size_arg());
         ids(&self.hold, out);
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
         match raw {
             Raw::Nil => Ok(Acquired::Held(None)),
+            Raw::Int(MISSING) => Ok(Acquired::Missing),
             other => Ok(Acquired::Busy(remaining(other.int()?))),
         }
     }
@@ -208,18 +235,25 @@ impl Operation for Acquire {
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
         let mut pool = Pool::read(state, &self.keys)?;
+        let restored = pool.restore(&self.keys);
+        let Some(available) = pool.available else {
+            return Ok(Acquired::Missing);
+        };
         let (at, want) = (to_score(now.mono_ms), count(members(&self.hold)));
         let (present, live) = pool.count_of(&self.hold, at);
-        let enough = |available: &i64| live == want || available + pool.expired(at) + live >= want;
-        let Some(available) = pool.available.filter(enough) else {
+        if live < want && available + pool.expired(at) + live < want {
             let next = pool
                 .acquired
                 .values()
                 .filter(|&&end| end > at && end < NEVER)
                 .min();
             let left = next.and_then(|end| u64::try_from(end - at).ok());
+            if let Some(size) = restored {
+                pool.write(state, &self.keys);
+                state.publish(self.keys.name.semaphore_channel(), size.to_string());
+            }
             return Ok(Acquired::Busy(left.map(Duration::from_millis)));
-        };
+        }
         let present = if planted(Fault::PermitCountsTwice) {
             0
         } else {
@@ -235,6 +269,8 @@ impl Operation for Acquire {
         }
         if reclaimed > 0 && new_count > 0 {
             state.publish(self.keys.name.semaphore_channel(), new_count.to_string());
+        } else if let Some(size) = restored {
+            state.publish(self.keys.name.semaphore_channel(), size.to_string());
         }
         Ok(Acquired::Held(None))
     }
@@ -287,9 +323,9 @@ impl Operation for Release {
         }
         // Do not recreate a semaphore that was deleted.
         pool.available = pool.available.map(|available| available + returned);
-        let subscribers = pool.available.map_or(0, |new_count| {
-            state.publish(self.keys.name.semaphore_channel(), new_count.to_string())
-        });
+        // Publish even without a count, because a waiter that knows the total can restore it.
+        let payload = pool.available.unwrap_or(returned).to_string();
+        let subscribers = state.publish(self.keys.name.semaphore_channel(), payload);
         pool.write(state, &self.keys);
         if live == want {
             Ok(Released::notified(subscribers))
@@ -400,6 +436,7 @@ impl Operation for Inspect {
     }
 
     fn args(&self, out: &mut Args<'_>) {
+        out.number(self.keys.size_arg());
         self.hold.iter().for_each(|hold| ids(hold, out));
     }
 
@@ -423,7 +460,8 @@ impl Operation for Inspect {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Inspected> {
-        let pool = Pool::read(state, &self.keys)?;
+        let mut pool = Pool::read(state, &self.keys)?;
+        pool.restore(&self.keys);
         let now = to_score(now.mono_ms);
         let (expired, acquired) = (pool.expired(now), count(&pool.acquired));
         let ids = self.hold.iter().flat_map(members);
@@ -470,6 +508,9 @@ macro_rules! sets {
             fn args(&self, out: &mut Args<'_>) {
                 out.text($mode).text(self.1.to_string());
                 out.text(self.0.name.semaphore_channel()).publish();
+                if let Some(size) = self.0.size.filter(|_| $mode == "more") {
+                    out.number(size.get());
+                }
             }
 
             fn parse(raw: Raw) -> Result<bool> {
@@ -508,8 +549,9 @@ fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<boo
     if mode == "new" && before.is_some() {
         return Ok(false);
     }
+    let restored = pool.restore(keys).filter(|_| mode == "more");
     let after = match mode {
-        "more" => before.unwrap_or(0).saturating_add(number),
+        "more" => pool.available.unwrap_or(0).saturating_add(number),
         _ => number - count(&pool.acquired),
     };
     if after.unsigned_abs() >= COUNT_LIMIT.unsigned_abs() {
@@ -519,6 +561,8 @@ fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<boo
     pool.write(state, keys);
     if before != Some(after) && (mode != "more" || number > 0) {
         state.publish(keys.name.semaphore_channel(), number.to_string());
+    } else if let Some(size) = restored {
+        state.publish(keys.name.semaphore_channel(), size.to_string());
     }
     Ok(true)
 }

@@ -56,6 +56,8 @@ pub(crate) enum Acquired {
     Held(Option<Token>),
     /// Another holder has the lock. Contains the remaining TTL, if there is one.
     Busy(Option<Duration>),
+    /// The permit semaphore does not exist, and the request has no size to create it with.
+    Missing,
     /// Of several locks, the first is free but the one at this index is busy.
     OtherBusy(usize),
     /// The hold that the caller tried to re-enter is lost.

@@ -102,6 +102,17 @@ impl Telemetry {
         tracing::debug!(name: "woken", target: TARGET, lock, cause, store = self.store, "woken");
     }
 
+    /// Warns that a caller is waiting for a permit semaphore that does not exist.
+    pub(crate) fn semaphore_missing(&self, name: &Name) {
+        tracing::warn!(
+            target: "leasehold::config",
+            lock = name.as_str(),
+            store = self.store,
+            "waiting for a permit semaphore that does not exist; set `size` on the handle, or call \
+             `try_set_permits`"
+        );
+    }
+
     pub(crate) fn hold_started(&self) {
         self.metrics.add_holds(1.0);
     }

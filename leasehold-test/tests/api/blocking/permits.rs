@@ -12,6 +12,7 @@ use crate::timing::busy_timeout;
 
 on_all_stores! {
     threads_share_permits_and_never_exceed_them,
+    a_handle_with_a_size_creates_the_semaphore,
     try_acquire_for_times_out,
     an_interrupted_acquire_holds_no_permit,
     a_multi_permit_hold_can_be_adopted_by_another_client,
@@ -40,6 +41,15 @@ fn threads_share_permits_and_never_exceed_them(fixture: &Fixture) {
         }
     });
     assert_eq!(semaphore.available_permits().unwrap(), 2);
+}
+
+fn a_handle_with_a_size_creates_the_semaphore(fixture: &Fixture) {
+    let semaphore = fixture.client().permit_semaphore("s").size(2);
+    assert_eq!(semaphore.available_permits().unwrap(), 2);
+    let both = semaphore.acquire_many(2).unwrap();
+    assert!(semaphore.try_acquire().unwrap().is_none());
+    assert!(matches!(semaphore.acquire_many(3), Err(Error::Config(_))));
+    both.release().unwrap();
 }
 
 fn try_acquire_for_times_out(fixture: &Fixture) {

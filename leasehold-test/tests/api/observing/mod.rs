@@ -4,6 +4,7 @@
 
 mod compat;
 mod manual;
+mod missing_semaphore;
 mod recorder;
 mod subscriber;
 

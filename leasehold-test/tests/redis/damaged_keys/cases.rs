@@ -214,10 +214,17 @@ pub(super) fn permits() -> Cases {
         on_lock!(PermitCall::Delete),
         PermitCall::Renew(batch(held())),
     ];
+    let mut requests = calls(requests.map(Call::Permits));
+    let (keys, id) = (format!("2 {LOCK} {PERMITS}"), "c".repeat(16));
+    requests.extend([
+        Request::Eval("permit_acquire", format!("{keys} 3600000 c PUBLISH 3 {id}")),
+        Request::Eval("permit_set", format!("{keys} more 1 c PUBLISH 3")),
+    ]);
+    let without_count = format!("ZADD {PERMITS} {FUTURE} {}", "a".repeat(16));
     Cases {
         keys: vec![(LOCK, Format::PermitCount), (PERMITS, Format::Deadlines)],
-        states: vec![permit_state(0)],
-        requests: calls(requests.map(Call::Permits)),
+        states: vec![permit_state(0), without_count],
+        requests,
     }
 }
 

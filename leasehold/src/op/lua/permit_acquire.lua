@@ -6,18 +6,31 @@
 -- ARGV[1]  TTL in ms; a longer TTL is kept
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
--- ARGV     from the fourth: the permit IDs, 16 bytes each
--- reply    nil: acquired | else the ms until the next permit expires, or -1 if none will
+-- ARGV[4]  the total with which to create a missing semaphore, or 0 to not create it
+-- ARGV     from the fifth: the permit IDs, 16 bytes each
+-- reply    nil: acquired | -2: the semaphore is missing
+--          | else the ms until the next permit expires, or -1 if none will
 local count_key, permit_set = KEYS[1], KEYS[2]
 local ttl, channel, publish_command = tonumber(ARGV[1]), ARGV[2], ARGV[3]
-local ids = {unpack(ARGV, 4)}
+local size, ids = ARGV[4], {unpack(ARGV, 5)}
 
 local time = redis.pcall('time')
 local stored = redis.pcall('get', count_key)
 local count_ttl = redis.pcall('pttl', count_key)
-for _, reply in ipairs({time, stored, count_ttl, redis.pcall('zcard', permit_set)}) do
+local acquired = redis.pcall('zcard', permit_set)
+for _, reply in ipairs({time, stored, count_ttl, acquired}) do
     if is_error(reply) then
         return probe_zset(permit_set) or reply
+    end
+end
+-- The payload for the waiters, if there is anything to publish.
+local payload = not stored and size ~= '0' and size
+if payload then
+    -- The total includes the permits that have outlived the count.
+    stored = format_integer(tonumber(size) - acquired)
+    local created = redis.pcall('set', count_key, stored)
+    if is_error(created) then
+        return created
     end
 end
 local now = to_millis(time)
@@ -55,8 +68,11 @@ if stored and available and (live == #ids or available + expired + live >= #ids)
         if is_error(redis.pcall('zremrangebyrank', permit_set, 0, reclaimed - 1)) then
             redis.call('decrby', count_key, reclaimed)
         elseif new_count > 0 then
-            redis.pcall(publish_command, channel, new_count)
+            payload = new_count
         end
+    end
+    if payload then
+        redis.pcall(publish_command, channel, payload)
     end
     return nil
 end
@@ -67,6 +83,10 @@ if failure then
 end
 if not available then
     return damaged(count_key, 'permits')
+elseif not stored then
+    return -2
+elseif payload then
+    redis.pcall(publish_command, channel, payload)
 end
 local next_expiry = tonumber(redis.call('zrangebyscore', permit_set, string.format('(%.0f', now),
     '+inf', 'withscores', 'limit', 0, 1)[2])

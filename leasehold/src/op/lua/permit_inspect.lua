@@ -1,11 +1,12 @@
 -- Counts the permits of a semaphore and checks the given ones.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits, scored by expiry in Unix ms
--- ARGV     permit IDs, 16 bytes each
+-- ARGV[1]  the total to assume for a missing semaphore, or 0 to report no permits
+-- ARGV     from the second: permit IDs, 16 bytes each
 -- reply    an array: the available, held and total numbers of permits; the ms until the first of
 --          the given permits expires, -1 if none will, or -2 if not all are held
 local count_key, permit_set = KEYS[1], KEYS[2]
-local ids = ARGV
+local size, ids = tonumber(ARGV[1]), {unpack(ARGV, 2)}
 
 local failure = probe_zset(permit_set)
 if failure then
@@ -31,6 +32,7 @@ for _, id in ipairs(ids) do
 end
 local remaining = earliest >= NEVER and -1 or earliest > now and math.ceil(earliest - now) or -2
 if not stored then
-    return {0, acquired - expired, 0, remaining}
+    local held = acquired - expired
+    return {size > 0 and size - held or 0, held, size, remaining}
 end
 return {available + expired, acquired - expired, available + acquired, remaining}

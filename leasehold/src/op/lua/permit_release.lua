@@ -49,5 +49,6 @@ if is_error(removed) then
     end
     return removed
 end
-local reply = new_count and publish(publish_command, channel, new_count) or 2
+-- Publish even without a count, because a waiter that knows the total can restore it.
+local reply = publish(publish_command, channel, new_count or #present)
 return live < #ids and -3 or reply

@@ -5,15 +5,20 @@
 -- ARGV[2]  the number of permits
 -- ARGV[3]  channel
 -- ARGV[4]  PUBLISH or SPUBLISH
+-- ARGV[5]  optional, for `more`: the total to assume for a missing semaphore
 -- reply    1: done | 0: the mode is `new` and the semaphore exists
 local count_key, permit_set = KEYS[1], KEYS[2]
 local mode, permits, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+local size = ARGV[5]
 
 local stored = redis.pcall('get', count_key)
 local acquired = redis.pcall('zcard', permit_set)
 local read_error = is_error(stored) and stored or is_error(acquired) and acquired
 local old_count, number = not read_error and permit_count(stored), tonumber(permits)
 -- The total includes the acquired permits.
+if old_count and size and not stored then
+    old_count = tonumber(size) - acquired
+end
 local new_count = old_count and (mode == 'more' and old_count + number or number - acquired)
 if not old_count or math.abs(new_count) >= 9007199254740992 or mode == 'new' and stored then
     local failure = probe_zset(permit_set)
@@ -29,7 +34,8 @@ local written = redis.pcall('set', count_key, format_integer(new_count), 'keeptt
 if is_error(written) then
     return written
 end
-if (not stored or new_count ~= old_count) and (mode ~= 'more' or number > 0) then
-    redis.pcall(publish_command, channel, permits)
+local has_changed = (not stored or new_count ~= old_count) and (mode ~= 'more' or number > 0)
+if has_changed or size and not stored then
+    redis.pcall(publish_command, channel, has_changed and permits or size)
 end
 return 1

@@ -3,6 +3,7 @@
 mod acquire;
 mod counts;
 mod leases;
+mod size;
 mod waiting;
 
 use leasehold::{Client, PermitSemaphore};
@@ -51,6 +52,14 @@ on_all_stores! {
     leases::extend_affects_only_its_own_permit,
     leases::permits_of_one_hold_expire_together,
     leases::a_permit_of_a_deleted_semaphore_is_lost,
+    size::the_first_acquires_create_the_semaphore_once,
+    size::queries_report_the_size_without_creating_the_semaphore,
+    size::an_existing_total_overrides_the_size,
+    size::a_restored_count_excludes_the_held_permits,
+    size::a_waiter_restores_a_lost_count_after_a_release,
+    size::a_sized_waiter_does_not_queue_behind_one_without_a_size,
+    size::add_permits_adds_to_the_size_of_a_missing_semaphore,
+    size::an_invalid_size_or_a_larger_request_is_rejected,
     waiting::a_waiter_is_woken_by_a_release,
     waiting::a_waiter_acquires_a_permit_when_a_lease_expires,
     waiting::try_acquire_for_times_out,

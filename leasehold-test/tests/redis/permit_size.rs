@@ -1,0 +1,30 @@
+//! A permit semaphore with a size on a server that loses its data.
+
+use std::time::Duration;
+
+use leasehold::Error;
+use leasehold_test::{LONG, Server, long_timeouts, step, waiters_parked};
+
+#[tokio::test]
+async fn a_waiter_restores_the_semaphore_after_a_restart() {
+    let mut server = Server::start().await;
+    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    // The lease outlasts the hang guard, so its expiry cannot be what wakes the waiter.
+    let lease = Duration::from_secs(3600);
+    let semaphore = client.permit_semaphore("s").size(2);
+    let semaphore = semaphore.fixed_lease(lease).outage(LONG);
+    let lost = semaphore.acquire_many(2).await.unwrap();
+    let waiting = semaphore.clone();
+    let waiter = tokio::spawn(async move { waiting.acquire().await });
+    waiters_parked(&client).await;
+    server.restart().await;
+    let first = step("the waiter", waiter).await.unwrap().unwrap();
+    assert_eq!(server.query::<i64>(&["GET", "s"]).await, 1);
+    let released = lost.release().await;
+    assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+    let second = semaphore.try_acquire().await.unwrap().unwrap();
+    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    first.release().await.unwrap();
+    second.release().await.unwrap();
+    assert_eq!(server.query::<i64>(&["GET", "s"]).await, 2);
+}
