@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test::{Backend, Kind};
+use leasehold_test::{Backend, Kind, eventually};
 use tokio::time::sleep;
 
 /// The sizes of the files in `dir` whose names start with `prefix`.
@@ -72,6 +72,23 @@ async fn fenced_names_leave_a_bounded_number_of_files_and_their_tokens_increase(
         assert!(stored.load().await.unwrap().unsigned_abs() >= last);
         assert!(next_token(&client, &format!("job{index}")).await > last);
     }
+}
+
+#[tokio::test]
+async fn the_file_of_an_expired_token_counter_is_removed() {
+    let store = Backend::start(Kind::Local).await;
+    let client = store.client().await;
+    next_token(&client, "kept").await;
+    let mutex = client.mutex("job").fenced();
+    let mutex = mutex.token_ttl(Duration::from_secs(1));
+    mutex.lock().await.unwrap().release().await.unwrap();
+    let dir = client.directory().unwrap();
+    eventually("a sweep removes the file", async || {
+        store.client().await.close().await;
+        sizes(dir, "job").is_empty()
+    })
+    .await;
+    assert_eq!(sizes(dir, "kept").len(), 1);
 }
 
 #[tokio::test]

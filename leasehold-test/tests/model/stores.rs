@@ -5,6 +5,8 @@
 //! a step reduces TTLs, but never to within [`EXPIRY_MARGIN`] of expiry, so the result does not
 //! depend on the machine's speed.
 
+mod settings;
+
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -93,6 +95,8 @@ const QUEUE_KEYS: [&str; 3] = [
 #[derive(Clone, Debug)]
 enum Step {
     Call(Call),
+    /// A call of a handle with a size or a token TTL.
+    Configured(settings::Configured),
     /// Time passes.
     Age(Duration),
     /// A foreign client writes a string to the key.
@@ -125,7 +129,7 @@ impl Step {
             ) => name == "m",
             Self::Delete(name) => QUEUE_KEYS.contains(name),
             Self::Age(_) | Self::EnqueueRedisson(_) => true,
-            Self::Call(_) | Self::Overwrite(..) | Self::Tamper(..) => false,
+            Self::Call(_) | Self::Configured(_) | Self::Overwrite(..) | Self::Tamper(..) => false,
         }
     }
 }
@@ -448,6 +452,7 @@ impl Pair {
                 compare_replies(&expected, &other)?;
                 self.compare_tokens(call, &expected, &other)?;
             }
+            Step::Configured(call) => call.compare(self).await?,
             Step::Age(time) => self.age(*time).await,
             Step::Overwrite(name, text) => {
                 testing::plant(&self.memory, name, text).unwrap();

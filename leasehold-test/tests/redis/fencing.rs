@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::testing::{self, Call};
 use leasehold::{Client, Error, HoldId, Refusal, Token};
-use leasehold_test::{Backend, Kind, Server, TTL, eventually};
+use leasehold_test::{Backend, Kind, LONG, Server, TTL, eventually};
 
 const KEY: &str = "redisson_lock_token:{m}";
 
@@ -309,6 +309,39 @@ async fn a_retry_after_the_counter_is_deleted_gets_a_greater_token() {
         assert!(later > first);
         server.query::<u64>(&["DEL", "m"]).await;
     }
+}
+
+#[tokio::test]
+async fn a_retry_gets_the_same_token_from_an_expiring_counter() {
+    let (server, client) = redis().await;
+    let call = Call::AcquireFenced {
+        name: "m".to_owned(),
+        hold: "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap(),
+        count: 1,
+        ttl: LONG,
+    };
+    let send = async || {
+        let reply = testing::call_with_token_ttl(&client, &call, LONG).await;
+        assert!(server.query::<i64>(&["PTTL", KEY]).await > 0);
+        reply.unwrap().token.unwrap()
+    };
+    let first = send().await;
+    assert_eq!(send().await, first);
+    server.query::<u64>(&["DEL", KEY]).await;
+    assert!(send().await > first);
+}
+
+#[tokio::test]
+async fn the_largest_tokens_get_a_ttl_that_the_server_accepts() {
+    let (server, client) = redis().await;
+    let last = Token::new(i64::MAX.unsigned_abs() - 1);
+    let raised = testing::raise_token(&client, "m", last, Some(TTL)).await;
+    assert_eq!(raised.unwrap().text, "true");
+    assert!(server.query::<i64>(&["PTTL", KEY]).await > 1 << 52);
+    let mutex = client.mutex("m").fenced().token_ttl(TTL);
+    let guard = mutex.lock().await.unwrap();
+    assert!(guard.token().unwrap() > last);
+    guard.release().await.unwrap();
 }
 
 /// The script from the manual.

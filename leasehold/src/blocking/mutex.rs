@@ -152,6 +152,11 @@ impl<O: Order> Mutex<O> {
         #[doc(alias = "lockAndGetToken")]
         #[doc(alias = "tryLockAndGetToken")]
         pub fn fenced(..);
+
+        /// Makes the fencing token counter expire `ttl` after it last issued a token.
+        ///
+        /// See the async [`token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

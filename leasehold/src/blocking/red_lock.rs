@@ -88,6 +88,11 @@ impl RedLock {
         ///
         /// See the async [`RedLock::fenced`](crate::RedLock::fenced).
         pub fn fenced(..);
+
+        /// Makes each server's fencing token counter expire `ttl` after its last token.
+        ///
+        /// See the async [`RedLock::token_ttl`](crate::RedLock::token_ttl).
+        pub fn token_ttl(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -96,6 +96,11 @@ impl RwLock {
         ///
         /// See the async [`fenced`](crate::RwLock::fenced).
         pub fn fenced(..);
+
+        /// Makes the fencing token counter expire `ttl` after it last issued a token.
+        ///
+        /// See the async [`token_ttl`](crate::RwLock::token_ttl).
+        pub fn token_ttl(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

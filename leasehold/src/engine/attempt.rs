@@ -71,6 +71,7 @@ impl<'a> Attempt<'a> {
             let id = engine.new_hold_id(request.kind);
             let mut spec = HoldSpec::new(request.kind, name, id, request.term);
             spec.fenced = request.fenced;
+            spec.token_ttl = request.token_ttl;
             spec.size = request.size;
             if request.kind.has_lease() {
                 spec.file = engine.shared.store.register_hold(&spec.id, request.term)?;

@@ -8,6 +8,7 @@ use super::kind::Kind;
 use super::spec::HoldSpec;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::IdempotencyKey;
+use crate::op::fence::TokenKey;
 use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
 use crate::op::{fair, latch, multi, mutex, permit, plain, queue, rw, semaphore};
@@ -31,7 +32,10 @@ pub(super) fn acquire(
     options: RequestOptions,
 ) -> Response<Acquired> {
     let (name, hold, count, ttl) = (spec.name.clone(), spec.id.clone(), args.count, args.ttl);
-    let token_key = || spec.fenced.then(|| spec.name.token_key());
+    let token_key = || {
+        spec.fenced
+            .then(|| TokenKey::new(&spec.name, spec.token_ttl))
+    };
     let exclusive = |name, hold| mutex::Acquire {
         name,
         hold,

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::kind::Kind;
-use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, WaiterTtl};
+use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, Ttl, WaiterTtl};
 use crate::store::Clock;
 
 /// The time that a request gets for its reply, even if the caller's wait ends earlier.
@@ -18,6 +18,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) term: LeaseTerm,
     /// Whether the store must issue a fencing token.
     pub(crate) fenced: bool,
+    /// The TTL of the fencing token counter, if it expires.
+    pub(crate) token_ttl: Option<Ttl>,
     /// The delays of a waiter that polls instead of subscribing.
     pub(crate) polling: Option<Backoff>,
     /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat.
@@ -39,6 +41,7 @@ impl AcquireRequest {
             name,
             term,
             fenced: false,
+            token_ttl: None,
             polling: None,
             waiter_ttl: None,
             size: None,

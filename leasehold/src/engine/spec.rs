@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use super::kind::Kind;
-use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::{HoldFile, InFlight, RequestOptions};
 
 /// Everything that is needed to acquire, renew or release one hold.
@@ -15,6 +15,7 @@ pub(super) struct HoldSpec {
     pub(super) id: HoldId,
     pub(super) term: LeaseTerm,
     pub(super) fenced: bool,
+    pub(super) token_ttl: Option<Ttl>,
     pub(super) size: Option<NonZeroU64>,
     pub(super) in_flight: Arc<InFlight>,
     /// On the local store, the file that ties the hold to this process.
@@ -29,6 +30,7 @@ impl HoldSpec {
             id,
             term,
             fenced: false,
+            token_ttl: None,
             size: None,
             in_flight: Arc::default(),
             file: None,

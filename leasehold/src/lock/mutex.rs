@@ -224,6 +224,18 @@ impl<O: Order> Mutex<O> {
         #[doc(alias = "lockAndGetToken")]
         #[doc(alias = "tryLockAndGetToken")]
         pub fn fenced(..);
+
+        /// Makes the fencing token counter expire `ttl` after it last issued a token.
+        ///
+        /// By default the counter is permanent, so a lock per order or user leaves one key each.
+        /// After it has expired, the next token comes from the store's clock. Tokens keep
+        /// increasing unless that clock is set back by more than `ttl`. Do not use this for a lock
+        /// that is shared with Redisson's `RFencedLock`, which restarts at 1. See
+        /// [expiring counters](crate::manual::fencing#expiring-counters).
+        ///
+        /// Requires [`fenced`](Self::fenced). `ttl` must be between 1 s and 100 years, and may be
+        /// shorter than the time for which the lock is held.
+        pub fn token_ttl(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -32,6 +32,7 @@ pub(crate) struct LockOptions {
     pub(super) waiter_ttl: Duration,
     pub(crate) owner: Option<Owner>,
     pub(crate) fenced: bool,
+    pub(crate) token_ttl: Option<Duration>,
 }
 
 /// The requested lease, before validation.
@@ -54,6 +55,7 @@ impl LockOptions {
             waiter_ttl: Duration::from_secs(5),
             owner: None,
             fenced: false,
+            token_ttl: None,
         }
     }
 
@@ -181,12 +183,23 @@ impl LockOptions {
         let mut request = AcquireRequest::new(kind, self.key()?, term);
         // Readers get no token.
         request.fenced = self.fenced && kind != Kind::Read;
+        request.token_ttl = self.checked_token_ttl()?;
         request.polling = self.polling.clone();
         request.owner = self.owner.clone();
         if kind == Kind::Fair {
             request.waiter_ttl = Some(self.checked_waiter_ttl()?);
         }
         Ok(request)
+    }
+
+    fn checked_token_ttl(&self) -> Result<Option<Ttl>> {
+        if self.token_ttl.is_some() && !self.fenced {
+            return Err(Error::config(format!(
+                "`token_ttl` is set for lock {:?}, which has no fencing tokens; set `fenced` too",
+                self.name
+            )));
+        }
+        self.token_ttl.map(Ttl::of_token).transpose()
     }
 
     fn checked_waiter_ttl(&self) -> Result<WaiterTtl> {

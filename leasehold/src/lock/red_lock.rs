@@ -153,6 +153,12 @@ impl RedLock {
         /// their data, or the server clocks do not move backward. See
         /// [fencing](crate::manual::fencing).
         pub fn fenced(..);
+
+        /// Makes each server's fencing token counter expire `ttl` after its last token.
+        ///
+        /// A server whose clock is behind keeps its counter that much longer. See
+        /// [`Mutex::token_ttl`].
+        pub fn token_ttl(..);
     }
 
     pub(crate) fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -150,6 +150,11 @@ impl RwLock {
         ///
         /// Read locks get no token. See [`Mutex::fenced`](crate::Mutex::fenced).
         pub fn fenced(..);
+
+        /// Makes the fencing token counter expire `ttl` after it last issued a token.
+        ///
+        /// See [`Mutex::token_ttl`](crate::Mutex::token_ttl).
+        pub fn token_ttl(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -49,6 +49,12 @@ macro_rules! setters {
             self.configure(|options| options.fenced = true)
         }
     };
+    (@token_ttl $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn token_ttl(self, ttl: std::time::Duration) -> Self {
+            self.configure(|options| options.token_ttl = Some(ttl))
+        }
+    };
 }
 
 pub(crate) use setters;

@@ -146,11 +146,6 @@ impl Name {
     pub(crate) fn token_key(&self) -> String {
         self.prefixed("redisson_lock_token")
     }
-
-    /// Returns [`token_key`](Self::token_key) as the name of a counter.
-    pub(crate) fn token_counter(&self) -> Self {
-        Self(self.token_key().into())
-    }
 }
 
 impl fmt::Debug for Name {

@@ -15,6 +15,8 @@ impl Ttl {
     pub(crate) const MIN: Duration = Duration::from_millis(10);
     /// Renewals are sent every third of the TTL, and would arrive too late below this.
     pub(crate) const MIN_RENEWED: Duration = Duration::from_millis(150);
+    /// A token counter must outlast its token's timestamp, despite rounding and small clock steps.
+    const MIN_TOKEN: Duration = Duration::from_secs(1);
     /// 100 years, which is within every server's limit.
     pub(crate) const MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
@@ -26,6 +28,11 @@ impl Ttl {
     /// Validates the TTL of a lease that the watchdog renews.
     pub(crate) fn renewed(duration: Duration) -> Result<Self> {
         Self::within("`ttl`", duration, Self::MIN_RENEWED)
+    }
+
+    /// Validates the TTL of a fencing token counter.
+    pub(crate) fn of_token(duration: Duration) -> Result<Self> {
+        Self::within("`token_ttl`", duration, Self::MIN_TOKEN)
     }
 
     fn within(what: &str, duration: Duration, shortest: Duration) -> Result<Self> {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use super::fence::TokenKey;
 use super::mutex::{self, UNLOCKED};
 use super::queue::{Keys, Queue};
 use super::reply::{Acquired, Released, held};
@@ -43,13 +44,14 @@ impl Operation for Acquire {
 
     fn keys(&self) -> Vec<&str> {
         let mut keys = self.keys.all();
-        keys.extend(self.mutex.token_key.as_deref());
+        keys.extend(self.mutex.token_key.as_ref().map(TokenKey::as_str));
         keys
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        self.mutex.args(out);
-        out.number(self.waiter_ttl.map_or(0, millis));
+        self.mutex.args_with(out, |out| {
+            out.number(self.waiter_ttl.map_or(0, millis));
+        });
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {

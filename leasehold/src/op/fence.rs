@@ -1,11 +1,60 @@
-//! Fencing tokens: the in-memory specification of `fencing_token.lua`.
+//! Fencing token counters, and the in-memory specification of `fencing_token.lua`.
 
 use super::check::{Expected, integer};
+use super::keyspace::Value;
 use super::reply::unexpected;
-use super::{Keyspace, Raw};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
-use crate::model::{Now, Token};
+use crate::model::{Name, Now, Token, Ttl};
 use crate::planted::{Fault, planted};
+
+/// The clock floor rises by at least this much per millisecond.
+const TOKENS_PER_MS: u64 = 1_000;
+
+/// The key of a lock's fencing token counter, and its TTL if it expires.
+#[derive(Clone, Debug)]
+pub(crate) struct TokenKey {
+    key: String,
+    ttl: Option<Ttl>,
+}
+
+impl TokenKey {
+    pub(crate) fn new(lock: &Name, ttl: Option<Ttl>) -> Self {
+        let key = lock.token_key();
+        Self { key, ttl }
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.key
+    }
+
+    pub(super) fn expires(&self) -> bool {
+        self.ttl.is_some()
+    }
+
+    /// Writes the TTL as a script's last argument, which is absent if the counter does not expire.
+    pub(super) fn ttl_arg(&self, out: &mut Args<'_>) {
+        if let Some(ttl) = self.ttl {
+            out.number(ttl.as_millis());
+        }
+    }
+
+    /// Stores `token`. The TTL starts when the clock passes the token, so that the clock floor can
+    /// replace an expired counter.
+    fn write(&self, state: &mut Keyspace, token: u64, keep_ttl: bool, now: Now) {
+        if keep_ttl || self.expires() {
+            state.replace(&self.key, Value::String(token.to_string()));
+        } else {
+            state.set_string(&self.key, &token.to_string());
+        }
+        if let Some(ttl) = self.ttl {
+            let ahead_ms = token
+                .saturating_sub(clock_floor(now))
+                .div_ceil(TOKENS_PER_MS);
+            state.extend_ttl(&self.key, ttl.as_millis() + ahead_ms, now.mono_ms);
+        }
+    }
+}
 
 /// Parses the token in a reply, which is nil for an acquire without fencing.
 pub(crate) fn parse(raw: &Raw) -> Result<Option<Token>> {
@@ -20,31 +69,78 @@ pub(crate) fn parse(raw: &Raw) -> Result<Option<Token>> {
 /// Returns the current token if the hold `is_held` already, and mints one otherwise.
 pub(crate) fn token(
     state: &mut Keyspace,
-    key: Option<&str>,
+    counter: Option<&TokenKey>,
     is_held: bool,
     now: Now,
 ) -> Result<Option<Token>> {
-    let Some(key) = key else { return Ok(None) };
+    let Some(counter) = counter else {
+        return Ok(None);
+    };
+    let key = counter.as_str();
     let damaged = || Expected::Token.at(key);
     let last = state.text(key).map_err(|_| damaged())?;
-    if let (true, Some(text)) = (is_held, last) {
+    // If the hold's counter has expired, the local store substitutes its token floor, which has no
+    // TTL and may be lower than earlier tokens.
+    let is_current = is_held && (counter.ttl.is_none() || state.pttl(key, now.mono_ms) != -1);
+    if let (true, Some(text)) = (is_current, last) {
         return parse_token(text).map(Some).ok_or_else(damaged);
     }
     let last = last.map_or(Some(0), integer);
     let next = last.and_then(|last| last.checked_add(1));
-    let next = next.ok_or_else(damaged)?;
+    let next = u64::try_from(next.ok_or_else(damaged)?).unwrap_or(0);
     // The clock keeps tokens increasing after the store has lost the counter.
-    let floor = ((now.epoch_us / 1_000_000) << 20) + now.epoch_us % 1_000_000;
     let floor = if planted(Fault::TokensBeginAnew) {
         0
     } else {
-        floor
+        clock_floor(now)
     };
-    let minted = u64::try_from(next).unwrap_or(0).max(floor);
+    let minted = next.max(floor);
     if !planted(Fault::TokenIsNotKept) {
-        state.set_string(key, &minted.to_string());
+        // `INCR` keeps a TTL.
+        counter.write(state, minted, minted == next, now);
     }
     Ok(Some(Token::new(minted)))
+}
+
+/// Returns the lowest token that can be minted at `now`.
+pub(crate) fn clock_floor(now: Now) -> u64 {
+    ((now.epoch_us / 1_000_000) << 20) + now.epoch_us % 1_000_000
+}
+
+/// Raises a counter to a token that another server issued. Replies whether it was lower.
+#[derive(Clone, Debug)]
+pub(crate) struct Raise {
+    pub(crate) counter: TokenKey,
+    pub(crate) token: Token,
+}
+
+impl Operation for Raise {
+    const SCRIPT: Script = scripts::TOKEN_RAISE;
+    type Reply = bool;
+
+    fn keys(&self) -> Vec<&str> {
+        vec![self.counter.as_str()]
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.number(self.token.get());
+        self.counter.ttl_arg(out);
+    }
+
+    fn parse(raw: Raw) -> Result<bool> {
+        Ok(raw.int()? == 1)
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
+        let (key, token) = (self.counter.as_str(), self.token.get());
+        let stored = state.parsed(key, integer, Expected::Token);
+        let stored = stored.map_err(|_| Expected::Token.at(key))?;
+        let is_lower = stored.is_none_or(|stored| i128::from(stored) < i128::from(token));
+        if is_lower {
+            self.counter.write(state, token, false, now);
+        }
+        Ok(is_lower)
+    }
 }
 
 fn parse_token(text: &str) -> Option<Token> {
@@ -55,8 +151,12 @@ fn parse_token(text: &str) -> Option<Token> {
 mod tests {
     use super::*;
 
-    const KEY: Option<&str> = Some("token");
     const SECOND: u64 = 1_000_000;
+
+    fn counter(ttl: Option<Ttl>) -> TokenKey {
+        let key = "token".to_owned();
+        TokenKey { key, ttl }
+    }
 
     fn mint(state: &mut Keyspace, epoch_us: u64) -> u64 {
         let now = Now {
@@ -64,7 +164,10 @@ mod tests {
             epoch_ms: epoch_us / 1_000,
             epoch_us,
         };
-        token(state, KEY, false, now).unwrap().unwrap().get()
+        token(state, Some(&counter(None)), false, now)
+            .unwrap()
+            .unwrap()
+            .get()
     }
 
     #[test]
@@ -79,6 +182,26 @@ mod tests {
     }
 
     #[test]
+    fn the_clock_has_passed_a_token_one_ttl_before_its_counter_expires() {
+        let counter = counter(Some(Ttl::DEFAULT));
+        let at = |mono_ms, epoch_us| Now {
+            mono_ms,
+            epoch_ms: epoch_us / 1_000,
+            epoch_us,
+        };
+        for start in [5 * SECOND, 5 * SECOND + 7, 6 * SECOND - 1] {
+            for ahead in [0, 1, 999, 1_001, 999_999, 1 << 20, 1 << 40] {
+                let (mut state, now) = (Keyspace::default(), at(0, start));
+                let token = clock_floor(now) + ahead;
+                counter.write(&mut state, token, false, now);
+                let extra_ms = state.pttl("token", 0).unsigned_abs() - Ttl::DEFAULT.as_millis();
+                let floor = clock_floor(at(extra_ms, start + extra_ms * 1_000));
+                assert!(floor >= token, "{ahead} ahead at {start}");
+            }
+        }
+    }
+
+    #[test]
     fn minting_fails_at_the_largest_integer() {
         let mut state = Keyspace::default();
         state.set_string("token", &(i64::MAX - 1).to_string());
@@ -88,6 +211,6 @@ mod tests {
             epoch_ms: 0,
             epoch_us: 0,
         };
-        assert!(token(&mut state, KEY, false, now).is_err());
+        assert!(token(&mut state, Some(&counter(None)), false, now).is_err());
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::check::{self, Expected};
-use super::fence::{parse, token};
+use super::fence::{TokenKey, parse, token};
 use super::number::parse_integer;
 use super::reply::{Acquired, GONE, Released, remaining};
 use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
@@ -22,7 +22,20 @@ pub(crate) struct Acquire {
     pub(crate) count: u64,
     pub(crate) ttl: Ttl,
     /// The key of the fencing token counter, if the lock is fenced.
-    pub(crate) token_key: Option<String>,
+    pub(crate) token_key: Option<TokenKey>,
+}
+
+impl Acquire {
+    /// Writes the arguments of a script whose fourth one is written by `fourth`.
+    pub(super) fn args_with(&self, out: &mut Args<'_>, fourth: impl FnOnce(&mut Args<'_>)) {
+        out.text(self.hold.as_str())
+            .number(self.count)
+            .number(self.ttl.as_millis());
+        fourth(out);
+        if let Some(counter) = &self.token_key {
+            counter.ttl_arg(out);
+        }
+    }
 }
 
 impl Operation for Acquire {
@@ -30,14 +43,17 @@ impl Operation for Acquire {
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
-        let token_key = self.token_key.as_deref();
+        let token_key = self.token_key.as_ref().map(TokenKey::as_str);
         [self.name.as_str()].into_iter().chain(token_key).collect()
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.text(self.hold.as_str())
-            .number(self.count)
-            .number(self.ttl.as_millis());
+        self.args_with(out, |out| {
+            // A mutex has no mode. The argument is needed only if another one follows.
+            if self.token_key.as_ref().is_some_and(TokenKey::expires) {
+                out.text("");
+            }
+        });
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -57,7 +73,7 @@ impl Operation for Acquire {
         let stored = state.count(key, self.hold.as_str())?;
         let is_new = self.count == 1 && state.value(key).is_none();
         if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
-            let token = token(state, self.token_key.as_deref(), stored > 0, now)?;
+            let token = token(state, self.token_key.as_ref(), stored > 0, now)?;
             let count = if planted(Fault::CopyCountsAgain) {
                 stored + 1
             } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::check::Expected;
-use super::fence::{parse, token};
+use super::fence::{TokenKey, parse, token};
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining};
@@ -22,7 +22,7 @@ pub(crate) struct Acquire {
     pub(crate) hold: HoldId,
     pub(crate) ttl: Ttl,
     /// The key of the fencing token counter, if the lock is fenced.
-    pub(crate) token_key: Option<String>,
+    pub(crate) token_key: Option<TokenKey>,
 }
 
 impl Operation for Acquire {
@@ -30,12 +30,15 @@ impl Operation for Acquire {
     type Reply = Acquired;
 
     fn keys(&self) -> Vec<&str> {
-        let token_key = self.token_key.as_deref();
+        let token_key = self.token_key.as_ref().map(TokenKey::as_str);
         [self.name.as_str()].into_iter().chain(token_key).collect()
     }
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.hold.as_str()).number(self.ttl.as_millis());
+        if let Some(counter) = &self.token_key {
+            counter.ttl_arg(out);
+        }
     }
 
     fn native(&self) -> Option<Native<'_>> {
@@ -64,7 +67,7 @@ impl Operation for Acquire {
         if holder.is_some() && !is_held {
             return Ok(Acquired::Busy(remaining(state.pttl(key, now.mono_ms))));
         }
-        let token = token(state, self.token_key.as_deref(), is_held, now)?;
+        let token = token(state, self.token_key.as_ref(), is_held, now)?;
         if !is_held {
             state.set_string(key, self.hold.as_str());
         }

@@ -153,8 +153,9 @@ impl Operation for Write {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        self.0.args(out);
-        out.text(WRITING);
+        self.0.args_with(out, |out| {
+            out.text(WRITING);
+        });
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {

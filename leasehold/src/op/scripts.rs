@@ -31,8 +31,8 @@ macro_rules! shared {
     // The helpers are nested, so that an acquire without fencing does not define them.
     (fencing_token) => {
         function!(
-            "fencing_token(key, is_held)",
-            fragments!(blame, integer, fencing_token)
+            "fencing_token(key, is_held, ttl)",
+            fragments!(blame, integer, token_expiry, fencing_token)
         )
     };
     (permit_fragments) => {
@@ -106,6 +106,10 @@ scripts! {
     MULTI_ACQUIRE = "multi_acquire": [
         fragments!(errors, damaged, blame, probe_hash, hold_count, hold),
         include_str!("lua/multi_acquire.lua"),
+    ];
+    TOKEN_RAISE = "token_raise": [
+        fragments!(errors, damaged, blame, integer, token_expiry),
+        include_str!("lua/token_raise.lua"),
     ];
     PLAIN_ACQUIRE = "plain_acquire": [
         fragments!(damaged),

@@ -7,6 +7,7 @@ use super::{counts, fair, permits, plain, rw};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
+use crate::op::fence::TokenKey;
 use crate::op::{SCRIPTS, any, multi, mutex, renew};
 
 /// Runs one raw operation on the client's store.
@@ -67,7 +68,7 @@ pub async fn call(client: &Client, call: &Call) -> Result<Reply> {
             let name = Name::new(&name)?;
             run(client, &any::Inspect::new(&name), any_inspected).await
         }
-        Call::Permits(call) => permits::call(client, call).await,
+        Call::Permits(call) => permits::call(client, call, None).await,
         Call::Rw(call) => rw::call(client, call).await,
         Call::FairAcquire { .. }
         | Call::FairRelease { .. }
@@ -91,7 +92,7 @@ async fn acquire(
 ) -> Result<Reply> {
     let (name, ttl) = (Name::new(name)?, Ttl::fixed(ttl)?);
     let op = mutex::Acquire {
-        token_key: fenced.then(|| name.token_key()),
+        token_key: fenced.then(|| TokenKey::new(&name, None)),
         name,
         hold,
         count,

@@ -11,6 +11,7 @@ mod permits;
 mod plain;
 pub mod quorum;
 mod rw;
+mod settings;
 
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, stats};
@@ -19,3 +20,4 @@ pub use memory::{
     age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
     records, write,
 };
+pub use settings::{call_sized, call_with_token_ttl, raise_token};

@@ -1,5 +1,7 @@
 //! Raw operations on semaphores with expiring permits.
 
+use std::num::NonZeroU64;
+
 use super::call::{PermitCall, Reply, acquired, debug_reply, released, renewals, run};
 use crate::client::Client;
 use crate::error::Result;
@@ -8,8 +10,12 @@ use crate::op::permit::{
     Acquire, Add, Batch, Delete, Inspect, Inspected, Keys, Release, SetAll, SetNew,
 };
 
-pub(super) async fn call(client: &Client, call: PermitCall) -> Result<Reply> {
-    let keys = |name: String| Name::new(&name).map(Keys::new);
+pub(super) async fn call(
+    client: &Client,
+    call: PermitCall,
+    size: Option<NonZeroU64>,
+) -> Result<Reply> {
+    let keys = |name: String| Name::new(&name).map(|name| Keys::sized(name, size));
     match call {
         PermitCall::Acquire { name, hold, ttl } => {
             let (keys, ttl) = (keys(name)?, Ttl::fixed(ttl)?);

@@ -4,6 +4,7 @@ use super::call::{Call, Reply, acquired, debug_reply, released, renewals, run};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::model::{Name, Ttl};
+use crate::op::fence::TokenKey;
 use crate::op::plain;
 
 pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
@@ -16,7 +17,7 @@ pub(super) async fn call(client: &Client, call: Call) -> Result<Reply> {
         } => {
             let (name, ttl) = (Name::new(&name)?, Ttl::fixed(ttl)?);
             let op = plain::Acquire {
-                token_key: fenced.then(|| name.token_key()),
+                token_key: fenced.then(|| TokenKey::new(&name, None)),
                 name,
                 hold,
                 ttl,

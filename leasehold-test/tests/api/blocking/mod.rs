@@ -11,6 +11,7 @@ mod read_write;
 mod scoped;
 mod support;
 mod thread_owners;
+mod token_expiry;
 
 /// Generates a test per function and store, in a module named after the store. `name in wrapper`
 /// passes the test to `wrapper` as a closure.

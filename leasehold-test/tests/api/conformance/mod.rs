@@ -13,3 +13,4 @@ mod permits;
 mod rw;
 mod scoped;
 mod semaphore;
+mod tokens;

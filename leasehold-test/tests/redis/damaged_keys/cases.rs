@@ -90,6 +90,22 @@ pub(super) fn mutex() -> Cases {
     }
 }
 
+pub(super) fn expiring_tokens() -> Cases {
+    let acquire = format!("2 {LOCK} {TOKEN} {OWN} 1 3600000 write 60000");
+    Cases {
+        keys: vec![(LOCK, Format::Holds), (TOKEN, Format::Token)],
+        states: vec![
+            format!("SET {TOKEN} 7"),
+            format!("SET {TOKEN} 7; HSET {LOCK} mode write {OWN} 1"),
+        ],
+        requests: vec![
+            Request::Eval("mutex_acquire", acquire),
+            Request::Eval("token_raise", format!("1 {TOKEN} 9")),
+            Request::Eval("token_raise", format!("1 {TOKEN} 9 60000")),
+        ],
+    }
+}
+
 pub(super) fn multi() -> Cases {
     let wanted = [LOCK, SECOND].map(|name| (name.to_owned(), own())).into();
     Cases {

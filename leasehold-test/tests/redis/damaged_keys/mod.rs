@@ -31,7 +31,7 @@ macro_rules! kinds {
 
 kinds! {
     mutex, multi, plain, fair, read_write, permits, integers, floats, hash_status, string_status,
-    records
+    records, expiring_tokens
 }
 
 #[tokio::test]

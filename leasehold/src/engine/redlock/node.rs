@@ -16,7 +16,7 @@ use crate::engine::state::Engine;
 use crate::engine::trace::AcquireTrace;
 use crate::error::{Answer, Result};
 use crate::model::{LeaseTerm, Timestamp, Token, Ttl, majority};
-use crate::op::counter::Replace;
+use crate::op::fence::{Raise, TokenKey};
 use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome, RequestOptions};
@@ -225,13 +225,8 @@ impl Node {
         token: Token,
         deadline: Timestamp,
     ) -> impl Future<Output = bool> + Send + use<> {
-        let op = Replace {
-            name: self.request.name.token_counter(),
-            min: "0".to_owned(),
-            max: token.get().to_string(),
-            number: Some(token.get().to_string()),
-            float: false,
-        };
+        let counter = TokenKey::new(&self.request.name, self.request.token_ttl);
+        let op = Raise { counter, token };
         let store = &self.engine.shared.store;
         let response = store.submit(op, RequestOptions::new(deadline));
         async { matches!(response.await, Outcome::Done(_)) }

@@ -6,6 +6,7 @@
 -- ARGV[2]  target hold count, as for a mutex
 -- ARGV[3]  TTL in ms, as for a mutex
 -- ARGV[4]  waiter TTL in ms, or 0 to not join the queue
+-- ARGV[5]  the counter's TTL in ms, if it expires
 -- reply    as for a mutex, or -6: another waiter is first
 local token_key = KEYS[5]
 local hold, target, ttl, waiter_ttl = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
@@ -18,7 +19,7 @@ end
 local reply = NOT_FIRST
 local is_free = redis.pcall('exists', lock) == 0
 if not is_free or not head or head == hold or target ~= '1' then
-    reply = acquire_mutex({lock, token_key}, {hold, target, ttl})
+    reply = acquire_mutex({lock, token_key}, {hold, target, ttl, '', ARGV[5]})
     local acquired = not reply or type(reply) == 'string'
     if acquired and head == hold then
         -- If the ACL denies dequeuing, the caller gets an error and must not be left holding.

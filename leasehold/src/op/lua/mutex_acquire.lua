@@ -6,6 +6,7 @@
 -- ARGV[2]  target hold count; the stored count must equal it or be one less
 -- ARGV[3]  TTL in ms; a longer TTL is kept
 -- ARGV[4]  'write' for the write lock of a read-write lock
+-- ARGV[5]  the counter's TTL in ms, if it expires
 -- reply    nil: acquired | a string: acquired, with this token | -3: the hold is lost
 --          | else the holder's TTL in ms, or -1
 local lock, token_key = KEYS[1], KEYS[2]
@@ -26,12 +27,13 @@ if is_new or (count and count > 0 and (count == wanted or count == wanted - 1)) 
     local token, key_failed = nil, nil
     if token_key then
         -- Get the token first, so that a failure leaves no hold behind.
-        token, key_failed = fencing_token(token_key, count > 0)
+        token, key_failed = fencing_token(token_key, count > 0, ARGV[5])
         if type(token) == 'table' then
             return key_failed and probe_hash(lock) or token
         end
     end
-    local written = is_new and mode and redis.pcall('hset', lock, 'mode', mode, hold, target)
+    local written = is_new and mode == 'write'
+        and redis.pcall('hset', lock, 'mode', mode, hold, target)
         or redis.pcall('hset', lock, hold, target)
     if type(written) == 'table' then
         return written
@@ -60,7 +62,7 @@ elseif count > 0 or wanted > 1 then
     return -3
 end
 -- No client will ever release a hash of application data, so the caller must not wait for it.
-if mode then
+if mode == 'write' then
     local current = redis.call('hget', lock, 'mode')
     return (current == 'read' or current == 'write') and lock_ttl or damaged(lock, 'rwlock')
 end

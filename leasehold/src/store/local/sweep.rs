@@ -270,6 +270,7 @@ fn shuffled(mut paths: Vec<PathBuf>) -> Vec<PathBuf> {
 mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
+    use crate::op::fence::TokenKey;
     use crate::op::mutex::Acquire;
     use crate::op::reply::Acquired;
     use crate::store::local::shared::NoopHandler;
@@ -303,7 +304,7 @@ mod tests {
             hold: ClientId::random().hold(1),
             count: 1,
             ttl: Ttl::DEFAULT,
-            token_key: Some(TOKEN_KEY.to_owned()),
+            token_key: Some(TokenKey::new(&Name::new("x").unwrap(), None)),
         };
         let epoch = Now::new(Clock::Boot.now(), Duration::ZERO);
         let applied = sweeper
@@ -311,6 +312,33 @@ mod tests {
             .floor
             .apply(&acquire, &mut Keyspace::default(), epoch);
         assert!(matches!(applied, Ok((Acquired::Held(Some(token)), true)) if token.get() == 501));
+    }
+
+    #[tokio::test]
+    async fn a_retry_after_the_counter_expired_does_not_get_the_floor() {
+        let (_dir, sweeper, _) = sweeper_with(|_| {});
+        let floor = &sweeper.shared.floor;
+        floor.raise(500).unwrap();
+        let name = Name::new("x").unwrap();
+        let acquire = Acquire {
+            token_key: Some(TokenKey::new(&name, Some(Ttl::DEFAULT))),
+            name,
+            hold: ClientId::random().hold(1),
+            count: 1,
+            ttl: Ttl::DEFAULT,
+        };
+        let token_at = |state: &mut Keyspace, second| {
+            let now = Now::new(Clock::Boot.now(), Duration::from_secs(second));
+            match floor.apply(&acquire, state, now).unwrap() {
+                (Acquired::Held(Some(token)), _) => token,
+                other => panic!("{other:?}"),
+            }
+        };
+        let mut state = Keyspace::default();
+        let first = token_at(&mut state, 1);
+        assert_eq!(token_at(&mut state, 2), first);
+        state.remove(TOKEN_KEY);
+        assert!(token_at(&mut state, 3) > first);
     }
 
     #[tokio::test]

@@ -1,7 +1,8 @@
 //! The token floor: one number that replaces the fencing tokens of idle names.
 //!
 //! The floor is at least as high as every token that a sweep has removed, and a missing token key
-//! reads as the floor. Tokens therefore rise even if the clock steps back.
+//! reads as the floor. Tokens therefore rise even if the clock steps back. A token key that
+//! expires does not raise the floor, so the next token relies on the clock, as on a server.
 
 use std::path::{Path, PathBuf};
 
@@ -93,17 +94,16 @@ impl TokenFloor {
 /// Released clients do not read the floor, but never issue a token below the clock. Tokens that
 /// the clock has not passed are therefore excluded.
 pub(super) fn idle(record: &Record, now: Now) -> Vec<(String, u64)> {
-    let clock = fence::token(&mut Keyspace::default(), Some(FLOOR_KEY), false, now);
-    let (true, Ok(Some(clock))) = (record.uses_floor, clock) else {
+    if !record.uses_floor {
         return vec![];
-    };
-    let state = &record.state;
+    }
+    let (state, clock) = (&record.state, fence::clock_floor(now));
     let idle = state.names().filter_map(|key| {
         let lock = lock_for_token_key(key)?;
         // The locks `x` and `{x}` share a token key.
         let bare = lock.strip_prefix('{').and_then(|x| x.strip_suffix('}'));
         let held = state.value(lock).or_else(|| state.value(bare?)).is_some();
-        let token = read_integer(state, key).filter(|token| !held && *token < clock.get())?;
+        let token = read_integer(state, key).filter(|token| !held && *token < clock)?;
         Some((key.to_owned(), token))
     });
     idle.collect()

@@ -1,0 +1,10 @@
+-- Makes the counter at `key` last until `ttl` ms after the clock, which reads `floor`, has passed
+-- `token`. The clock advances by at least 1000 tokens per ms. Returns an error, or false.
+local function expire_token(key, token, floor, ttl)
+    local wanted = tonumber(ttl) + math.ceil(math.max(tonumber(token) - floor, 0) / 1000)
+    local reply = redis.pcall('pttl', key)
+    if type(reply) == 'number' and reply < wanted then
+        reply = redis.pcall('pexpire', key, string.format('%.0f', wanted))
+    end
+    return type(reply) == 'table' and reply
+end
