@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use leasehold_test::{Object, eventually};
+use leasehold_test::{Library, Object, Server, eventually, long_timeouts, step};
 use tokio::time::Instant;
 
-use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, cases};
+use crate::fixture::{Fixture, LONG_MS, SHORT_MS, TICK, TTL, WAIT_MS, cases, shared_peer};
+use crate::topology::Topology;
 
 cases! { Redisson, read_write: {
     readers_share_and_a_writer_waits_for_both
@@ -206,4 +207,49 @@ pub(crate) async fn force_unlock_frees_the_other_librarys_lock(
         other.other(1).unlock(&write).await;
     }
     None
+}
+
+#[tokio::test]
+async fn writer_preference_and_upgrades_exclude_redisson() {
+    let topology = Topology::Standalone(Server::start().await);
+    let java = shared_peer(Library::Redisson, &topology).await;
+    let (read, write) = read_and_write();
+    let (read, write) = (read.lease(LONG_MS), write.lease(LONG_MS));
+    let client = long_timeouts().connect(&topology.url()).await.unwrap();
+    let lock = client.rw_lock("it").prefer_writers();
+    let excludes_java = async || !java.try_lock(&read).await && !java.try_lock(&write).await;
+
+    java.lock(&read).await;
+    let waiting = lock.clone();
+    let writer = tokio::spawn(async move { waiting.write().await.unwrap() });
+    eventually("Leasehold's readers wait", async || {
+        lock.try_read().await.unwrap().is_none()
+    })
+    .await;
+    assert!(
+        java.other(1).try_lock(&read).await,
+        "Redisson ignores the intent"
+    );
+    java.unlock(&read).await;
+    assert!(lock.try_write().await.unwrap().is_none() && !writer.is_finished());
+    java.other(1).unlock(&read).await;
+    let writer = step("the writer", writer).await.unwrap();
+    assert!(excludes_java().await);
+
+    let reader = writer.downgrade().await.unwrap();
+    java.lock(&read).await;
+    assert!(reader.try_upgrade().await.unwrap().is_none());
+    java.unlock(&read).await;
+    let writer = reader.try_upgrade().await.unwrap().unwrap();
+    assert!(excludes_java().await);
+    reader.release().await.unwrap();
+    assert!(excludes_java().await);
+    writer.release().await.unwrap();
+
+    java.lock(&write).await;
+    let wait = Duration::from_millis(WAIT_MS);
+    assert!(lock.try_write_for(wait).await.unwrap().is_none());
+    // This fails if the rollback of that writer has removed Redisson's lock.
+    java.unlock(&write).await;
+    java.close().await;
 }

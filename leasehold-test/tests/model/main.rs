@@ -8,6 +8,7 @@
 
 mod interleavings;
 mod quorum_model;
+mod rw_writers;
 mod stores;
 mod urls;
 

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::testing::{self, Call, Count, PermitCall, Reply, RwCall};
+use leasehold::testing::{self, Call, Count, PermitCall, Reply, RwCall, WriterCall};
 use leasehold::{Client, HoldId, Token};
 use leasehold_test::server::query;
 use leasehold_test::{Backend, Kind, Random};
@@ -50,7 +50,7 @@ const FOREIGN_VALUES: [&str; 7] = [
     "-9223372036854775809",
 ];
 const CLIENT: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11";
-const HOLDS: [&str; 4] = [
+pub(crate) const HOLDS: [&str; 4] = [
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1",
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:2",
     "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-7",
@@ -63,7 +63,7 @@ const PERMITS: [&str; 3] = [
     "0a0f2f5c93c14c538a5e5a4b7a1f6c02",
 ];
 /// TTLs that differ by more than the tolerance, so that a wrong one is detected.
-const TTLS: [u64; 4] = [30, 45, 90, 180];
+pub(crate) const TTLS: [u64; 4] = [30, 45, 90, 180];
 
 /// Returns the remaining time of every unexpired permit and queue entry, in ms.
 const REMAINING_SCRIPT: &str = "local time, left = redis.call('time'), {} \
@@ -93,10 +93,11 @@ const QUEUE_KEYS: [&str; 3] = [
 ];
 
 #[derive(Clone, Debug)]
-enum Step {
+pub(crate) enum Step {
     Call(Call),
     /// A call of a handle with a size or a token TTL.
     Configured(settings::Configured),
+    Writer(WriterCall),
     /// Time passes.
     Age(Duration),
     /// A foreign client writes a string to the key.
@@ -111,7 +112,7 @@ enum Step {
 
 /// A foreign change to any key, including a reader's lease key.
 #[derive(Clone, Copy, Debug)]
-enum Tampering {
+pub(crate) enum Tampering {
     Persist,
     /// Sets the TTL to 25 s.
     Expire,
@@ -129,7 +130,7 @@ impl Step {
             ) => name == "m",
             Self::Delete(name) => QUEUE_KEYS.contains(name),
             Self::Age(_) | Self::EnqueueRedisson(_) => true,
-            Self::Call(_) | Self::Configured(_) | Self::Overwrite(..) | Self::Tamper(..) => false,
+            Self::Call(_) | Self::Configured(_) | Self::Writer(_) | Self::Overwrite(..) | Self::Tamper(..) => false,
         }
     }
 }
@@ -294,7 +295,12 @@ fn random_permit_call(random: &mut Random, name: String, ttl: Duration) -> Permi
     }
 }
 
-fn random_rw_call(random: &mut Random, name: String, hold: HoldId, ttl: Duration) -> RwCall {
+pub(crate) fn random_rw_call(
+    random: &mut Random,
+    name: String,
+    hold: HoldId,
+    ttl: Duration,
+) -> RwCall {
     let count = *random.one_of(&[1, 1, 1, 1, 1, 2, 2, 3]);
     match random.between(0, 20) {
         0..7 => RwCall::Read {
@@ -453,6 +459,15 @@ impl Pair {
                 self.compare_tokens(call, &expected, &other)?;
             }
             Step::Configured(call) => call.compare(self).await?,
+            Step::Writer(call) => {
+                let expected = testing::call_writer(&self.memory, call).await.unwrap();
+                let other = testing::call_writer(&self.other, call).await;
+                let other = other.map_err(|error| error.to_string())?;
+                compare_replies(&expected, &other)?;
+                if expected.token.is_some() != other.token.is_some() {
+                    return Err(format!("only one has a token: {expected:?}, {other:?}"));
+                }
+            }
             Step::Age(time) => self.age(*time).await,
             Step::Overwrite(name, text) => {
                 testing::plant(&self.memory, name, text).unwrap();
@@ -658,14 +673,17 @@ async fn shrink(kind: Kind, mut steps: Vec<Step>, mut error: String) -> (Vec<Ste
 async fn assert_matches_memory(kind: Kind, what: &str, steps: StepKinds) {
     let mut random = Random::seeded(what);
     for _ in 0..crate::iterations(2, 10) {
-        let mut steps = random_steps(&mut random, steps);
-        let store = Backend::start(kind).await;
-        if let Err((number, error)) = run(&store, &steps).await {
-            steps.truncate(number + 1);
-            eprintln!("{error}\nafter {:?}; shrinking", steps[number]);
-            let (steps, error) = shrink(kind, steps, error).await;
-            panic!("{kind:?} and memory disagree: {error}\nafter {steps:#?}");
-        }
+        assert_steps_match(kind, random_steps(&mut random, steps)).await;
+    }
+}
+
+pub(crate) async fn assert_steps_match(kind: Kind, mut steps: Vec<Step>) {
+    let store = Backend::start(kind).await;
+    if let Err((number, error)) = run(&store, &steps).await {
+        steps.truncate(number + 1);
+        eprintln!("{error}\nafter {:?}; shrinking", steps[number]);
+        let (steps, error) = shrink(kind, steps, error).await;
+        panic!("{kind:?} and memory disagree: {error}\nafter {steps:#?}");
     }
 }
 

@@ -396,6 +396,40 @@ async fn the_documented_acl_allows_every_feature_and_each_rule_has_its_effect() 
 }
 
 #[tokio::test]
+async fn the_documented_acl_allows_writer_preference_and_upgrades() {
+    let server = Server::start().await;
+    let mut raw = server.connection().await;
+    let user = manual_user(&mut raw).await;
+    query::<()>(&mut raw, &user).await;
+    let client = client(&server).await.unwrap();
+    let lock = client.rw_lock("m").prefer_writers().fenced();
+    let reader = lock.read().await.unwrap();
+    let start_writer = async || {
+        let waiting = lock.clone();
+        let writer = tokio::spawn(async move { waiting.write().await.unwrap() });
+        leasehold_test::waiters_parked(&client).await;
+        assert!(lock.try_read().await.unwrap().is_none());
+        writer
+    };
+    let canceled = start_writer().await;
+    canceled.abort();
+    drop(canceled.await);
+    lock.try_read()
+        .await
+        .unwrap()
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+
+    let writer = start_writer().await;
+    let upgraded = reader.try_upgrade().await.unwrap().unwrap();
+    drop((reader, upgraded));
+    writer.await.unwrap().release().await.unwrap();
+    assert!(lock.try_read().await.unwrap().is_some());
+}
+
+#[tokio::test]
 async fn the_documented_acl_denies_keys_outside_its_prefix() {
     let server = Server::start().await;
     let mut raw = server.connection().await;

@@ -243,6 +243,27 @@ impl<S: Side> Guard<S> {
     }
 }
 
+impl ReadGuard {
+    /// Attempts to acquire the write lock without giving up this read lock, returning `None` unless
+    /// this guard is the sole reader.
+    ///
+    /// See the async [`try_upgrade`](crate::ReadGuard::try_upgrade).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "upgrade")]
+    #[track_caller]
+    pub fn try_upgrade(&self) -> Result<Option<WriteGuard>> {
+        let guard = self.driver.call(self.inner.try_upgrade())?;
+        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+    }
+}
+
 impl WriteGuard {
     /// Downgrades the write lock to a read lock, without letting another writer in between.
     ///

@@ -86,6 +86,12 @@ impl RwLock {
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         pub fn wait(..);
 
+        /// Makes new readers wait while a writer of this handle is waiting.
+        ///
+        /// See the async [`prefer_writers`](crate::RwLock::prefer_writers).
+        #[doc(alias = "write_preferring")]
+        pub fn prefer_writers(..);
+
         /// Makes the lock reentrant for `owner`.
         ///
         /// See the async [`owner`](crate::RwLock::owner).

@@ -32,7 +32,8 @@ use super::trace::AcquireTrace;
 use super::turns::WaitHistory;
 use super::wait_queue::{QueueKey, Waiter};
 use crate::error::{Error, Result};
-use crate::model::{Backoff, HoldId, Name, Timestamp, Token};
+use crate::model::lease::LossReason;
+use crate::model::{Backoff, HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::Outcome;
@@ -230,6 +231,7 @@ impl<'a> Acquisition<'a> {
                 name: name.clone(),
                 polling: self.request.polling.clone(),
                 size: self.request.size,
+                records_intent: self.request.intent_ttl().is_some(),
             };
             engine.wait_queues.join(key)
         });
@@ -435,6 +437,9 @@ impl<'a> Acquisition<'a> {
             Outcome::Done(Acquired::Gone) if !request.extra_locks.is_empty() => {
                 return Ok(NextStep::Retry);
             }
+            Outcome::Done(Acquired::Gone) if request.upgrades.is_some() => {
+                return Err(LossReason::NotInStore.into());
+            }
             Outcome::Done(Acquired::Gone) => {
                 let message = "the store reported a new hold as already lost";
                 return Err(Error::protocol(message));
@@ -580,7 +585,7 @@ impl<'a> Acquisition<'a> {
         if !shared.clock.is_before(deadline) {
             return false;
         }
-        let next_poll = self.next_poll();
+        let next_poll = self.next_poll().min(self.next_intent_refresh());
         let (owner, parent_write_hold) = (self.owner.clone(), self.parent_write_hold.clone());
         let (subscription, mut wake_cause) = (self.subscription(), None);
         let released = async {
@@ -623,6 +628,12 @@ impl<'a> Acquisition<'a> {
         let delay = backoff.delay(self.polls);
         self.polls = self.polls.saturating_add(1);
         self.shared().clock.now().after(delay)
+    }
+
+    /// Returns when a writer with preference must repeat its request, which refreshes its intent.
+    fn next_intent_refresh(&self) -> Timestamp {
+        let refresh = |ttl: WaiterTtl| self.shared().clock.now().after(ttl.as_duration() / 3);
+        self.request.intent_ttl().map_or(Timestamp::NEVER, refresh)
     }
 }
 

@@ -8,6 +8,7 @@ use super::dispatch::{self, AcquireArgs};
 use super::fair::QueueEntry;
 use super::hold::Hold;
 use super::owned_hold::OwnedHold;
+use super::reaper::InFlightGuard;
 use super::release::roll_back;
 use super::request::AcquireRequest;
 use super::spec::HoldSpec;
@@ -19,7 +20,7 @@ use crate::op::reply::Acquired;
 use crate::planted::{Fault, planted};
 use crate::store::Outcome;
 
-/// How long a waiter that gives up waits to leave a fair lock's queue.
+/// How long a waiter that gives up waits for the removal of its queue entry or intent.
 const DEQUEUE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The holds that one request acquired.
@@ -40,9 +41,12 @@ pub(super) struct Attempt<'a> {
     spec: HoldSpec,
     /// The other locks of an atomic multi-lock request. `spec` tracks that request for all.
     extra: Vec<HoldSpec>,
-    /// The TTL with which a busy fair lock enqueues this attempt.
+    /// The TTL with which a busy lock enqueues this attempt, or records its intent.
     enqueue: Option<WaiterTtl>,
     queue_entry: Option<QueueEntry>,
+    /// Exists while the store may have this writer's intent, so that `close` awaits its removal.
+    intent: Option<InFlightGuard>,
+    upgrades: Option<HoldId>,
     has_sent: bool,
     /// Makes the next request track the lock's key.
     pub(super) track: bool,
@@ -51,7 +55,7 @@ pub(super) struct Attempt<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Only a pending request or a queue entry needs a rollback.
+    /// Only a pending request, a queue entry or an intent needs a rollback.
     Open,
     /// The store has at least part of the hold.
     NeedsRollback,
@@ -73,6 +77,7 @@ impl<'a> Attempt<'a> {
             spec.fenced = request.fenced;
             spec.token_ttl = request.token_ttl;
             spec.size = request.size;
+            spec.records_intent = enqueue.is_some() && request.intent_ttl().is_some();
             if request.kind.has_lease() {
                 spec.file = engine.shared.store.register_hold(&spec.id, request.term)?;
             }
@@ -84,6 +89,8 @@ impl<'a> Attempt<'a> {
             extra: vec![],
             enqueue,
             queue_entry: None,
+            intent: None,
+            upgrades: request.upgrades.clone(),
             has_sent: false,
             track: false,
             state: State::Open,
@@ -127,6 +134,7 @@ impl<'a> Attempt<'a> {
                 ttl,
                 enqueue: self.enqueue,
                 parent_write_hold,
+                upgrades: self.upgrades.as_ref(),
             };
             dispatch::acquire(store, &self.spec, &args, options)
         } else {
@@ -141,6 +149,9 @@ impl<'a> Attempt<'a> {
         match outcome {
             Outcome::Done(Acquired::Held(_) | Acquired::Gone) => {
                 (self.state, self.queue_entry) = (State::NeedsRollback, None);
+            }
+            Outcome::Done(Acquired::Busy(_)) if self.spec.records_intent => {
+                self.intent = Some(self.engine.reaper.in_flight());
             }
             Outcome::Done(Acquired::Busy(_)) => self.start_heartbeats(),
             _ => {}
@@ -174,6 +185,8 @@ impl<'a> Attempt<'a> {
         }
         self.share_in_flight();
         self.state = State::Accepted;
+        // The grant has removed the intent.
+        self.spec.records_intent = false;
         let own = |spec: &HoldSpec| {
             let hold = Hold::new(&engine.shared, spec.clone(), lease.clone(), token);
             if spec.kind.has_lease() {
@@ -195,17 +208,22 @@ impl<'a> Attempt<'a> {
         Ok(grant)
     }
 
-    /// Leaves a fair lock's queue before the caller returns, so that its next call does not queue
-    /// behind this entry. If that takes too long, `Drop` continues in the background.
+    /// Removes the queue entry or intent before the caller returns, so that its next call does not
+    /// wait behind it. If that takes too long, `Drop` continues in the background.
     pub(super) async fn dequeue(mut self) {
-        if self.queue_entry.is_none() {
+        if !self.is_recorded() {
             return;
         }
         let shared = &self.engine.shared;
         let options = self.spec.options(shared.clock.now().after(DEQUEUE_TIMEOUT));
         if let Outcome::Done(_) = dispatch::release(&shared.store, &self.spec, options).await {
-            self.queue_entry = None;
+            (self.queue_entry, self.intent) = (None, None);
         }
+    }
+
+    /// Returns `true` if the store may list this attempt as a waiter.
+    fn is_recorded(&self) -> bool {
+        self.queue_entry.is_some() || self.intent.is_some()
     }
 
     /// Marks a pending multi-lock request as in flight for each of its locks.
@@ -220,7 +238,7 @@ impl<'a> Attempt<'a> {
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        let may_exist = self.is_in_flight() || self.queue_entry.is_some();
+        let may_exist = self.is_in_flight() || self.is_recorded();
         let needs_rollback = match self.state {
             State::Open => may_exist && !planted(Fault::DroppedClaimStays),
             State::NeedsRollback => true,

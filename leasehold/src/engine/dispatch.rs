@@ -11,6 +11,8 @@ use crate::op::count::IdempotencyKey;
 use crate::op::fence::TokenKey;
 use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
+use crate::op::rw::intent::{Withdraw, WriteOrWait};
+use crate::op::rw::upgrade::Upgrade;
 use crate::op::{fair, latch, multi, mutex, permit, plain, queue, rw, semaphore};
 use crate::store::{RequestOptions, Response, Store};
 
@@ -19,10 +21,12 @@ pub(super) struct AcquireArgs<'a> {
     /// The hold count to reach: 1, or more for a reentrant acquisition.
     pub(super) count: u64,
     pub(super) ttl: Ttl,
-    /// Adds the caller to a busy fair lock's queue, with this TTL.
+    /// Adds the caller to a busy fair lock's queue, or records a writer's intent, with this TTL.
     pub(super) enqueue: Option<WaiterTtl>,
     /// The caller's own write hold, which does not exclude this reader.
     pub(super) parent_write_hold: Option<&'a HoldId>,
+    /// The caller's own read hold, which does not exclude this writer.
+    pub(super) upgrades: Option<&'a HoldId>,
 }
 
 pub(super) fn acquire(
@@ -66,7 +70,7 @@ pub(super) fn acquire(
             let op = rw::Read::new(name, hold, (count, ttl), args.parent_write_hold);
             store.submit(op, options)
         }
-        Kind::Write => store.submit(rw::Write::new(exclusive(name, hold)), options),
+        Kind::Write => acquire_write(store, exclusive(name, hold), args, options),
         Kind::Permits(_) => {
             let keys = permit::Keys::sized(name, spec.size);
             store.submit(permit::Acquire { keys, hold, ttl }, options)
@@ -81,6 +85,19 @@ pub(super) fn acquire(
         }
         // A read leaves nothing to roll back, so it is not tracked as in flight.
         Kind::Latch => store.submit(latch::Check(name), RequestOptions::new(options.deadline)),
+    }
+}
+
+fn acquire_write(
+    store: &Store,
+    write: mutex::Acquire,
+    args: &AcquireArgs<'_>,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    match (args.upgrades, args.enqueue) {
+        (Some(reader), _) => store.submit(Upgrade::new(write, reader.clone()), options),
+        (None, Some(ttl)) => store.submit(WriteOrWait::new(write, ttl.as_duration()), options),
+        (None, None) => store.submit(rw::Write::new(write), options),
     }
 }
 
@@ -99,7 +116,7 @@ pub(super) fn acquire_all<'a>(
     store.submit(multi::Acquire { locks, ttl }, options)
 }
 
-/// Releases the hold, whatever its count, and removes it from a fair lock's queue.
+/// Releases the hold, whatever its count, and removes its fair queue entry or writer's intent.
 pub(super) fn release(
     store: &Store,
     spec: &HoldSpec,
@@ -131,6 +148,7 @@ pub(super) fn release_to(
             store.submit(fair::Release { keys, mutex }, options)
         }
         Kind::Read => store.submit(rw::Release::reader(name, hold, count), options),
+        Kind::Write if spec.records_intent => store.submit(Withdraw::new(name, &hold), options),
         Kind::Write => store.submit(rw::Release::writer(name, &hold, count), options),
         Kind::Permits(_) => {
             let keys = permit::Keys::new(name);

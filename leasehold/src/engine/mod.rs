@@ -37,6 +37,7 @@ mod state;
 mod subscriptions;
 mod trace;
 mod turns;
+mod upgrade;
 mod wait_queue;
 mod watchdog;
 
@@ -55,3 +56,4 @@ pub(crate) use state::{Engine, EngineConfig};
 pub(crate) use subscriptions::Subscriptions;
 #[cfg(feature = "blocking")]
 pub(crate) use {close::flush_releases, exit::warn_unreleased};
+pub(crate) use upgrade::try_upgrade;

@@ -158,7 +158,7 @@ impl ReentrantHold {
         &self.slot.key.0
     }
 
-    fn entries(&self) -> u64 {
+    pub(super) fn entries(&self) -> u64 {
         *self.entries.lock()
     }
 
@@ -238,6 +238,7 @@ impl ReentrantHold {
                     ttl,
                     enqueue: None,
                     parent_write_hold: None,
+                    upgrades: None,
                 };
                 let acquired = dispatch::acquire(store, spec, &args, options).await;
                 acquired.map(|reply| matches!(reply, Acquired::Held(_)))

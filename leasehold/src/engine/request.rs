@@ -22,7 +22,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) token_ttl: Option<Ttl>,
     /// The delays of a waiter that polls instead of subscribing.
     pub(crate) polling: Option<Backoff>,
-    /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat.
+    /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat. For a writer
+    /// with preference, how long its intent outlives its last request.
     pub(crate) waiter_ttl: Option<WaiterTtl>,
     /// For a permit semaphore, the total with which to create it if it is missing.
     pub(crate) size: Option<NonZeroU64>,
@@ -32,6 +33,8 @@ pub(crate) struct AcquireRequest {
     pub(super) extra_locks: Vec<Name>,
     /// The write hold that this read hold replaces.
     pub(super) downgrades: Option<HoldId>,
+    /// The caller's read hold, which must exist and does not exclude this write hold.
+    pub(super) upgrades: Option<HoldId>,
 }
 
 impl AcquireRequest {
@@ -48,7 +51,13 @@ impl AcquireRequest {
             owner: None,
             extra_locks: vec![],
             downgrades: None,
+            upgrades: None,
         }
+    }
+
+    /// Returns the TTL of the intent that this request records while it waits for readers.
+    pub(super) fn intent_ttl(&self) -> Option<WaiterTtl> {
+        self.waiter_ttl.filter(|_| self.kind == Kind::Write)
     }
 
     /// Returns the names of all requested locks.

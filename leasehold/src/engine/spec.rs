@@ -17,6 +17,8 @@ pub(super) struct HoldSpec {
     pub(super) fenced: bool,
     pub(super) token_ttl: Option<Ttl>,
     pub(super) size: Option<NonZeroU64>,
+    /// The store may have a writer's intent under this ID, which a rollback must remove.
+    pub(super) records_intent: bool,
     pub(super) in_flight: Arc<InFlight>,
     /// On the local store, the file that ties the hold to this process.
     pub(super) file: Option<Arc<HoldFile>>,
@@ -32,6 +34,7 @@ impl HoldSpec {
             fenced: false,
             token_ttl: None,
             size: None,
+            records_intent: false,
             in_flight: Arc::default(),
             file: None,
         }

@@ -35,6 +35,8 @@ pub(super) struct QueueKey {
     pub(super) polling: Option<Backoff>,
     /// A waiter that can create a missing semaphore must not wait behind one that cannot.
     pub(super) size: Option<NonZeroU64>,
+    /// A writer with preference must not queue behind a head that lets new readers in.
+    pub(super) records_intent: bool,
 }
 
 #[derive(Debug, Default)]

@@ -118,6 +118,8 @@ mod sealed {
 pub struct Guard<S: Side> {
     /// Shared with the guards from `reenter`.
     owned: Arc<OwnedHold>,
+    /// For a read guard, whether an upgrade requests a fencing token.
+    fenced_upgrade: bool,
     side: PhantomData<fn() -> S>,
 }
 
@@ -125,8 +127,14 @@ impl<S: Side> Guard<S> {
     pub(super) fn new(owned: impl Into<Arc<OwnedHold>>) -> Self {
         Self {
             owned: owned.into(),
+            fenced_upgrade: false,
             side: PhantomData,
         }
+    }
+
+    pub(super) fn with_fenced_upgrade(mut self, fenced: bool) -> Self {
+        self.fenced_upgrade = fenced;
+        self
     }
 
     fn hold(&self) -> &Arc<Hold> {
@@ -311,7 +319,7 @@ impl<S: Side> Guard<S> {
     /// [`lock`](crate::Mutex::lock) without an owner would wait for this guard.
     #[doc(alias = "reentrant")]
     pub fn reenter(&self) -> Self {
-        Self::new(Arc::clone(&self.owned))
+        Self::new(Arc::clone(&self.owned)).with_fenced_upgrade(self.fenced_upgrade)
     }
 
     /// Consumes the guard without releasing the lock, and returns the hold ID.
@@ -359,6 +367,59 @@ impl<S: Side> Guard<S> {
     }
 }
 
+impl ReadGuard {
+    /// Attempts to acquire the write lock without giving up this read lock, so that no other writer
+    /// can come in between.
+    ///
+    /// Succeeds only for the sole reader. Returns `None` without waiting if the lock has another
+    /// holder, or if another guard from [`reenter`](Self::reenter) or the same
+    /// [owner](crate::RwLock::owner) shares this read lock. Two readers that both try therefore
+    /// cannot deadlock, but neither succeeds until the other releases its read lock. Do not retry
+    /// in a loop: release this guard, call [`write`](crate::RwLock::write), and read again.
+    ///
+    /// This guard keeps its read lock whatever the result. After a successful upgrade, release the
+    /// two guards in either order. Releasing only the write guard lets other readers in again.
+    ///
+    /// The write lock has the same lease, except that [`max_hold`](crate::RwLock::max_hold)
+    /// restarts. It has a new fencing token if the handle was [`fenced`](crate::RwLock::fenced). An
+    /// upgrade goes ahead of waiting writers.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`try_write`](crate::RwLock::try_write), and [`Error::Lost`] if
+    /// the read lock is lost. After an error, the client releases in the background any write lock
+    /// that the store has granted.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future rolls back the write lock and keeps the read lock.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// let client = leasehold::Client::memory();
+    /// let prices = client.rw_lock("lock:prices");
+    /// let reader = prices.read().await?;
+    /// // ... the prices turn out to be stale ...
+    /// let upgraded = reader.try_upgrade().await?;
+    /// reader.release().await?;
+    /// let writer = match upgraded {
+    ///     Some(writer) => writer, // what was read is still current
+    ///     None => prices.write().await?, // another writer may have come first, so read again
+    /// };
+    /// writer.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "upgrade")]
+    pub async fn try_upgrade(&self) -> Result<Option<WriteGuard>> {
+        let writer = engine::try_upgrade(&self.owned, self.fenced_upgrade).await?;
+        Ok(writer.map(WriteGuard::new))
+    }
+}
+
 impl WriteGuard {
     /// Downgrades the write lock to a read lock, without letting another writer in between.
     ///
@@ -376,7 +437,9 @@ impl WriteGuard {
     ///
     /// Dropping the future releases both the write lock and the read lock.
     pub async fn downgrade(self) -> Result<ReadGuard> {
-        engine::downgrade(self.owned).await.map(ReadGuard::new)
+        let fenced = self.token().is_some();
+        let reader = engine::downgrade(self.owned).await?;
+        Ok(ReadGuard::new(reader).with_fenced_upgrade(fenced))
     }
 }
 

@@ -15,6 +15,9 @@ use crate::op::count::IDEMPOTENCY_TTL;
 /// The error for a wait without a timeout that ends without a grant.
 pub(super) const WAIT_ENDED: Error = Error::Closed("the wait ended before it succeeded");
 
+/// How long a waiting writer blocks new readers after its last request.
+const WRITE_INTENT_TTL: Duration = Duration::from_secs(5);
+
 /// The client, name and settings of a lock handle. Settings are validated when they are used.
 #[derive(Clone)]
 pub(crate) struct LockOptions {
@@ -30,6 +33,8 @@ pub(crate) struct LockOptions {
     pub(crate) polling: Option<Backoff>,
     /// How long a fair mutex's waiter keeps its queue position without a heartbeat.
     pub(super) waiter_ttl: Duration,
+    /// Whether a waiting writer makes new readers wait.
+    pub(crate) prefer_writers: bool,
     pub(crate) owner: Option<Owner>,
     pub(crate) fenced: bool,
     pub(crate) token_ttl: Option<Duration>,
@@ -53,6 +58,7 @@ impl LockOptions {
             outage: Duration::from_secs(30),
             polling: None,
             waiter_ttl: Duration::from_secs(5),
+            prefer_writers: false,
             owner: None,
             fenced: false,
             token_ttl: None,
@@ -188,6 +194,8 @@ impl LockOptions {
         request.owner = self.owner.clone();
         if kind == Kind::Fair {
             request.waiter_ttl = Some(self.checked_waiter_ttl()?);
+        } else if kind == Kind::Write && self.prefer_writers {
+            request.waiter_ttl = Some(WaiterTtl::new(WRITE_INTENT_TTL)?);
         }
         Ok(request)
     }

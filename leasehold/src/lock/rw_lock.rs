@@ -24,8 +24,9 @@ use crate::op::rw;
 /// # When not to use it
 ///
 /// A [`Mutex`](crate::Mutex) is cheaper if most callers write, or if a read takes no longer than
-/// acquiring the lock. Continuously overlapping readers starve writers. Never use the same name for
-/// a read-write lock and another kind of lock: each rejects the other's key.
+/// acquiring the lock. Continuously overlapping readers starve writers, unless you set
+/// [`prefer_writers`](Self::prefer_writers). Never use the same name for a read-write lock and
+/// another kind of lock: each rejects the other's key.
 ///
 /// # Lease
 ///
@@ -36,18 +37,19 @@ use crate::op::rw;
 /// # Reentrancy
 ///
 /// The lock is not reentrant by default: a task deadlocks if it requests the write lock while
-/// holding a read lock, or the reverse. Use [`reenter`] to get another guard, or [`downgrade`] to
-/// turn a write guard into a read guard.
+/// holding a read lock, or the reverse. Use [`reenter`] to get another guard, [`downgrade`] to
+/// turn a write guard into a read guard, or [`try_upgrade`] to write as the sole reader.
 ///
 /// Handles with the same [`owner`](Self::owner) can re-enter in either mode, and can acquire a read
-/// lock while holding the write lock. A read lock cannot be upgraded to a write lock.
+/// lock while holding the write lock.
 ///
 /// # Fairness
 ///
-/// New readers can join existing readers even while a writer is waiting. Writers within one client
-/// are served in FIFO order. Releasing the write lock notifies all waiters, and the waiting readers
-/// then acquire the lock together unless another writer acquires it first. The writers of different
-/// clients [take turns](crate::manual::choosing#waiting-and-fairness).
+/// New readers can join existing readers even while a writer is waiting, unless that writer has set
+/// [`prefer_writers`](Self::prefer_writers). Writers within one client are served in FIFO order.
+/// Releasing the write lock notifies all waiters, and the waiting readers then acquire the lock
+/// together unless another writer acquires it first. The writers of different clients
+/// [take turns](crate::manual::choosing#waiting-and-fairness).
 ///
 /// # Examples
 ///
@@ -71,6 +73,7 @@ use crate::op::rw;
 ///
 /// [`reenter`]: crate::guard::Guard::reenter
 /// [`downgrade`]: WriteGuard::downgrade
+/// [`try_upgrade`]: ReadGuard::try_upgrade
 #[doc(alias = "RReadWriteLock")]
 #[doc(alias = "ReadWriteLock")]
 #[doc(alias = "shared_lock")]
@@ -120,6 +123,40 @@ impl RwLock {
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         pub fn wait(..);
 
+        /// Makes new readers wait while a writer of this handle is waiting.
+        ///
+        /// The current readers finish, and then a writer acquires the lock. Only writers need this
+        /// setting: it applies to the readers of every handle and client, except those of Redisson
+        /// and Leasehold 0.1.0. [`try_write`](Self::try_write) does not wait, so it blocks nobody.
+        ///
+        /// A writer that times out or is canceled unblocks the readers at once. One that crashes,
+        /// or whose future is no longer polled, blocks them for at most 5 seconds.
+        ///
+        /// **A task that holds a read lock must not acquire a second one**, because that would wait
+        /// for the writer, which waits for the first. Use [`reenter`](crate::guard::Guard::reenter)
+        /// or an [`owner`](Self::owner) for nested reads. The
+        /// [manual](crate::manual::choosing#writer-preference) has the details.
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// # #[tokio::main(flavor = "current_thread")]
+        /// # async fn main() -> leasehold::Result<()> {
+        /// let client = leasehold::Client::memory();
+        /// let prices = client.rw_lock("lock:prices").prefer_writers();
+        /// let reader = prices.read().await?;
+        /// let (writer, released) = tokio::join!(prices.write(), async {
+        ///     assert!(prices.try_read().await?.is_none()); // the writer is waiting
+        ///     reader.release().await
+        /// });
+        /// released?;
+        /// writer?.release().await?;
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[doc(alias = "write_preferring")]
+        pub fn prefer_writers(..);
+
         /// Makes the lock reentrant for `owner`.
         ///
         /// Without waiting, the owner can re-enter a read or write lock that it holds, and can
@@ -138,7 +175,7 @@ impl RwLock {
         /// let reader = prices.read().await?; // same owner, so this does not wait
         /// writer.release().await?;
         /// assert_eq!(prices.read_hold_count(&owner).await?, 1);
-        /// assert!(prices.write().await.is_err()); // upgrading would deadlock
+        /// assert!(prices.write().await.is_err()); // waiting would deadlock
         /// reader.release().await?;
         /// # Ok(())
         /// # }
@@ -163,6 +200,8 @@ impl RwLock {
     }
 
     /// Acquires a shared read lock, waiting until there is no writer.
+    ///
+    /// This also waits behind a waiting writer that has [preference](Self::prefer_writers).
     ///
     /// # Errors
     ///
@@ -197,7 +236,8 @@ impl RwLock {
         guard.ok_or(WAIT_ENDED)
     }
 
-    /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
+    /// Attempts to acquire a read lock without waiting, returning `None` if a writer holds the lock
+    /// or waits for it with [preference](Self::prefer_writers).
     ///
     /// # Errors
     ///
@@ -437,7 +477,7 @@ impl RwLock {
     async fn acquire_read(&self, limit: WaitLimit) -> Result<Option<ReadGuard>> {
         let request = self.options.request(Kind::Read)?;
         let hold = self.options.acquire(&request, limit).await?;
-        Ok(hold.map(ReadGuard::new))
+        Ok(hold.map(|hold| ReadGuard::new(hold).with_fenced_upgrade(self.options.fenced)))
     }
 
     async fn acquire_write(&self, limit: WaitLimit) -> Result<Option<WriteGuard>> {
@@ -456,7 +496,7 @@ impl RwLock {
         if holds(Kind::Read) && !holds(Kind::Write) {
             return Err(Error::config(format!(
                 "the owner holds a read lock on {:?}, so waiting for the write lock would \
-                 deadlock; release the read lock first",
+                 deadlock; release the read lock first, or use `try_upgrade`",
                 self.options.name
             )));
         }

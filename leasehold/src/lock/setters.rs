@@ -37,6 +37,12 @@ macro_rules! setters {
             self.configure(|options| options.polling = wait.backoff())
         }
     };
+    (@prefer_writers $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn prefer_writers(self) -> Self {
+            self.configure(|options| options.prefer_writers = true)
+        }
+    };
     (@owner $(#[$attr:meta])*) => {
         $(#[$attr])*
         pub fn owner(self, owner: &$crate::model::Owner) -> Self {

@@ -142,6 +142,11 @@ impl Name {
         self.suffixed("")
     }
 
+    /// Returns the key in which the waiting writers of a read-write lock record their intent.
+    pub(crate) fn write_intents_key(&self) -> String {
+        self.suffixed("leasehold_writers")
+    }
+
     /// Returns the key of this lock's fencing token counter.
     pub(crate) fn token_key(&self) -> String {
         self.prefixed("redisson_lock_token")

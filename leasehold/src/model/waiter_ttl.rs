@@ -1,12 +1,12 @@
-//! The validated TTL of a fair lock's waiter.
+//! The validated TTL of a waiter that the store records.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// How long a waiter stays in a fair lock's queue after its last heartbeat. Stored compactly,
-/// because every waiting task has one.
+/// How long the store keeps a fair lock's waiter, or a writer's intent, after the last refresh.
+/// Stored compactly, because every waiting task has one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct WaiterTtl(NonZeroU32);
 

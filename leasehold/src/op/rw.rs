@@ -4,7 +4,9 @@
 //! longest TTL. A write hold has the field `uuid:digits:write` and no lease key. The hash expires
 //! with its longest hold.
 
+pub(crate) mod intent;
 mod leases;
+pub(crate) mod upgrade;
 
 use std::time::Duration;
 
@@ -50,6 +52,8 @@ pub(crate) struct Read {
     /// The field of the caller's write hold, which does not block this read hold.
     write_hold: Option<HoldId>,
     keys: [String; 2],
+    /// The key of the waiting writers' intents, which block only a new hold.
+    intents: Option<String>,
 }
 
 impl Read {
@@ -62,6 +66,7 @@ impl Read {
         let keys = [1, count].map(|count| lease_key(&name, hold.as_str(), count));
         let write_hold = write_hold.map(write_field);
         Self {
+            intents: (count == 1).then(|| name.write_intents_key()),
             name,
             hold,
             count,
@@ -78,7 +83,8 @@ impl Operation for Read {
 
     fn keys(&self) -> Vec<&str> {
         let [first, this] = &self.keys;
-        vec![self.name.as_str(), first, this]
+        let keys = [self.name.as_str(), first, this].into_iter();
+        keys.chain(self.intents.as_deref()).collect()
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -111,6 +117,12 @@ impl Operation for Read {
             (mode, _) => mode != Some(WRITING),
         };
         let is_new = is_admitted && stored == 0 && self.count == 1;
+        let is_writing = fields.get(MODE).is_some_and(|mode| mode == WRITING);
+        if let Some(intents) = self.intents.as_ref().filter(|_| is_new && !is_writing)
+            && let Some(ttl) = remaining(state.pttl(intents, now.mono_ms))
+        {
+            return Ok(Acquired::Busy(Some(ttl)));
+        }
         if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
             leases::record_clients(state, &self.name, self.ttl.as_millis(), now)?;
             if is_free {

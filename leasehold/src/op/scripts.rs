@@ -200,6 +200,21 @@ scripts! {
         include_str!("lua/permit_delete.lua"),
     ];
     RW_READ = "rw_read": [shared!(rw_fragments), include_str!("lua/rw_read.lua")];
+    RW_WRITE = "rw_write": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, hold),
+        shared!(fencing_token),
+        function!("acquire_mutex(KEYS, ARGV)", shared!(mutex_acquire)),
+        include_str!("lua/rw_write.lua"),
+    ];
+    RW_WITHDRAW = "rw_withdraw": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, publish),
+        include_str!("lua/rw_withdraw.lua"),
+    ];
+    RW_UPGRADE = "rw_upgrade": [
+        shared!(rw_fragments),
+        shared!(fencing_token),
+        include_str!("lua/rw_upgrade.lua"),
+    ];
     RW_RELEASE = "rw_release": [
         shared!(rw_fragments),
         fragments!(publish),

@@ -12,6 +12,7 @@ mod plain;
 pub mod quorum;
 mod rw;
 mod settings;
+mod rw_writer;
 
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, stats};
@@ -21,3 +22,4 @@ pub use memory::{
     records, write,
 };
 pub use settings::{call_sized, call_with_token_ttl, raise_token};
+pub use rw_writer::{WriterCall, call_writer};

@@ -5,15 +5,19 @@ use std::thread;
 
 use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold_test::WAIT;
 
 use crate::blocking::on_all_stores;
-use crate::blocking::support::{Fixture, QUIET_PERIOD};
+use crate::blocking::support::{Fixture, QUIET_PERIOD, eventually};
 
 on_all_stores! {
     readers_share_the_lock_and_a_writer_is_exclusive,
     a_downgrade_admits_waiting_readers,
     an_interrupt_aborts_read_and_write_waits,
     a_reading_thread_cannot_upgrade_to_write,
+    a_thread_with_preference_gets_past_overlapping_readers,
+    an_interrupted_writer_unblocks_readers,
+    the_sole_reading_thread_can_try_to_upgrade,
 }
 
 fn readers_share_the_lock_and_a_writer_is_exclusive(fixture: &Fixture) {
@@ -74,4 +78,51 @@ fn a_reading_thread_cannot_upgrade_to_write(fixture: &Fixture) {
     let (writer, reader) = (lock.write().unwrap(), lock.read().unwrap());
     writer.release().unwrap();
     reader.release().unwrap();
+}
+
+fn a_thread_with_preference_gets_past_overlapping_readers(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
+    let lock = a.rw_lock("m");
+    let mut current = lock.read().unwrap();
+    assert!(b.rw_lock("m").try_write_for(WAIT).unwrap().is_none());
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| b.rw_lock("m").prefer_writers().write().unwrap());
+        while let Some(next) = lock.try_read().unwrap() {
+            std::mem::replace(&mut current, next).release().unwrap();
+        }
+        assert!(!writer.is_finished());
+        current.release().unwrap();
+        assert!(lock.try_read().unwrap().is_none());
+        writer.join().unwrap().release().unwrap();
+    });
+    assert!(lock.try_read().unwrap().is_some());
+}
+
+fn an_interrupted_writer_unblocks_readers(fixture: &Fixture) {
+    let (a, b, interrupt) = (fixture.client(), fixture.client(), Interrupt::new());
+    let (lock, writing) = (a.rw_lock("m"), b.rw_lock("m").prefer_writers());
+    let _reader = lock.read().unwrap();
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| writing.write_interruptibly(&interrupt).err());
+        eventually("readers wait", || lock.try_read().unwrap().is_none());
+        interrupt.interrupt();
+        assert!(matches!(writer.join().unwrap(), Some(Error::Interrupted)));
+    });
+    // Closing waits for the rollback.
+    let _ = b.close();
+    assert!(lock.try_read().unwrap().is_some());
+}
+
+fn the_sole_reading_thread_can_try_to_upgrade(fixture: &Fixture) {
+    let (a, b) = (fixture.client(), fixture.client());
+    let (lock, other) = (a.rw_lock("m").fenced(), b.rw_lock("m"));
+    let (reader, second) = (lock.read().unwrap(), other.read().unwrap());
+    assert!(reader.try_upgrade().unwrap().is_none());
+    second.release().unwrap();
+    let writer = reader.try_upgrade().unwrap().unwrap();
+    assert!(writer.token().is_some());
+    reader.release().unwrap();
+    assert!(other.try_read().unwrap().is_none());
+    writer.release().unwrap();
+    assert_eq!(other.status().unwrap(), None);
 }

@@ -8,6 +8,7 @@
 mod downgrade;
 mod fixture;
 mod rival;
+mod writers;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::HoldId;
-use leasehold::testing::{Call, Count, PermitCall, RwCall};
+use leasehold::testing::{Call, Count, PermitCall, RwCall, WriterCall};
 
 use super::damage::Format;
 
@@ -25,11 +25,13 @@ const LEASE_1: &str = "{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:rwlock_timeou
 const LEASE_2: &str = "{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1:rwlock_timeout:2";
 const OTHER_LEASE: &str = "{t}a:71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:-2:rwlock_timeout:1";
 const CLIENTS: &str = "{t}a:leasehold_clients";
+const INTENTS: &str = "{t}a:leasehold_writers";
 const TTL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 pub(super) enum Request {
     Call(Call),
+    Writer(WriterCall),
     /// A script's name and its `EVAL` arguments, for a request that `Call` cannot express.
     Eval(&'static str, String),
 }
@@ -197,6 +199,7 @@ pub(super) fn read_write() -> Cases {
             (LEASE_2, Format::AnyString),
             (OTHER_LEASE, Format::AnyString),
             (CLIENTS, Format::Record),
+            (INTENTS, Format::Record),
         ],
         states: vec![
             format!(
@@ -208,6 +211,49 @@ pub(super) fn read_write() -> Cases {
             ),
         ],
         requests: calls(requests.map(Call::Rw)),
+    }
+}
+
+pub(super) fn waiting_writers() -> Cases {
+    let requests = [
+        on_lock!(WriterCall::WriteOrWait, hold, ttl: TTL, fenced: true, intent_ttl: TTL),
+        on_lock!(WriterCall::Withdraw, hold),
+    ];
+    let waiting = format!("SET {TOKEN} 7; HSET {INTENTS} {OWN}:waiting 1");
+    Cases {
+        keys: vec![
+            (LOCK, Format::Holds),
+            (INTENTS, Format::Record),
+            (TOKEN, Format::Token),
+        ],
+        states: vec![
+            format!("{waiting}; HSET {LOCK} mode read {OTHER} 1"),
+            format!("{waiting}; HSET {LOCK} mode write {OWN}:write 1"),
+            waiting,
+        ],
+        requests: requests.map(Request::Writer).into(),
+    }
+}
+
+pub(super) fn upgrade() -> Cases {
+    let upgrade = on_lock!(WriterCall::Upgrade, hold, ttl: TTL, fenced: true, reader: own());
+    let reading = format!("SET {TOKEN} 7; SET {LEASE_1} 1");
+    Cases {
+        keys: vec![
+            (LOCK, Format::Holds),
+            (LEASE_1, Format::AnyString),
+            (OTHER_LEASE, Format::AnyString),
+            (CLIENTS, Format::Record),
+            (TOKEN, Format::Token),
+        ],
+        states: vec![
+            // The other reader has expired.
+            format!(
+                "{reading}; HSET {LOCK} mode read {OWN} 1 {OTHER} 1; HSET {CLIENTS} {CLIENT} 1"
+            ),
+            format!("{reading}; HSET {LOCK} mode write {OWN} 1 {OWN}:write 1"),
+        ],
+        requests: vec![Request::Writer(upgrade)],
     }
 }
 

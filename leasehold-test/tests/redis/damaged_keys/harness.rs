@@ -93,9 +93,9 @@ impl Harness {
     pub(super) async fn capture(&mut self, request: &Request) -> Invocation {
         let (script, args) = match request {
             Request::Eval(script, args) => (*script, command(args)),
-            Request::Call(call) => {
+            Request::Call(_) | Request::Writer(_) => {
                 self.reset::<()>(&[], &command("SLOWLOG RESET")).await;
-                send_call(&self.client, call).await.unwrap();
+                send_raw(&self.client, request).await.unwrap();
                 let log: Vec<Vec<Value>> =
                     query(&mut self.connection, &["SLOWLOG", "GET", "128"]).await;
                 let sent = log
@@ -138,7 +138,7 @@ impl Harness {
 
     pub(super) async fn send(&mut self, request: &Request, keys: &[String]) -> Outcome {
         let call = match request {
-            Request::Call(call) => return send_call(&self.client, call).await,
+            Request::Call(_) | Request::Writer(_) => return send_raw(&self.client, request).await,
             Request::Eval(script, args) => pack(&eval(source(script), args)),
         };
         let error = match call.query_async::<Value>(&mut self.connection).await {
@@ -163,7 +163,16 @@ fn pack(command: &[Vec<u8>]) -> redis::Cmd {
 }
 
 pub(super) async fn send_call(client: &Client, call: &testing::Call) -> Outcome {
-    let reply = testing::call(client, call).await.unwrap();
+    send_raw(client, &Request::Call(call.clone())).await
+}
+
+/// Sends a request that every store can execute.
+pub(super) async fn send_raw(client: &Client, request: &Request) -> Outcome {
+    let reply = match request {
+        Request::Call(call) => testing::call(client, call).await.unwrap(),
+        Request::Writer(call) => testing::call_writer(client, call).await.unwrap(),
+        Request::Eval(script, _) => panic!("only a server can run {script}"),
+    };
     reply.error.map_or(Ok(reply.text), Err)
 }
 

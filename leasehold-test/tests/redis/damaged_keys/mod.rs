@@ -16,7 +16,7 @@ use leasehold_test::Random;
 
 use cases::{CLIENT, Cases, OWN, Request};
 use damage::{Command, Damage, Format, Validity, command};
-use harness::{Harness, Invocation, MAX_WORK, eval, memory_snapshot, memory_with, send_call};
+use harness::{Harness, Invocation, MAX_WORK, eval, memory_snapshot, memory_with, send_raw};
 
 macro_rules! kinds {
     ($($kind:ident),+) => {
@@ -30,8 +30,8 @@ macro_rules! kinds {
 }
 
 kinds! {
-    mutex, multi, plain, fair, read_write, permits, integers, floats, hash_status, string_status,
-    records, expiring_tokens
+    mutex, multi, plain, fair, read_write, waiting_writers, upgrade, permits, integers, floats,
+    hash_status, string_status, records, expiring_tokens
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn check_all(cases: Cases, mut random: Random) {
 fn is_unrelated(script: &str, field: &[u8]) -> bool {
     let is_own = field.starts_with(OWN.as_bytes());
     match script {
-        "rw_read" | "rw_release" => !is_own && field != b"mode",
+        "rw_read" | "rw_release" | "rw_upgrade" => !is_own && field != b"mode",
         "rw_renew" => !is_own,
         _ => false,
     }
@@ -153,11 +153,12 @@ async fn check(
     if let Some(property) = violated {
         return Err((property, format!("{outcome:?}")));
     }
-    let (Request::Call(call), Some(memory)) = (request, memory_with(setup)) else {
+    let (Request::Call(_) | Request::Writer(_), Some(memory)) = (request, memory_with(setup))
+    else {
         return Ok(());
     };
     let memory_before = memory_snapshot(&memory);
-    let expected = send_call(&memory, call).await;
+    let expected = send_raw(&memory, request).await;
     let memory_after = memory_snapshot(&memory);
     if expected != outcome || !memory_after.keys().eq(after.keys()) {
         return Err(("memory disagrees", format!("{expected:?}, not {outcome:?}")));

@@ -3,13 +3,15 @@
 -- KEYS[1]  the lock
 -- KEYS[2]  the hold's first lease key, which expires with the hold
 -- KEYS[3]  the lease key of the target count; the same key if that is 1
+-- KEYS[4]  the intents of the waiting writers, if the target count is 1
 -- ARGV[1]  hold ID
 -- ARGV[2]  target hold count; the stored count must equal it or be one less
 -- ARGV[3]  TTL in ms; a longer TTL is kept
 -- ARGV[4]  the field of the caller's write hold, or empty
 -- ARGV[5]  the prefix of the lease keys
--- reply    nil: acquired | -3: the hold is lost | else the lock's TTL in ms, or -1
-local lock, first_key, target_key = KEYS[1], KEYS[2], KEYS[3]
+-- reply    nil: acquired | -3: the hold is lost
+--          | else the TTL of the lock or of the intents in ms, or -1
+local lock, first_key, target_key, intents = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local hold, target, ttl, write_field, prefix = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 local wanted, ttl_ms = tonumber(target), tonumber(ttl)
 
@@ -26,6 +28,11 @@ local count = has_valid_mode and hold_count(lease ~= EXPIRED and redis.call('hge
 local write_count = hold_count(mode == 'write' and redis.call('hget', lock, write_field))
 local is_valid = not is_error(mode) and count and write_count
 local is_new = is_valid and wanted == 1 and count == 0 and (mode ~= 'write' or write_count > 0)
+-- A new reader waits behind waiting writers. Intents without a TTL would block it forever.
+local intent_ttl = is_new and mode ~= 'write' and intents and redis.call('pttl', intents)
+if intent_ttl and intent_ttl >= 0 then
+    return probe_hash(lock) or intent_ttl
+end
 if is_new or (is_valid and count > 0 and (count == wanted or count == wanted - 1)) then
     if not is_free then
         record_clients(lock, prefix, ttl_ms)

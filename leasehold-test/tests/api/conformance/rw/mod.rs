@@ -2,8 +2,10 @@
 
 mod leases;
 mod owners;
+mod preference;
 mod queries;
 mod sharing;
+mod upgrade;
 mod waiting;
 
 macro_rules! on_all_stores {
@@ -40,6 +42,21 @@ on_all_stores! {
     owners::read_reentries_are_counted_and_leak_nothing,
     owners::a_read_hold_outlives_the_owners_write_hold,
     owners::a_downgrade_gives_the_owner_a_reentrant_read_hold,
+    preference::only_a_writer_with_preference_gets_past_overlapping_readers,
+    preference::readers_get_in_between_constant_writers,
+    preference::a_waiting_writer_goes_before_new_readers,
+    preference::a_live_writer_keeps_its_intent_and_a_dead_one_loses_it,
+    preference::the_last_canceled_writer_wakes_the_readers,
+    preference::a_writer_that_does_not_wait_any_more_blocks_nobody,
+    preference::a_waiting_writer_does_not_block_the_current_holders,
+    upgrade::the_sole_reader_upgrades_ahead_of_a_waiting_writer,
+    upgrade::two_readers_that_both_try_to_upgrade_keep_their_read_locks,
+    upgrade::an_upgrade_gets_a_new_token_if_the_handle_is_fenced,
+    upgrade::a_read_lock_with_several_guards_is_not_upgraded,
+    upgrade::a_lost_read_lock_is_not_upgraded,
+    upgrade::an_expired_reader_does_not_prevent_an_upgrade,
+    upgrade::a_canceled_upgrade_keeps_the_read_lock,
+    upgrade::both_locks_of_an_upgrade_are_renewed,
     queries::queries_report_readers_and_writers,
     queries::a_free_lock_has_no_status,
     queries::a_hold_can_be_adopted_only_in_its_own_mode,

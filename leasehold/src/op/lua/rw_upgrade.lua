@@ -1,0 +1,79 @@
+-- Acquires the write lock for the only reader, which keeps its read hold. Idempotent.
+-- The first write of a successful upgrade is one that a server at maxmemory rejects.
+-- KEYS[1]  the lock
+-- KEYS[2]  the read hold's first lease key
+-- KEYS[3]  the fencing token counter, if fenced
+-- ARGV[1]  the write hold's field
+-- ARGV[2]  the read hold's ID
+-- ARGV[3]  TTL in ms; a longer TTL is kept
+-- ARGV[4]  the prefix of the lease keys
+-- ARGV[5]  TTL of the fencing token counter in ms, if it expires
+-- reply    nil: acquired | a string: acquired, with this token | -3: the read hold is lost
+--          | else the lock's TTL in ms, or -1
+local lock, first_key, token_key = KEYS[1], KEYS[2], KEYS[3]
+local field, reader, ttl, prefix = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+
+local mode = redis.pcall('hget', lock, 'mode')
+if is_error(mode) then
+    return probe_hash(lock) or mode
+end
+
+-- Returns the fields of the other readers if all of them are known to have expired, or false.
+local function expired_readers()
+    if redis.call('hlen', lock) > SMALL_LOCK then
+        return false
+    end
+    local expired, fields = {}, redis.call('hgetall', lock)
+    for i = 1, #fields, 2 do
+        local other = fields[i]
+        if other ~= 'mode' and other ~= reader then
+            if not maintains_lease_keys(prefix, other)
+                or stored_lease(lock, prefix, other, fields[i + 1]) ~= EXPIRED then
+                return false
+            end
+            table.insert(expired, other)
+        end
+    end
+    return expired
+end
+
+local lock_ttl = redis.call('pttl', lock)
+if lock_ttl ~= EXPIRED and mode ~= 'read' and mode ~= 'write' then
+    return probe_hash(lock) or damaged(lock, 'rwlock')
+end
+local write_count = hold_count(redis.call('hget', lock, field))
+local read_count = hold_count(redis.call('hget', lock, reader))
+if not write_count or not read_count then
+    return probe_hash(lock) or damaged(lock, 'count')
+end
+local is_new, expired = write_count == 0, {}
+if is_new then
+    if read_count == 0 or redis.call('pttl', first_key) == EXPIRED then
+        return probe_hash(lock) or -3
+    end
+    expired = mode == 'read' and expired_readers()
+    if not expired then
+        return probe_hash(lock) or lock_ttl
+    end
+end
+-- Get the token first, so that a failure leaves no hold behind.
+local token = token_key and fencing_token(token_key, not is_new, ARGV[5])
+if is_error(token) then
+    return probe_hash(lock) or token
+end
+local written = redis.pcall('hset', lock, 'mode', 'write', field, math.max(write_count, 1))
+if is_error(written) then
+    return written
+end
+local extended = lock_ttl < tonumber(ttl) and redis.pcall('pexpire', lock, ttl)
+if is_error(extended) then
+    if is_new then
+        redis.call('hdel', lock, field)
+        redis.call('hset', lock, 'mode', 'read')
+    end
+    return extended
+end
+for _, other in ipairs(expired) do
+    redis.call('hdel', lock, other)
+end
+return token

@@ -1,0 +1,147 @@
+//! Writer preference: the intents with which waiting writers make new readers wait.
+//!
+//! The intents are the fields of one hash, and share its TTL. Readers check only that TTL.
+
+use std::time::Duration;
+
+use super::leases::{MODE, READING};
+use super::{WRITE_UNLOCKED, Write, write_field};
+use crate::error::Result;
+use crate::model::{HoldId, Name, Now};
+use crate::op::reply::{Acquired, Released};
+use crate::op::{Args, Keyspace, Operation, Raw, Script, mutex, scripts};
+
+/// One writer's entry in the intents of a lock.
+#[derive(Clone, Debug)]
+struct Intent {
+    key: String,
+    field: String,
+}
+
+impl Intent {
+    fn new(name: &Name, hold: &HoldId) -> Self {
+        Self {
+            key: name.write_intents_key(),
+            // Without the suffix, `list` and the local store would take the hash for a mutex.
+            field: [hold.as_str(), ":waiting"].concat(),
+        }
+    }
+}
+
+/// Acquires the write lock, or records the writer's intent if readers hold it.
+#[derive(Clone, Debug)]
+pub(crate) struct WriteOrWait {
+    write: Write,
+    intent: Intent,
+    intent_ttl_ms: u64,
+}
+
+impl WriteOrWait {
+    /// Converts the acquire of a new hold.
+    pub(crate) fn new(acquire: mutex::Acquire, intent_ttl: Duration) -> Self {
+        debug_assert_eq!(acquire.count, 1);
+        Self {
+            intent: Intent::new(&acquire.name, &acquire.hold),
+            write: Write::new(acquire),
+            intent_ttl_ms: u64::try_from(intent_ttl.as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+impl Operation for WriteOrWait {
+    const SCRIPT: Script = scripts::RW_WRITE;
+    type Reply = Acquired;
+
+    fn keys(&self) -> Vec<&str> {
+        let mut keys = self.write.keys();
+        keys.insert(1, &self.intent.key);
+        keys
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.write.0.hold.as_str())
+            .number(self.write.0.ttl.as_millis())
+            .text(&self.intent.field)
+            .number(self.intent_ttl_ms);
+        if let Some(counter) = &self.write.0.token_key {
+            counter.ttl_arg(out);
+        }
+    }
+
+    fn parse(raw: Raw) -> Result<Acquired> {
+        Write::parse(raw)
+    }
+
+    fn needs_replication(&self, reply: &Acquired) -> bool {
+        reply.is_held()
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
+        let Intent { key, field } = &self.intent;
+        state.hash(key)?;
+        let acquired = self.write.apply(state, now)?;
+        let mode = state.hash(self.write.0.name.as_str())?.get(MODE);
+        let has_readers = mode.is_some_and(|mode| mode == READING);
+        match acquired {
+            Acquired::Held(_) => _ = state.remove(key),
+            Acquired::Busy(_) if has_readers => {
+                state.set_field(key, field, 1)?;
+                state.set_ttl(key, self.intent_ttl_ms, now.mono_ms);
+            }
+            Acquired::Busy(_) | Acquired::OtherBusy(_) | Acquired::Gone => {}
+        }
+        Ok(acquired)
+    }
+}
+
+/// Rolls back a [`WriteOrWait`] whose caller has stopped waiting and has not accepted a grant.
+#[derive(Clone, Debug)]
+pub(crate) struct Withdraw {
+    name: Name,
+    field: HoldId,
+    intent: Intent,
+}
+
+impl Withdraw {
+    pub(crate) fn new(name: Name, hold: &HoldId) -> Self {
+        Self {
+            intent: Intent::new(&name, hold),
+            field: write_field(hold),
+            name,
+        }
+    }
+}
+
+impl Operation for Withdraw {
+    const SCRIPT: Script = scripts::RW_WITHDRAW;
+    type Reply = Released;
+
+    fn keys(&self) -> Vec<&str> {
+        vec![self.name.as_str(), &self.intent.key]
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.field.as_str())
+            .text(&self.intent.field)
+            .text(self.name.rw_channel())
+            .publish();
+    }
+
+    fn parse(raw: Raw) -> Result<Released> {
+        Released::parse(&raw, "withdraw")
+    }
+
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
+        let (lock, Intent { key, field }) = (self.name.as_str(), &self.intent);
+        let is_held = state.count(lock, self.field.as_str())? > 0;
+        let was_waiting = state.hash(key)?.contains_key(field);
+        state.remove_field(key, field);
+        if is_held {
+            state.remove(lock);
+        } else if !was_waiting || state.value(key).is_some() {
+            return Ok(Released::Gone);
+        }
+        let subscribers = state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
+        Ok(Released::notified(subscribers))
+    }
+}
