@@ -130,7 +130,11 @@ impl Step {
             ) => name == "m",
             Self::Delete(name) => QUEUE_KEYS.contains(name),
             Self::Age(_) | Self::EnqueueRedisson(_) => true,
-            Self::Call(_) | Self::Configured(_) | Self::Writer(_) | Self::Overwrite(..) | Self::Tamper(..) => false,
+            Self::Call(_)
+            | Self::Configured(_)
+            | Self::Writer(_)
+            | Self::Overwrite(..)
+            | Self::Tamper(..) => false,
         }
     }
 }

@@ -127,6 +127,8 @@ pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
     };
     let request = AcquireRequest {
         owner: writer.owner().cloned(),
+        // For a later upgrade.
+        token_ttl: hold.spec.token_ttl,
         downgrades: Some(hold.id().clone()),
         ..AcquireRequest::new(Kind::Read, hold.name().clone(), term)
     };

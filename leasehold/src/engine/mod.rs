@@ -54,6 +54,6 @@ pub(crate) use owned_hold::OwnedHold;
 pub(crate) use request::{AcquireRequest, WaitLimit};
 pub(crate) use state::{Engine, EngineConfig};
 pub(crate) use subscriptions::Subscriptions;
+pub(crate) use upgrade::try_upgrade;
 #[cfg(feature = "blocking")]
 pub(crate) use {close::flush_releases, exit::warn_unreleased};
-pub(crate) use upgrade::try_upgrade;

@@ -35,6 +35,7 @@ pub(crate) async fn try_upgrade(
     };
     let request = AcquireRequest {
         fenced,
+        token_ttl: hold.spec.token_ttl,
         owner: reader.owner().cloned(),
         upgrades: Some(hold.id().clone()),
         ..AcquireRequest::new(Kind::Write, hold.name().clone(), term)

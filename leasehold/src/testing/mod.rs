@@ -11,8 +11,8 @@ mod permits;
 mod plain;
 pub mod quorum;
 mod rw;
-mod settings;
 mod rw_writer;
+mod settings;
 
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, stats};
@@ -21,5 +21,5 @@ pub use memory::{
     age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
     records, write,
 };
-pub use settings::{call_sized, call_with_token_ttl, raise_token};
 pub use rw_writer::{WriterCall, call_writer};
+pub use settings::{call_sized, call_with_token_ttl, raise_token};

@@ -6,6 +6,7 @@ use super::call::{Reply, acquired, released, run};
 use crate::client::Client;
 use crate::error::Result;
 use crate::model::{HoldId, Name, Ttl};
+use crate::op::fence::TokenKey;
 use crate::op::mutex;
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
 use crate::op::rw::upgrade::Upgrade;
@@ -71,7 +72,7 @@ pub async fn call_writer(client: &Client, call: &WriterCall) -> Result<Reply> {
 fn new_hold(name: &str, hold: HoldId, ttl: Duration, fenced: bool) -> Result<mutex::Acquire> {
     let name = Name::new(name)?;
     Ok(mutex::Acquire {
-        token_key: fenced.then(|| name.token_key()),
+        token_key: fenced.then(|| TokenKey::new(&name, None)),
         name,
         hold,
         count: 1,

@@ -53,6 +53,17 @@ async fn next_tokens(client: &Client) -> Vec<Token> {
     fair.release().await.unwrap();
     write.release().await.unwrap();
     multi.release().await.unwrap();
+
+    let rw_lock = |name| client.rw_lock(name).fenced().token_ttl(TOKEN_TTL);
+    let preferred = rw_lock("preferred").prefer_writers().write().await.unwrap();
+    let reader = rw_lock("upgraded").write().await.unwrap().downgrade().await;
+    let reader = reader.unwrap();
+    let upgraded = reader.try_upgrade().await.unwrap().unwrap();
+    for writer in [preferred, upgraded] {
+        tokens.push(writer.token().unwrap());
+        writer.release().await.unwrap();
+    }
+    reader.release().await.unwrap();
     tokens
 }
 
@@ -62,7 +73,16 @@ pub(super) async fn every_kind_of_lock_leaves_no_counter_and_its_tokens_increase
     // A counter from before the setting was enabled expires too.
     next_token(client.mutex("mutex").fenced()).await;
     let before = next_tokens(&client).await;
-    for lock in ["mutex", "plain", "fair", "write", "a", "b"] {
+    for lock in [
+        "mutex",
+        "plain",
+        "fair",
+        "write",
+        "a",
+        "b",
+        "preferred",
+        "upgraded",
+    ] {
         expired(&client, lock).await;
     }
     let after = next_tokens(&client).await;
