@@ -32,10 +32,12 @@ pub use lock::{
     MultiLock, Mutex, MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard,
     RwLock, Semaphore, Status, WriteGuard,
 };
+pub use lock::{Election, LeaderGuard, LeaderObserver, Leadership};
 pub use lock::{WorkOutcome, fair, guard};
 pub use model::finding::{Examined, Finding, Severity, Topic};
 pub use model::hold::HoldId;
 pub use model::kind::LockKind;
+pub use model::leader::Leader;
 pub use model::lease::LeaseState;
 pub use model::loss::Loss;
 pub use model::owner::{Identity, Owner};

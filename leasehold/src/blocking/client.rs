@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::driver::{Driver, RuntimeThread};
 use super::{
-    Counter, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RwLock, Semaphore,
+    Counter, Election, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RwLock,
+    Semaphore,
 };
 use crate::client::CloseReport;
 use crate::error::Result;
@@ -126,6 +127,15 @@ impl Client {
     #[must_use]
     pub fn multi_lock(&self, names: impl IntoIterator<Item: AsRef<str>>) -> MultiLock {
         MultiLock::new(self.driver.client.multi_lock(names), &self.driver)
+    }
+
+    /// Returns a handle to the leader [`Election`] named `name`.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "leader_election")]
+    #[must_use]
+    pub fn election(&self, name: &str) -> Election {
+        Election::new(self.driver.client.election(name), &self.driver)
     }
 
     /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.

@@ -3,10 +3,13 @@
 mod client;
 mod counter;
 mod driver;
+mod election;
 mod exit_hook;
 mod guard;
 mod interrupt;
 mod latch;
+mod leader_guard;
+mod leader_observer;
 mod lease;
 mod multi;
 mod mutex;
@@ -18,9 +21,12 @@ mod try_with;
 
 pub use client::{Client, ClientBuilder};
 pub use counter::{Counter, FloatCounter};
+pub use election::Election;
 pub use guard::{Guard, MutexGuard, Permit, ReadGuard, WriteGuard};
 pub use interrupt::Interrupt;
 pub use latch::Latch;
+pub use leader_guard::LeaderGuard;
+pub use leader_observer::LeaderObserver;
 pub use lease::Lease;
 pub use multi::{Member, MultiGuard, MultiLock};
 pub use mutex::{FairMutex, Mutex};

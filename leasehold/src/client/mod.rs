@@ -14,8 +14,8 @@ use crate::engine::{self, Engine, LiveHolds};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::lock::{
-    Counter, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RedLock, RwLock,
-    Semaphore,
+    Counter, Election, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RedLock,
+    RwLock, Semaphore,
 };
 use crate::model::Owner;
 
@@ -108,6 +108,15 @@ impl Client {
     #[must_use]
     pub fn multi_lock(&self, names: impl IntoIterator<Item: AsRef<str>>) -> MultiLock {
         MultiLock::new(&self.engine, names.into_iter())
+    }
+
+    /// Returns a handle to the leader [`Election`] named `name`.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    #[doc(alias = "leader_election")]
+    #[must_use]
+    pub fn election(&self, name: &str) -> Election {
+        Election::new(Arc::clone(&self.engine), name)
     }
 
     /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.

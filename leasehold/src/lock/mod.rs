@@ -3,10 +3,14 @@
 //! These types validate their settings and arguments, and leave the algorithms to the engine.
 
 mod counter;
+mod election;
 pub mod fair;
 mod fairness;
 pub mod guard;
 mod latch;
+mod leader_guard;
+mod leader_observer;
+mod leadership;
 mod lease;
 mod multi;
 mod mutex;
@@ -23,9 +27,13 @@ mod status;
 mod try_with;
 
 pub use counter::{Counter, FloatCounter};
+pub use election::Election;
 pub use fair::FairMutex;
 pub use guard::{MutexGuard, Permit, ReadGuard, WriteGuard};
 pub use latch::Latch;
+pub use leader_guard::LeaderGuard;
+pub use leader_observer::LeaderObserver;
+pub use leadership::Leadership;
 pub use lease::Lease;
 pub use multi::{Member, MultiGuard, MultiHold, MultiLock};
 pub use mutex::Mutex;

@@ -3,6 +3,7 @@
 pub(crate) mod finding;
 pub(crate) mod hold;
 pub(crate) mod kind;
+pub(crate) mod leader;
 pub(crate) mod lease;
 pub(crate) mod loss;
 pub(crate) mod name;

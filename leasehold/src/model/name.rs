@@ -86,6 +86,16 @@ impl Name {
         self.prefixed("redisson_sc")
     }
 
+    /// Returns the channel on which a change of an election's leader record is published.
+    pub(crate) fn leader_channel(&self) -> String {
+        self.mutex_channel() + ":leader"
+    }
+
+    /// Returns the key of an election's leader record.
+    pub(crate) fn leader_key(&self) -> String {
+        self.suffixed("leasehold_leader")
+    }
+
     /// Returns the key of a fair lock's queue.
     pub(crate) fn queue_key(&self) -> String {
         self.prefixed("redisson_lock_queue")

@@ -126,6 +126,14 @@ scripts! {
         fragments!(errors, damaged),
         include_str!("lua/plain_inspect.lua"),
     ];
+    ELECTION_WRITE = "election_write": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, integer),
+        include_str!("lua/election_write.lua"),
+    ];
+    ELECTION_READ = "election_read": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, hold, integer),
+        include_str!("lua/election_read.lua"),
+    ];
     RECORD_WRITE = "record_write": [
         fragments!(errors, probe_hash, time, format),
         include_str!("lua/record_write.lua"),

@@ -5,6 +5,7 @@ mod call;
 mod client;
 mod counts;
 mod dispatch;
+mod election;
 mod fair;
 mod memory;
 mod permits;
@@ -17,6 +18,7 @@ mod settings;
 pub use call::{Call, Count, PermitCall, Reply, RwCall};
 pub use client::{Stats, deadline, flavour, make_fair, make_side, stats};
 pub use dispatch::{call, scripts};
+pub use election::{read_leader, write_leader};
 pub use memory::{
     age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
     records, write,

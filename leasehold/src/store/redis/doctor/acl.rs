@@ -325,6 +325,17 @@ const REQUIREMENTS: [Requirement; 13] = [
     },
     Requirement {
         severity: Severity::Warning,
+        feature: "leader election",
+        commands: "incr, get, set, time",
+        patterns: |name| {
+            vec![
+                format!("~{}", name.token_key()),
+                format!("~{}*", name.lease_key_prefix()),
+            ]
+        },
+    },
+    Requirement {
+        severity: Severity::Warning,
         feature: "fair mutexes",
         commands: "lindex, lrange, rpush, lrem, ltrim, zscore, zcard, zcount, zrangebyscore, zadd, \
                    zrem, time",

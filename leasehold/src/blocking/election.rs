@@ -1,0 +1,217 @@
+//! Leader election for the blocking API.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::{Interrupt, LeaderGuard, LeaderObserver};
+use crate::error::Result;
+use crate::lock::{LockOptions, setters};
+use crate::model::leader::Leader;
+
+/// A blocking election in which at most one candidate at a time is the leader.
+///
+/// See the async [`Election`](crate::Election) for guarantees and limitations.
+///
+/// # Panics
+///
+/// Methods that access the store panic if called from an async context.
+///
+/// # Examples
+///
+/// ```
+/// # fn main() -> leasehold::Result<()> {
+/// let client = leasehold::blocking::Client::memory();
+/// let election = client.election("lock:scheduler");
+/// let guard = election.campaign("node-1")?;
+/// assert_eq!(election.leader()?.unwrap().value, "node-1");
+/// guard.resign()?;
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "LeaderElection", alias = "LeaderLatch")]
+#[derive(Clone)]
+pub struct Election {
+    inner: crate::Election,
+    driver: Arc<Driver>,
+}
+
+impl Election {
+    pub(super) fn new(inner: crate::Election, driver: &Arc<Driver>) -> Self {
+        let driver = Arc::clone(driver);
+        Self { inner, driver }
+    }
+
+    /// Returns the name of the election, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    setters! {
+        /// Sets the TTL of the leader's lease, which the client renews automatically.
+        ///
+        /// See the async [`ttl`](crate::Election::ttl).
+        pub fn ttl(..);
+
+        /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
+        /// is unavailable.
+        ///
+        /// See the async [`outage`](crate::Election::outage).
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+    }
+
+    fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {
+        let inner = self.inner.configure(set);
+        Self { inner, ..self }
+    }
+
+    /// Blocks until this candidate is the leader, and publishes `value`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`campaign`](crate::Election::campaign).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn campaign(&self, value: &str) -> Result<LeaderGuard> {
+        let guard = self.driver.call(self.inner.campaign(value))?;
+        Ok(LeaderGuard::new(guard, &self.driver))
+    }
+
+    /// Blocks until this candidate is the leader or `interrupt` is set.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Interrupted`](crate::Error::Interrupted), without being the leader, if the wait is
+    /// interrupted. Other errors are the same as for [`campaign`](Self::campaign).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn campaign_interruptibly(
+        &self,
+        value: &str,
+        interrupt: &Interrupt,
+    ) -> Result<LeaderGuard> {
+        let guard = self
+            .driver
+            .call(interrupt.run(self.inner.campaign(value)))?;
+        Ok(LeaderGuard::new(guard, &self.driver))
+    }
+
+    /// Attempts to become the leader without waiting, returning `None` if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_campaign`](crate::Election::try_campaign).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
+        let guard = self.driver.call(self.inner.try_campaign(value))?;
+        Ok(guard.map(|guard| LeaderGuard::new(guard, &self.driver)))
+    }
+
+    /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async
+    /// [`try_campaign_for`](crate::Election::try_campaign_for).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_campaign_for(&self, value: &str, wait: Duration) -> Result<Option<LeaderGuard>> {
+        let guard = self.driver.call(self.inner.try_campaign_for(value, wait))?;
+        Ok(guard.map(|guard| LeaderGuard::new(guard, &self.driver)))
+    }
+
+    /// Runs `work` on the calling thread whenever this candidate is the leader.
+    ///
+    /// Unlike the async [`run`](crate::Election::run), this cannot cancel `work`. It must check
+    /// [`is_leader`](LeaderGuard::is_leader) between steps, and return once that is `false`. This
+    /// method then discards the output, campaigns again, and calls `work` anew. If `work` returns
+    /// with the lease still valid, this resigns and returns the output.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "while_leader", alias = "takeLeadership")]
+    #[track_caller]
+    pub fn run<T>(&self, value: &str, work: impl FnMut(&LeaderGuard) -> T) -> Result<T> {
+        self.run_interruptibly(value, &Interrupt::new(), work)
+    }
+
+    /// Like [`run`](Self::run), but stops campaigning when `interrupt` is set.
+    ///
+    /// The interrupt does not stop `work`, which should check it too.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Interrupted`](crate::Error::Interrupted) if a campaign is interrupted. Other
+    /// errors are the same as for [`run`](Self::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn run_interruptibly<T>(
+        &self,
+        value: &str,
+        interrupt: &Interrupt,
+        mut work: impl FnMut(&LeaderGuard) -> T,
+    ) -> Result<T> {
+        loop {
+            let campaign = interrupt.run(self.inner.campaign_through_outages(value));
+            let guard = LeaderGuard::new(self.driver.call(campaign)?, &self.driver);
+            let output = work(&guard);
+            if guard.is_leader() {
+                let _ = guard.resign();
+                return Ok(output);
+            }
+        }
+    }
+
+    /// Queries the store for the current leader, or returns `None` if there is none.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`leader`](crate::Election::leader).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "getLeader")]
+    #[track_caller]
+    pub fn leader(&self) -> Result<Option<Leader>> {
+        self.driver.call(self.inner.leader())
+    }
+
+    /// Returns an iterator over the current leader, and then each change.
+    ///
+    /// See the async [`observe`](crate::Election::observe).
+    #[doc(alias = "watch", alias = "subscribe")]
+    pub fn observe(&self) -> LeaderObserver {
+        LeaderObserver::new(self.inner.observe(), &self.driver)
+    }
+}
+
+impl fmt::Debug for Election {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}

@@ -1,0 +1,122 @@
+//! The guard of an elected leader, for the blocking API.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Lease;
+use super::driver::Driver;
+use crate::error::Result;
+use crate::model::{HoldId, Token};
+
+/// An RAII guard for the leadership of an [`Election`](super::Election). Dropping it resigns.
+///
+/// See the async [`LeaderGuard`](crate::LeaderGuard).
+///
+/// # Panics
+///
+/// Methods that access the store or block panic if called from an async context.
+#[must_use = "the leader resigns when the guard is dropped"]
+#[clippy::has_significant_drop]
+pub struct LeaderGuard {
+    // Declared before `driver`, so that the release is queued before the client starts to close.
+    inner: crate::LeaderGuard,
+    driver: Arc<Driver>,
+}
+
+impl LeaderGuard {
+    pub(super) fn new(inner: crate::LeaderGuard, driver: &Arc<Driver>) -> Self {
+        let driver = Arc::clone(driver);
+        Self { inner, driver }
+    }
+
+    /// Returns the term: a [fencing token](crate::manual::fencing) that is greater than that of
+    /// every earlier leader.
+    #[doc(alias = "token", alias = "epoch")]
+    #[must_use]
+    pub fn term(&self) -> Token {
+        self.inner.term()
+    }
+
+    /// Publishes a new value of up to 4096 bytes, without starting a new term.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`set_value`](crate::LeaderGuard::set_value).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[doc(alias = "proclaim")]
+    #[track_caller]
+    pub fn set_value(&self, value: &str) -> Result<()> {
+        self.driver.call(self.inner.set_value(value))
+    }
+
+    /// Ends the leadership, so that another candidate can be elected.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`resign`](crate::LeaderGuard::resign).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context. The leader still resigns.
+    #[doc(alias = "release", alias = "step_down")]
+    #[track_caller]
+    pub fn resign(self) -> Result<()> {
+        self.driver.call(self.inner.resign())
+    }
+
+    /// Returns `true` if the lease is still valid. This checks local state and sends no request.
+    #[doc(alias = "hasLeadership", alias = "is_held")]
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.inner.is_leader()
+    }
+
+    /// Blocks until the leadership is lost, returning immediately if it already is.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn lost(&self) {
+        self.lease().lost();
+    }
+
+    /// Blocks for up to `wait` until the leadership is lost, and returns `true` if it was lost.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    #[must_use]
+    pub fn lost_for(&self, wait: Duration) -> bool {
+        self.lease().lost_for(wait)
+    }
+
+    /// Returns the [`Lease`], which lets other code monitor the leadership without the guard.
+    #[must_use]
+    pub fn lease(&self) -> Lease {
+        Lease::new(self.inner.lease(), &self.driver)
+    }
+
+    /// Returns the name of the election, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    /// Returns the ID with which this leader holds the election's lock.
+    #[must_use]
+    pub fn hold_id(&self) -> &HoldId {
+        self.inner.hold_id()
+    }
+}
+
+impl fmt::Debug for LeaderGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}

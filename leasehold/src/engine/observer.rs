@@ -1,0 +1,138 @@
+//! Observing an election: read the leader again whenever it may have changed.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::state::Engine;
+use super::subscriptions::Subscription;
+use crate::error::Result;
+use crate::model::leader::Leader;
+use crate::model::{Backoff, Name, Timestamp};
+use crate::op::election::{Keys, Read};
+use crate::telemetry::WakeCause;
+
+/// The longest time between two reads, which bounds the effect of a missed notification.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// The time between two reads while a subscription is not active.
+const UNSUBSCRIBED_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Servers round a TTL down to milliseconds.
+const TTL_RESOLUTION: Duration = Duration::from_millis(1);
+
+/// Follows the leader of one election.
+pub(crate) struct Observer {
+    engine: Arc<Engine>,
+    name: Name,
+    /// Reports a resignation or a force-unlock.
+    releases: Subscription,
+    /// Reports a new leader or value. A channel of its own, so that it wakes no candidate.
+    records: Subscription,
+    reconnects: watch::Receiver<()>,
+    /// `None` before the first read.
+    last: Option<LastRead>,
+}
+
+struct LastRead {
+    leader: Option<Leader>,
+    /// When the leader's lock expires unless it is renewed. Nothing is published then.
+    expires_at: Timestamp,
+}
+
+impl Observer {
+    pub(crate) fn new(engine: Arc<Engine>, name: Name) -> Self {
+        let subscribe =
+            |channel| Subscription::new(&engine.shared, &engine.subscriptions, &name, channel);
+        Self {
+            releases: subscribe(name.mutex_channel()),
+            records: subscribe(name.leader_channel()),
+            reconnects: engine.subscriptions.reconnects(),
+            last: None,
+            engine,
+            name,
+        }
+    }
+
+    /// Returns the leader: at once in the first call, and then when it differs from the last one.
+    ///
+    /// This is not cancel safe: a notification may be consumed without a read.
+    pub(crate) async fn next(&mut self) -> Result<Option<Leader>> {
+        let shared = Arc::clone(&self.engine.shared);
+        let change = pin!(async {
+            loop {
+                if let Some(expires_at) = self.last.as_ref().map(|last| last.expires_at) {
+                    self.wait(expires_at).await;
+                }
+                let read = self.read().await?;
+                let leader = read.leader.clone();
+                let previous = self.last.replace(read);
+                if previous.is_none_or(|previous| previous.leader != leader) {
+                    return Ok(leader);
+                }
+            }
+        });
+        shared.shutdown.while_open(change).await
+    }
+
+    /// Reads the leader, and retries for as long as the store is unavailable.
+    async fn read(&mut self) -> Result<LastRead> {
+        let (clock, mut failures) = (self.engine.shared.clock, 0_u32);
+        loop {
+            self.releases.mark_seen();
+            self.records.mark_seen();
+            self.reconnects.mark_unchanged();
+            match self.engine.execute(Read(Keys::new(&self.name))).await {
+                Ok(current) => {
+                    let remaining = current.as_ref().and_then(|current| current.remaining);
+                    let expiry = |ttl| clock.now().after(ttl + TTL_RESOLUTION);
+                    return Ok(LastRead {
+                        leader: current.map(|current| current.leader),
+                        expires_at: remaining.map_or(Timestamp::NEVER, expiry),
+                    });
+                }
+                Err(error) if error.is_retryable() => {
+                    let lock = self.name.as_str();
+                    tracing::warn!(lock, %error, "failed to read the leader; retrying");
+                }
+                Err(error) => return Err(error),
+            }
+            let delay = Backoff::RETRY.delay(failures);
+            failures = failures.saturating_add(1);
+            clock.sleep_until(clock.now().after(delay)).await;
+        }
+    }
+
+    /// Sleeps until the leader may have changed since the last read.
+    async fn wait(&mut self, expires_at: Timestamp) {
+        let shared = &self.engine.shared;
+        let interval = if self.releases.was_active() && self.records.was_active() {
+            POLL_INTERVAL
+        } else {
+            UNSUBSCRIBED_POLL_INTERVAL
+        };
+        let next_poll = shared.clock.now().after(interval);
+        let cause = tokio::select! {
+            biased;
+            cause = next_event(&mut self.releases) => cause,
+            cause = next_event(&mut self.records) => cause,
+            Ok(()) = self.reconnects.changed() => Some(WakeCause::Gap),
+            () = shared.clock.sleep_until(expires_at.min(next_poll)) => {
+                Some(if next_poll < expires_at { WakeCause::Poll } else { WakeCause::Timer })
+            }
+        };
+        if let Some(cause) = cause {
+            shared.stats.count_wakeup(cause);
+        }
+    }
+}
+
+/// Waits for a notification. Returns `None` when the subscription becomes active, because it has
+/// missed whatever was published between the last read and then.
+async fn next_event(subscription: &mut Subscription) -> Option<WakeCause> {
+    if subscription.was_active() {
+        return Some(subscription.notified().await);
+    }
+    subscription.active().await;
+    None
+}

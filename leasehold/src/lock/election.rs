@@ -1,0 +1,240 @@
+//! Leader election.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::leader_guard::LeaderGuard;
+use super::leader_observer::LeaderObserver;
+use super::leadership::Leadership;
+use super::options::{LockOptions, WAIT_ENDED};
+use super::setters::setters;
+use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit, election};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::model::leader::{Leader, check_value};
+use crate::op::election::{Keys, Read};
+
+/// An election in which at most one candidate at a time is the leader.
+///
+/// Create a handle with [`Client::election`](crate::Client::election). The leader publishes a
+/// *value*, such as its address, which any client can [read](Self::leader) or
+/// [observe](Self::observe). Its *term* is a [fencing token](crate::manual::fencing).
+///
+/// The leader is the holder of the [fenced](crate::Mutex::fenced) [`Mutex`](crate::Mutex) with the
+/// same name, so it has the same [guarantees](crate::manual::guarantees). See
+/// [leader election](crate::manual::leader_election) in the manual.
+///
+/// # Examples
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> leasehold::Result<()> {
+/// let client = leasehold::Client::memory();
+/// let election = client.election("lock:scheduler");
+///
+/// let guard = election.campaign("10.0.0.7:8080").await?;
+/// let leader = election.leader().await?.expect("there is a leader");
+/// assert_eq!(leader.value, "10.0.0.7:8080");
+/// assert_eq!(leader.term, guard.term());
+///
+/// guard.resign().await?;
+/// assert_eq!(election.leader().await?, None);
+/// # Ok(())
+/// # }
+/// ```
+#[doc(
+    alias = "LeaderElection",
+    alias = "LeaderLatch",
+    alias = "LeaderSelector"
+)]
+#[derive(Clone)]
+pub struct Election {
+    options: LockOptions,
+}
+
+impl Election {
+    pub(crate) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let mut options = LockOptions::new(engine, name);
+        options.fenced = true;
+        Self { options }
+    }
+
+    /// Returns the name of the election, without the client's prefix.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.options.name
+    }
+
+    setters! {
+        /// Sets the TTL of the leader's lease, which the client renews automatically.
+        ///
+        /// If the leader crashes, the election has no working leader for up to one TTL. The default
+        /// and the limits are those of [`Mutex::ttl`](crate::Mutex::ttl).
+        pub fn ttl(..);
+
+        /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
+        /// is unavailable.
+        ///
+        /// Defaults to 30 seconds, and must be greater than zero. [`run`](Self::run) and
+        /// [`observe`](Self::observe) retry without a limit.
+        #[doc(alias = "outage_timeout")]
+        pub fn outage(..);
+    }
+
+    pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
+        set(&mut self.options);
+        self
+    }
+
+    /// Waits until this candidate is the leader, and publishes `value`.
+    ///
+    /// `value` is any text of up to 4096 bytes. Each call is a separate candidate, so a second call
+    /// waits for the first guard to resign, even on the same handle.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if `value` is too long, and otherwise the same errors as
+    /// [`Mutex::lock`](crate::Mutex::lock).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future withdraws the candidate. If it was just elected, it resigns.
+    pub async fn campaign(&self, value: &str) -> Result<LeaderGuard> {
+        let limit = self.options.unbounded_wait();
+        self.campaign_within(value, limit).await?.ok_or(WAIT_ENDED)
+    }
+
+    /// Attempts to become the leader without waiting, returning `None` if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`campaign`](Self::campaign), but retries for the
+    /// [call timeout](crate::ClientBuilder::call_timeout) instead of the outage timeout. Returns
+    /// [`Error::Lost`] if the lock was lost before `value` was published.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`campaign`](Self::campaign).
+    pub async fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
+        self.campaign_within(value, WaitLimit::NoWait).await
+    }
+
+    /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.
+    ///
+    /// Once elected, the call takes up to one more call timeout to publish `value`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`try_campaign`](Self::try_campaign). If the store does not
+    /// reply, the result is an error, not `None`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`campaign`](Self::campaign).
+    pub async fn try_campaign_for(
+        &self,
+        value: &str,
+        wait: Duration,
+    ) -> Result<Option<LeaderGuard>> {
+        self.campaign_within(value, WaitLimit::timeout(wait)).await
+    }
+
+    /// Runs `work` whenever this candidate is the leader, until `work` completes.
+    ///
+    /// If the leadership is lost, this cancels `work` by dropping its future, campaigns again with
+    /// `value`, and calls `work` anew in the next term that it wins. While the store is
+    /// unavailable, it keeps campaigning. When `work` completes with the lease still valid, this
+    /// resigns and returns its output.
+    ///
+    /// Each term runs a new clone of `work`. Keep state that must outlast a term behind a shared
+    /// reference or an `Arc`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`campaign`](Self::campaign) that are not
+    /// [retryable](Error::is_retryable). An unconfirmed resignation is not an error: the client
+    /// finishes it in the background.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels `work` and resigns, or withdraws the candidate.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// let client = leasehold::Client::memory();
+    /// let election = client.election("lock:scheduler");
+    /// let term = election.run("node-1", async |leadership| leadership.term()).await?;
+    /// println!("led term {term}");
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "while_leader", alias = "takeLeadership")]
+    pub async fn run<T>(
+        &self,
+        value: &str,
+        work: impl AsyncFnOnce(Leadership) -> T + Clone,
+    ) -> Result<T> {
+        loop {
+            let guard = self.campaign_through_outages(value).await?;
+            let (lease, work) = (guard.lease(), work.clone());
+            if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await {
+                let _ = guard.resign().await;
+                return Ok(output);
+            }
+        }
+    }
+
+    /// Queries the store for the current leader, or returns `None` if there is none.
+    ///
+    /// A leader that has crashed is reported until its lease expires. A client that holds the lock
+    /// as a [`Mutex`](crate::Mutex) has no value, and is not reported.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if the name is invalid, [`Error::Protocol`] if the key is not a
+    /// mutex, or another [`Error`] if the request fails.
+    #[doc(alias = "getLeader")]
+    pub async fn leader(&self) -> Result<Option<Leader>> {
+        let current = self.options.execute(|name| Read(Keys::new(&name))).await?;
+        Ok(current.map(|current| current.leader))
+    }
+
+    /// Returns an observer that reports the current leader, and then each change.
+    ///
+    /// The observer is not a candidate. It sends no request until it is first polled.
+    #[doc(alias = "watch", alias = "subscribe")]
+    pub fn observe(&self) -> LeaderObserver {
+        LeaderObserver::new(self.options.clone())
+    }
+
+    /// Campaigns until this candidate is elected, or an error is not retryable.
+    pub(crate) async fn campaign_through_outages(&self, value: &str) -> Result<LeaderGuard> {
+        let (engine, limit) = (&self.options.engine, self.options.unbounded_wait());
+        let request = self.request(value)?;
+        let won = election::campaign_through_outages(engine, &request, value, limit).await?;
+        won.map(LeaderGuard::new).ok_or(WAIT_ENDED)
+    }
+
+    async fn campaign_within(&self, value: &str, limit: WaitLimit) -> Result<Option<LeaderGuard>> {
+        let request = self.request(value)?;
+        let won = election::campaign(&self.options.engine, &request, value, limit).await?;
+        Ok(won.map(LeaderGuard::new))
+    }
+
+    /// Checks `value` and every setting.
+    fn request(&self, value: &str) -> Result<AcquireRequest> {
+        check_value(value)?;
+        self.options.request(Kind::Mutex)
+    }
+}
+
+impl fmt::Debug for Election {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.options.fmt_handle("Election", f)
+    }
+}
