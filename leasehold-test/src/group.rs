@@ -157,6 +157,11 @@ impl Group {
         }
     }
 
+    /// Restores the failure detection timeout that tolerates a busy machine.
+    pub async fn restore_down_after(&self) {
+        self.set_down_after(LONG_DOWN_AFTER).await;
+    }
+
     /// Replaces a failed master: promotes the replica, or waits for the sentinels to do so.
     ///
     /// Returns once there is a new master.

@@ -92,6 +92,19 @@ async fn concurrency_limit_runs_at_most_three_exports() {
 }
 
 #[tokio::test]
+async fn leader_election_elects_each_node_in_turn() {
+    for output in run_on_both_stores("leader_election").await {
+        assert_eq!(output.matches("finished").count(), 3, "{output}");
+        assert_eq!(peak_concurrency(&output), 1, "{output}");
+        let terms = output
+            .lines()
+            .filter_map(|line| line.split_once(" in term "));
+        let terms = terms.map(|(_, term)| term.parse::<u64>().unwrap());
+        assert!(terms.is_sorted_by(|a, b| a < b), "{output}");
+    }
+}
+
+#[tokio::test]
 async fn blocking_writes_one_report_at_a_time() {
     for output in run_on_both_stores("blocking").await {
         assert_eq!(output.matches("page 2").count(), 3, "{output}");

@@ -11,6 +11,7 @@
 mod cluster;
 mod crash;
 mod deduplication;
+mod election;
 mod exit;
 mod failover;
 mod fault_points;

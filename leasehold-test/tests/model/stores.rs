@@ -98,6 +98,10 @@ pub(crate) enum Step {
     /// A call of a handle with a size or a token TTL.
     Configured(settings::Configured),
     Writer(WriterCall),
+    /// A hold writes the leader record of `m`, with this version and value.
+    WriteLeader(HoldId, u64, &'static str),
+    /// A foreign client sets a field of that record.
+    SetLeaderField(&'static str, &'static str),
     /// Time passes.
     Age(Duration),
     /// A foreign client writes a string to the key.
@@ -128,6 +132,7 @@ impl Step {
                 | Call::FairForceUnlock { name }
                 | Call::FairAttend { name, .. },
             ) => name == "m",
+            Self::WriteLeader(..) | Self::SetLeaderField(..) => false,
             Self::Delete(name) => QUEUE_KEYS.contains(name),
             Self::Age(_) | Self::EnqueueRedisson(_) => true,
             Self::Call(_)
@@ -145,6 +150,8 @@ enum StepKinds {
     All,
     /// Only Leasehold operations, without foreign writes.
     Calls,
+    /// Only steps that affect one election.
+    Election,
     /// Only steps that affect one fair lock.
     Queue,
 }
@@ -355,6 +362,26 @@ fn random_batch(random: &mut Random, holds: &[&str]) -> Vec<(String, HoldId, Opt
     names.iter().map(one).collect()
 }
 
+fn random_election_step(random: &mut Random) -> Step {
+    const RECORD: &str = "{m}:leasehold_leader";
+    let (name, ttl) = ("m".to_owned(), Duration::from_secs(90));
+    let hold: HoldId = random.one_of(&HOLDS[..2]).parse().unwrap();
+    let value = *random.one_of(&FOREIGN_VALUES);
+    match random.between(0, 24) {
+        0 => Step::Age(Duration::from_millis(random.between(1, 100) * 1000 + 17)),
+        1 => Step::Overwrite(random.one_of::<&str>(&["m", RECORD]), value),
+        2..6 => Step::Delete(random.one_of::<&str>(&["m", RECORD])),
+        6..8 => Step::SetLeaderField(random.one_of::<&str>(&["hold", "term", "version"]), value),
+        8..13 => Step::Call(Call::Acquire {
+            name,
+            hold,
+            count: 1,
+            ttl,
+        }),
+        _ => Step::WriteLeader(hold, random.between(0, 4), value),
+    }
+}
+
 fn random_queue_step(random: &mut Random) -> Step {
     let name = "m".to_owned();
     let hold: HoldId = random.one_of(&HOLDS).parse().unwrap();
@@ -371,6 +398,9 @@ fn random_queue_step(random: &mut Random) -> Step {
 
 fn random_steps(random: &mut Random, steps: StepKinds) -> Vec<Step> {
     let length = crate::iterations(150, 300);
+    if steps == StepKinds::Election {
+        return (0..length).map(|_| random_election_step(random)).collect();
+    }
     if steps == StepKinds::Queue {
         return (0..length).map(|_| random_queue_step(random)).collect();
     }
@@ -470,6 +500,18 @@ impl Pair {
                 compare_replies(&expected, &other)?;
                 if expected.token.is_some() != other.token.is_some() {
                     return Err(format!("only one has a token: {expected:?}, {other:?}"));
+                }
+            }
+            Step::WriteLeader(hold, version, value) => {
+                let (leader, value) = ((hold, Token::new(7)), (*version, *value));
+                let expected = testing::write_leader(&self.memory, "m", leader, value).await;
+                let other = testing::write_leader(&self.other, "m", leader, value).await;
+                compare_replies(&expected.unwrap(), &other.unwrap())?;
+            }
+            Step::SetLeaderField(field, text) => {
+                let write = ["HSET", "{m}:leasehold_leader", field, text];
+                if testing::write(&self.memory, &write).is_ok() {
+                    self.query::<u64>(&write).await;
                 }
             }
             Step::Age(time) => self.age(*time).await,
@@ -607,6 +649,11 @@ impl Pair {
             let other = other.map_err(|error| error.to_string())?;
             compare_replies(&expected, &other).map_err(|error| format!("{inspect:?}: {error}"))?;
         }
+        let expected = testing::read_leader(&self.memory, "m").await.unwrap();
+        compare_replies(
+            &expected,
+            &testing::read_leader(&self.other, "m").await.unwrap(),
+        )?;
         if self.server.is_some() {
             let keys = self.keys().await;
             let mut there = testing::keys(&self.memory).unwrap();
@@ -647,7 +694,10 @@ fn compare_replies(memory: &Reply, other: &Reply) -> Result<(), String> {
 /// Runs the steps on empty stores. On a mismatch, returns the step's index and a description.
 async fn run(store: &Backend, steps: &[Step]) -> Result<(), (usize, String)> {
     let mut pair = Pair::new(store).await;
-    if steps.iter().all(Step::affects_queue) {
+    let is_election = steps
+        .iter()
+        .any(|step| matches!(step, Step::WriteLeader(..)));
+    if is_election || steps.iter().all(Step::affects_queue) {
         pair.names = vec!["m"];
     }
     for (number, step) in steps.iter().enumerate() {
@@ -699,6 +749,12 @@ async fn redis_matches_the_memory_store() {
         StepKinds::All,
     )
     .await;
+}
+
+#[tokio::test]
+async fn redis_election_matches_the_memory_store() {
+    let what = "redis_election_matches_the_memory_store";
+    assert_matches_memory(Kind::Redis, what, StepKinds::Election).await;
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ mod bug_cases;
 mod connections;
 mod damaged_keys;
 mod doctor;
+mod election;
 mod error_messages;
 mod fair;
 mod fencing;

@@ -3,6 +3,7 @@
 mod async_context;
 mod close;
 mod counters;
+mod election;
 mod interrupts;
 mod multi_lock;
 mod mutex;

@@ -4,6 +4,7 @@
 mod suite;
 mod admin;
 mod counter;
+mod election;
 mod fair;
 mod invalidation;
 mod latch;

@@ -108,6 +108,23 @@ pub(super) fn expiring_tokens() -> Cases {
     }
 }
 
+pub(super) fn election() -> Cases {
+    const RECORD: &str = "{t}a:leasehold_leader";
+    let record = format!("HSET {RECORD} hold {OWN} term 7 version 1 value v");
+    let write = format!("2 {LOCK} {RECORD} {OWN} 7 2 w 60000 channel PUBLISH");
+    Cases {
+        keys: vec![(LOCK, Format::Holds), (RECORD, Format::Record)],
+        states: vec![
+            format!("HSET {LOCK} {OWN} 1; {record}"),
+            format!("HSET {LOCK} {OTHER} 1; {record}"),
+        ],
+        requests: vec![
+            Request::Eval("election_write", write),
+            Request::Eval("election_read", format!("2 {LOCK} {RECORD}")),
+        ],
+    }
+}
+
 pub(super) fn multi() -> Cases {
     let wanted = [LOCK, SECOND].map(|name| (name.to_owned(), own())).into();
     Cases {

@@ -247,6 +247,8 @@ fn every_public_method_has_a_blocking_equivalent() {
         "PermitSemaphore",
         "Semaphore",
         "Latch",
+        "Election",
+        "LeaderGuard",
         "Counter",
         "FloatCounter",
         "RwLock",
