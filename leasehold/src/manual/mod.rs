@@ -8,6 +8,7 @@
 //! | [`leases_and_loss`] | Lease renewal, and detecting a lost lock |
 //! | [`cancelling`] | Cancel safety and graceful shutdown |
 //! | [`fencing`] | Rejecting stale writes with fencing tokens |
+//! | [`leader_election`] | Electing one process as the leader, and following it |
 //! | [`reentrancy`] | Reentrant locking, owners, and transferring a lock |
 //! | [`blocking`](crate::blocking) | Using locks from synchronous code |
 //! | [`testing`] | Testing your code without a Redis server |
@@ -38,6 +39,9 @@ pub mod glossary {}
 
 #[doc = include_str!("guarantees.md")]
 pub mod guarantees {}
+
+#[doc = include_str!("leader_election.md")]
+pub mod leader_election {}
 
 #[doc = include_str!("leases_and_loss.md")]
 pub mod leases_and_loss {}
