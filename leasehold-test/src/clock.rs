@@ -1,4 +1,4 @@
-//! A separate wall clock for a server, using libfaketime.
+//! A separate wall clock for a server or a client process, using libfaketime.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,6 +28,21 @@ pub(crate) fn env(dir: &Path) -> Vec<(&'static str, PathBuf)> {
         ("FAKETIME_TIMESTAMP_FILE", file),
         ("FAKETIME_NO_CACHE", "1".into()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+    ]
+}
+
+/// Returns a wrapper command that execs a program with its wall clock shifted by `seconds`.
+///
+/// # Panics
+///
+/// If libfaketime is not installed.
+#[must_use]
+pub fn with_skewed_clock(seconds: i64) -> [String; 4] {
+    [
+        "env".to_owned(),
+        format!("LD_PRELOAD={}", library().display()),
+        format!("FAKETIME={seconds:+}"),
+        "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
     ]
 }
 

@@ -101,14 +101,23 @@ impl HolderProcess {
         hold.unwrap_or_else(|| panic!("expected the holder to acquire, got {line:?}"))
     }
 
+    /// Sends one line of input.
+    ///
+    /// # Panics
+    ///
+    /// If the process has exited.
+    pub async fn send(&mut self, line: &str) {
+        let written = self.stdin.write_all(format!("{line}\n").as_bytes()).await;
+        written.expect("failed to write to the holder");
+    }
+
     /// Requests a release without waiting for it.
     ///
     /// # Panics
     ///
     /// If the process has exited.
     pub async fn request_release(&mut self) {
-        let written = self.stdin.write_all(b"release\n").await;
-        written.expect("failed to write to the holder");
+        self.send("release").await;
     }
 
     /// Requests a release and waits for it.

@@ -105,6 +105,16 @@ async fn leader_election_elects_each_node_in_turn() {
 }
 
 #[tokio::test]
+async fn scheduled_job_reports_once_per_period() {
+    for output in run_on_both_stores("scheduled_job").await {
+        let start = |line: &str| line.split([' ', ':']).nth(1).unwrap().parse().unwrap();
+        let periods: Vec<u64> = output.lines().map(start).collect();
+        assert_eq!(periods.len(), 5, "{output}");
+        assert!(periods.is_sorted_by(|a, b| a < b), "{output}");
+    }
+}
+
+#[tokio::test]
 async fn blocking_writes_one_report_at_a_time() {
     for output in run_on_both_stores("blocking").await {
         assert_eq!(output.matches("page 2").count(), 3, "{output}");

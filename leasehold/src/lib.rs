@@ -32,7 +32,7 @@ pub use lock::{
     MultiLock, Mutex, MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard,
     RwLock, Semaphore, Status, WriteGuard,
 };
-pub use lock::{Election, LeaderGuard, LeaderObserver, Leadership};
+pub use lock::{Election, Job, JobOutcome, LeaderGuard, LeaderObserver, Leadership};
 pub use lock::{WorkOutcome, fair, guard};
 pub use model::finding::{Examined, Finding, Severity, Topic};
 pub use model::hold::HoldId;
@@ -41,6 +41,7 @@ pub use model::leader::Leader;
 pub use model::lease::LeaseState;
 pub use model::loss::Loss;
 pub use model::owner::{Identity, Owner};
+pub use model::schedule::Period;
 pub use model::token::Token;
 pub use model::wait::{Backoff, Wait};
 pub use model::wire::Wire;

@@ -11,4 +11,5 @@
 mod clocks;
 mod failover;
 mod faults;
+mod jobs;
 mod redlock;

@@ -5,6 +5,7 @@
 
 mod fair;
 mod fixture;
+mod min_hold;
 mod multi_lock;
 mod mutex;
 mod old_redisson;

@@ -12,8 +12,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::testing::{self, Call, Count, PermitCall, Reply, RwCall, WriterCall};
-use leasehold::{Client, HoldId, Token};
+use leasehold::testing::{self, Call, Count, PermitCall, Reply, RunOnceCall, RwCall, WriterCall};
+use leasehold::{Client, HoldId, Token, Wire};
 use leasehold_test::server::query;
 use leasehold_test::{Backend, Kind, Random};
 use redis::aio::MultiplexedConnection;
@@ -102,6 +102,7 @@ pub(crate) enum Step {
     WriteLeader(HoldId, u64, &'static str),
     /// A foreign client sets a field of that record.
     SetLeaderField(&'static str, &'static str),
+    RunOnce(RunOnceCall),
     /// Time passes.
     Age(Duration),
     /// A foreign client writes a string to the key.
@@ -138,6 +139,7 @@ impl Step {
             Self::Call(_)
             | Self::Configured(_)
             | Self::Writer(_)
+            | Self::RunOnce(_)
             | Self::Overwrite(..)
             | Self::Tamper(..) => false,
         }
@@ -154,6 +156,8 @@ enum StepKinds {
     Election,
     /// Only steps that affect one fair lock.
     Queue,
+    /// Only steps that affect the minimum hold time and the job of one lock.
+    RunOnce,
 }
 
 fn random_call(random: &mut Random) -> Call {
@@ -396,6 +400,44 @@ fn random_queue_step(random: &mut Random) -> Step {
     }
 }
 
+fn random_run_once_step(random: &mut Random) -> Step {
+    let name = "m".to_owned();
+    let hold: HoldId = random.one_of(&HOLDS[1..3]).parse().unwrap();
+    let ttl = Duration::from_secs(*random.one_of(&TTLS));
+    let key = *random.one_of(&["m", "{m}:leasehold_job"]);
+    let wire = *random.one_of(&[Wire::Redisson, Wire::Plain]);
+    let period_end = 4_102_444_800_000 + random.between(0, 9);
+    match random.between(0, 20) {
+        0 => Step::Overwrite(key, random.one_of::<&str>(&FOREIGN_VALUES)),
+        1 => Step::Tamper(Tampering::Persist, 0),
+        2..6 => Step::Delete(key),
+        6..9 => Step::Call(Call::Acquire {
+            name,
+            hold,
+            count: 1,
+            ttl,
+        }),
+        9..11 => Step::Call(Call::PlainAcquire {
+            name,
+            hold,
+            ttl,
+            fenced: false,
+        }),
+        11..15 => Step::RunOnce(RunOnceCall::Release {
+            name,
+            hold,
+            wire,
+            ttl,
+        }),
+        15..18 => Step::RunOnce(RunOnceCall::Claim {
+            name,
+            hold,
+            period_end,
+        }),
+        _ => Step::RunOnce(RunOnceCall::Read { name }),
+    }
+}
+
 fn random_steps(random: &mut Random, steps: StepKinds) -> Vec<Step> {
     let length = crate::iterations(150, 300);
     if steps == StepKinds::Election {
@@ -403,6 +445,10 @@ fn random_steps(random: &mut Random, steps: StepKinds) -> Vec<Step> {
     }
     if steps == StepKinds::Queue {
         return (0..length).map(|_| random_queue_step(random)).collect();
+    }
+    if steps == StepKinds::RunOnce {
+        let step = |_| random_run_once_step(random);
+        return (0..length * 2).map(step).collect();
     }
     let step = |_| match random.between(0, 20) {
         // Avoid whole seconds, so that a score never equals a sum of TTLs that it is compared with.
@@ -513,6 +559,11 @@ impl Pair {
                 if testing::write(&self.memory, &write).is_ok() {
                     self.query::<u64>(&write).await;
                 }
+            }
+            Step::RunOnce(call) => {
+                let expected = testing::call_run_once(&self.memory, call).await.unwrap();
+                let other = testing::call_run_once(&self.other, call).await;
+                compare_replies(&expected, &other.map_err(|error| error.to_string())?)?;
             }
             Step::Age(time) => self.age(*time).await,
             Step::Overwrite(name, text) => {
@@ -699,6 +750,8 @@ async fn run(store: &Backend, steps: &[Step]) -> Result<(), (usize, String)> {
         .any(|step| matches!(step, Step::WriteLeader(..)));
     if is_election || steps.iter().all(Step::affects_queue) {
         pair.names = vec!["m"];
+    } else if steps.iter().any(|step| matches!(step, Step::RunOnce(_))) {
+        pair.names = vec!["m", "{m}:leasehold_job"];
     }
     for (number, step) in steps.iter().enumerate() {
         let done = pair.step(step).await;
@@ -761,6 +814,12 @@ async fn redis_election_matches_the_memory_store() {
 async fn redis_fair_queue_matches_the_memory_store() {
     let what = "redis_fair_queue_matches_the_memory_store";
     assert_matches_memory(Kind::Redis, what, StepKinds::Queue).await;
+}
+
+#[tokio::test]
+async fn redis_jobs_and_minimum_holds_match_the_memory_store() {
+    let what = "redis_jobs_and_minimum_holds_match_the_memory_store";
+    assert_matches_memory(Kind::Redis, what, StepKinds::RunOnce).await;
 }
 
 #[tokio::test]

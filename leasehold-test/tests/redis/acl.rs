@@ -430,6 +430,22 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
 }
 
 #[tokio::test]
+async fn the_documented_acl_supports_jobs_and_minimum_hold_times() {
+    let server = Server::start().await;
+    let mut raw = server.connection().await;
+    let user = manual_user(&mut raw).await;
+    query::<()>(&mut raw, &user).await;
+    let client = client(&server).await.unwrap();
+    let job = client.job("job", LONG);
+    assert_eq!(job.run_next(async |_period, _lease| 7).await.unwrap(), 7);
+    for (name, wire) in [("hash", Wire::Redisson), ("plain", Wire::Plain)] {
+        let mutex = client.mutex(name).wire(wire).ttl(LONG * 6).min_hold(LONG);
+        mutex.lock().await.unwrap().release().await.unwrap();
+        assert!(mutex.remaining().await.unwrap().unwrap() <= LONG);
+    }
+}
+
+#[tokio::test]
 async fn the_documented_acl_denies_keys_outside_its_prefix() {
     let server = Server::start().await;
     let mut raw = server.connection().await;

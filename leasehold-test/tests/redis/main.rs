@@ -29,6 +29,7 @@ mod red_lock_cases;
 mod red_lock_members;
 mod redis_store;
 mod round_trips;
+mod run_once;
 mod rw_format;
 mod scripts;
 mod shutdown;

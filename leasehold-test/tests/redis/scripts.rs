@@ -309,7 +309,7 @@ fn no_script_writes_after_publishing() {
         }
         publishing += 1;
     }
-    assert_eq!(publishing, 16);
+    assert_eq!(publishing, 19);
 }
 
 #[tokio::test]

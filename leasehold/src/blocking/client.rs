@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::driver::{Driver, RuntimeThread};
 use super::{
-    Counter, Election, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RwLock,
-    Semaphore,
+    Counter, Election, FairMutex, FloatCounter, Job, Latch, MultiLock, Mutex, PermitSemaphore,
+    RwLock, Semaphore,
 };
 use crate::client::CloseReport;
 use crate::error::Result;
@@ -163,6 +163,15 @@ impl Client {
     #[must_use]
     pub fn latch(&self, name: &str) -> Latch {
         Latch::new(self.driver.client.latch(name), &self.driver)
+    }
+
+    /// Returns a handle to the [`Job`] named `name`, which runs at most once per `period`.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex). `period` must be
+    /// a whole number of milliseconds between 10 ms and 100 years.
+    #[must_use]
+    pub fn job(&self, name: &str, period: Duration) -> Job {
+        Job::new(self.driver.client.job(name, period), &self.driver)
     }
 
     /// Returns a handle to the [`Counter`] named `name`, an atomic integer.

@@ -76,6 +76,16 @@ impl Mutex {
         let inner = self.inner.wire(wire);
         Self { inner, ..self }
     }
+
+    /// Keeps the lock busy for at least `shortest` after each acquisition.
+    ///
+    /// See the async [`min_hold`](crate::Mutex::min_hold).
+    #[doc(alias = "lockAtLeastFor")]
+    #[must_use]
+    pub fn min_hold(self, shortest: Duration) -> Self {
+        let inner = self.inner.min_hold(shortest);
+        Self { inner, ..self }
+    }
 }
 
 impl Mutex<Fair> {

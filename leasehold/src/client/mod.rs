@@ -9,13 +9,14 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::engine::{self, Engine, LiveHolds};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::lock::{
-    Counter, Election, FairMutex, FloatCounter, Latch, MultiLock, Mutex, PermitSemaphore, RedLock,
-    RwLock, Semaphore,
+    Counter, Election, FairMutex, FloatCounter, Job, Latch, MultiLock, Mutex, PermitSemaphore,
+    RedLock, RwLock, Semaphore,
 };
 use crate::model::Owner;
 
@@ -144,6 +145,15 @@ impl Client {
     #[must_use]
     pub fn latch(&self, name: &str) -> Latch {
         Latch::new(Arc::clone(&self.engine), name)
+    }
+
+    /// Returns a handle to the [`Job`] named `name`, which runs at most once per `period`.
+    ///
+    /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex). `period` must be
+    /// a whole number of milliseconds between 10 ms and 100 years.
+    #[must_use]
+    pub fn job(&self, name: &str, period: Duration) -> Job {
+        Job::new(Arc::clone(&self.engine), name, period)
     }
 
     /// Returns a handle to the [`Counter`] named `name`, an atomic integer.

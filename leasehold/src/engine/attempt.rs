@@ -78,7 +78,9 @@ impl<'a> Attempt<'a> {
             spec.token_ttl = request.token_ttl;
             spec.size = request.size;
             spec.records_intent = enqueue.is_some() && request.intent_ttl().is_some();
-            if request.kind.has_lease() {
+            spec.min_hold = request.min_hold;
+            // With a hold file, the local store would free the lock as soon as this process exits.
+            if request.kind.has_lease() && request.min_hold.is_none() {
                 spec.file = engine.shared.store.register_hold(&spec.id, request.term)?;
             }
             Ok(spec)
@@ -123,7 +125,7 @@ impl<'a> Attempt<'a> {
             self.state == State::Open,
             "a granted ID is never sent again"
         );
-        let (store, ttl) = (&self.engine.shared.store, self.spec.term.ttl());
+        let (store, ttl) = (&self.engine.shared.store, self.spec.initial_ttl());
         let mut options = self.spec.options(deadline);
         // Later requests follow a busy lock or a lost reply.
         options.optimistic = !std::mem::replace(&mut self.has_sent, true);
@@ -201,6 +203,7 @@ impl<'a> Attempt<'a> {
         // Check after watching. Then `close` either finds the holds in the watchdog, or this call
         // sees the shutdown and releases them.
         engine.shared.shutdown.check()?;
+        grant.hold.hold().spec.start_min_hold(now);
         if !self.spec.kind.has_lease() {
             // Permits without a lease belong to the caller, who releases them explicitly.
             grant.hold.disarm();

@@ -13,7 +13,7 @@ use crate::op::renew::{self, Renewal};
 use crate::op::reply::{Acquired, Released};
 use crate::op::rw::intent::{Withdraw, WriteOrWait};
 use crate::op::rw::upgrade::Upgrade;
-use crate::op::{fair, latch, multi, mutex, permit, plain, queue, rw, semaphore};
+use crate::op::{fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore};
 use crate::store::{RequestOptions, Response, Store};
 
 /// The arguments of an acquire request that are not part of the hold's identity.
@@ -122,7 +122,20 @@ pub(super) fn release(
     spec: &HoldSpec,
     options: RequestOptions,
 ) -> Response<Released> {
-    release_to(store, spec, 0, spec.term.ttl(), options)
+    match min_hold_remainder(store, spec) {
+        None => release_to(store, spec, 0, spec.term.ttl(), options),
+        Some(rest) if spec.kind == Kind::Plain => {
+            store.submit(min_hold::PlainRelease(rest), options)
+        }
+        Some(rest) => store.submit(min_hold::MutexRelease(rest), options),
+    }
+}
+
+/// Returns what is left of a mutex's minimum hold time, if anything.
+fn min_hold_remainder(store: &Store, spec: &HoldSpec) -> Option<min_hold::Remainder> {
+    let ttl = Ttl::at_least(spec.min_hold_end.get()?.since(store.clock().now()))?;
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    Some(min_hold::Remainder { name, hold, ttl })
 }
 
 /// Lowers the hold count to `count`. Unless that is 0, the hold must last for at least `ttl`.

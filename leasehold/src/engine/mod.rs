@@ -19,6 +19,7 @@ mod hold;
 #[cfg(feature = "test-util")]
 pub(crate) mod introspect;
 mod invalidations;
+pub(crate) mod job;
 mod kind;
 mod lease;
 mod lease_set;

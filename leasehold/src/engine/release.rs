@@ -140,7 +140,7 @@ pub(super) fn release_in_background(engine: &Engine, hold: &Hold) {
 ///
 /// The request's response must have been dropped, so that it sends nothing after this release.
 pub(super) fn roll_back(engine: &Engine, spec: HoldSpec) {
-    let ttl = spec.term.ttl();
+    let ttl = spec.initial_ttl();
     BackgroundRelease::new(engine, spec, ttl).start(engine);
 }
 

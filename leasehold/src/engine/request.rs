@@ -16,6 +16,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) kind: Kind,
     pub(crate) name: Name,
     pub(crate) term: LeaseTerm,
+    /// How long the lock stays busy after the grant, even if it is released earlier.
+    pub(crate) min_hold: Option<Ttl>,
     /// Whether the store must issue a fencing token.
     pub(crate) fenced: bool,
     /// The TTL of the fencing token counter, if it expires.
@@ -43,6 +45,7 @@ impl AcquireRequest {
             kind,
             name,
             term,
+            min_hold: None,
             fenced: false,
             token_ttl: None,
             polling: None,

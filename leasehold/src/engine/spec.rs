@@ -1,7 +1,7 @@
 //! The identity of a hold, which exists before its first request is sent.
 
 use std::num::NonZeroU64;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
@@ -14,6 +14,9 @@ pub(super) struct HoldSpec {
     pub(super) name: Name,
     pub(super) id: HoldId,
     pub(super) term: LeaseTerm,
+    pub(super) min_hold: Option<Ttl>,
+    /// The end of `min_hold`. It is set when the caller gets the hold, so a rollback ignores it.
+    pub(super) min_hold_end: OnceLock<Timestamp>,
     pub(super) fenced: bool,
     pub(super) token_ttl: Option<Ttl>,
     pub(super) size: Option<NonZeroU64>,
@@ -31,12 +34,27 @@ impl HoldSpec {
             name: name.clone(),
             id,
             term,
+            min_hold: None,
+            min_hold_end: OnceLock::new(),
             fenced: false,
             token_ttl: None,
             size: None,
             records_intent: false,
             in_flight: Arc::default(),
             file: None,
+        }
+    }
+
+    /// Returns the TTL that the first acquire sets. It covers `min_hold`, in case of a crash.
+    pub(super) fn initial_ttl(&self) -> Ttl {
+        let ttl = self.term.ttl();
+        self.min_hold.map_or(ttl, |min_hold| ttl.max(min_hold))
+    }
+
+    /// Makes a release within `min_hold` of `now` keep the lock busy until then.
+    pub(super) fn start_min_hold(&self, now: Timestamp) {
+        if let Some(min_hold) = self.min_hold {
+            let _ = self.min_hold_end.set(now.after(min_hold.as_duration()));
         }
     }
 

@@ -336,6 +336,7 @@ impl<S: Side> Guard<S> {
     }
 
     /// Returns the file whose OS lock keeps this lock held, or `None` if the store is not local.
+    /// A lock with [`min_hold`](crate::Mutex::min_hold) has no such file either.
     ///
     /// If a child process inherits the file descriptor, the OS lock lasts until the child has also
     /// closed it. See [`hand_over`](Self::hand_over).

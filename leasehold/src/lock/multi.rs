@@ -15,9 +15,7 @@ use super::setters::setters;
 use super::try_with::try_with;
 use crate::engine::multi::{self, MultiHolds};
 use crate::engine::{Engine, Kind, OwnedHold, WaitLimit};
-#[cfg(doc)]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::{HoldId, Token};
 
 /// A group of locks that are acquired together: the caller gets all of them or none.
@@ -310,6 +308,13 @@ impl Member {
     /// Validates the settings for a call that waits up to `wait`, or without limit.
     fn validate(&self, wait: Option<Duration>) -> Result<multi::Member<'_>> {
         let options = self.options();
+        if !options.min_hold.is_zero() {
+            return Err(Error::config(format!(
+                "lock {:?} has `min_hold` set, which a MultiLock does not support; remove it, or \
+                 acquire the lock separately",
+                options.name
+            )));
+        }
         let request = match self {
             Self::Mutex(mutex) => mutex.request()?,
             Self::Fair(mutex) => mutex.request()?,

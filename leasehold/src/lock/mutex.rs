@@ -115,6 +115,36 @@ impl Mutex {
         self.kind = Kind::of_mutex(wire);
         self
     }
+
+    /// Keeps the lock busy for at least `shortest` after each acquisition.
+    ///
+    /// An earlier release returns at once, and the store keeps the key for the remaining time, so
+    /// the process may exit. The minimum also applies if the process crashes. See
+    /// [`manual::jobs`](crate::manual::jobs#minimum-hold-time).
+    ///
+    /// Defaults to zero, and must be at most 100 years. It cannot be combined with
+    /// [`owner`](Self::owner), [`adopt`](Self::adopt) or a [`MultiLock`](crate::MultiLock).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use std::time::Duration;
+    ///
+    /// let client = leasehold::Client::memory();
+    /// let mutex = client.mutex("lock:report").min_hold(Duration::from_secs(60));
+    /// mutex.lock().await?.release().await?;
+    /// assert!(mutex.try_lock().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "lockAtLeastFor")]
+    #[must_use]
+    pub fn min_hold(mut self, shortest: Duration) -> Self {
+        self.options.min_hold = shortest;
+        self
+    }
 }
 
 impl<O: Order> Mutex<O> {

@@ -28,6 +28,7 @@ pub(crate) struct LockOptions {
     key: Result<Name>,
     pub(crate) lease: LeaseMode,
     pub(crate) max_hold: Option<Duration>,
+    pub(super) min_hold: Duration,
     pub(crate) outage: Duration,
     /// The delays between polls, or `None` to wait for notifications.
     pub(crate) polling: Option<Backoff>,
@@ -55,6 +56,7 @@ impl LockOptions {
             engine,
             name: name.into(),
             max_hold: None,
+            min_hold: Duration::ZERO,
             outage: Duration::from_secs(30),
             polling: None,
             waiter_ttl: Duration::from_secs(5),
@@ -142,6 +144,13 @@ impl LockOptions {
                 self.name
             )));
         }
+        if !self.min_hold.is_zero() {
+            return Err(Error::config(format!(
+                "cannot adopt lock {:?} with `min_hold` set, because the time of its acquisition \
+                 is unknown; use a handle without `min_hold`",
+                self.name
+            )));
+        }
         if self.fenced {
             return Err(Error::config(format!(
                 "cannot adopt lock {:?} with `fenced` set, because adopting issues no new fencing \
@@ -187,6 +196,7 @@ impl LockOptions {
             }
         }
         let mut request = AcquireRequest::new(kind, self.key()?, term);
+        request.min_hold = self.checked_min_hold(kind)?;
         // Readers get no token.
         request.fenced = self.fenced && kind != Kind::Read;
         request.token_ttl = self.checked_token_ttl()?;
@@ -208,6 +218,26 @@ impl LockOptions {
             )));
         }
         self.token_ttl.map(Ttl::of_token).transpose()
+    }
+
+    fn checked_min_hold(&self, kind: Kind) -> Result<Option<Ttl>> {
+        let min_hold = self.min_hold;
+        if min_hold.is_zero() {
+            Ok(None)
+        } else if min_hold > Ttl::MAX {
+            Err(Error::config(format!(
+                "`min_hold` must be at most 100 years, got {min_hold:?}"
+            )))
+        } else if self.owner.is_some() {
+            Err(Error::config(
+                "`min_hold` cannot be combined with `owner`, because reentrant acquisitions share \
+                 one lease",
+            ))
+        } else if matches!(kind, Kind::Mutex | Kind::Plain) {
+            Ok(Ttl::at_least(min_hold))
+        } else {
+            Err(Error::config("`min_hold` requires an unfair mutex"))
+        }
     }
 
     fn checked_waiter_ttl(&self) -> Result<WaiterTtl> {

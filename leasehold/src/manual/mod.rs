@@ -10,6 +10,7 @@
 //! | [`fencing`] | Rejecting stale writes with fencing tokens |
 //! | [`leader_election`] | Electing one process as the leader, and following it |
 //! | [`reentrancy`] | Reentrant locking, owners, and transferring a lock |
+//! | [`jobs`] | Running scheduled work once across replicas |
 //! | [`blocking`](crate::blocking) | Using locks from synchronous code |
 //! | [`testing`] | Testing your code without a Redis server |
 //! | [`serializing`] | IDs, tokens and status reports as text and JSON |
@@ -39,6 +40,9 @@ pub mod glossary {}
 
 #[doc = include_str!("guarantees.md")]
 pub mod guarantees {}
+
+#[doc = include_str!("jobs.md")]
+pub mod jobs {}
 
 #[doc = include_str!("leader_election.md")]
 pub mod leader_election {}

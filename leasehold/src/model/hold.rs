@@ -97,6 +97,17 @@ impl HoldId {
         Self(field.into())
     }
 
+    /// Returns the ID that a lock has after this hold's release, until its minimum hold time ends:
+    /// the same client with the number negated, which none of its holds uses.
+    pub(crate) fn released(&self) -> Self {
+        let released = if self.0.contains(":-") {
+            self.0.replacen(":-", ":", 1)
+        } else {
+            self.0.replacen(':', ":-", 1)
+        };
+        Self(released.into())
+    }
+
     /// Returns the ID of `count` consecutive permits.
     pub(crate) fn of_permits(first: u128, count: u16) -> Self {
         match count {

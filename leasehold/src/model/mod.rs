@@ -9,6 +9,7 @@ pub(crate) mod loss;
 pub(crate) mod name;
 pub(crate) mod owner;
 pub(crate) mod quorum;
+pub(crate) mod schedule;
 mod text;
 pub(crate) mod time;
 pub(crate) mod token;

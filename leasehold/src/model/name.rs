@@ -96,6 +96,11 @@ impl Name {
         self.suffixed("leasehold_leader")
     }
 
+    /// Returns the key that records a job's last claimed period.
+    pub(crate) fn job_key(&self) -> String {
+        self.suffixed("leasehold_job")
+    }
+
     /// Returns the key of a fair lock's queue.
     pub(crate) fn queue_key(&self) -> String {
         self.prefixed("redisson_lock_queue")

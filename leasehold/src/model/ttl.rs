@@ -51,6 +51,12 @@ impl Ttl {
         Self(u64::try_from(longest).unwrap_or(u64::MAX).max(1))
     }
 
+    /// Converts a time for which a key must last, rounding it up. Returns `None` for zero.
+    pub(crate) fn at_least(duration: Duration) -> Option<Self> {
+        let rounded_up = duration.saturating_add(Duration::from_nanos(999_999));
+        (!duration.is_zero()).then(|| Self::from_remaining(rounded_up))
+    }
+
     pub(crate) const fn as_millis(self) -> u64 {
         self.0
     }

@@ -94,6 +94,10 @@ scripts! {
         shared!(mutex_acquire),
     ];
     MUTEX_RELEASE = "mutex_release": [fragments!(damaged, hold_count), shared!(mutex_release)];
+    MUTEX_MIN_HOLD = "mutex_min_hold": [
+        fragments!(errors, damaged, probe_hash, hold_count, publish),
+        include_str!("lua/mutex_min_hold.lua"),
+    ];
     MUTEX_FORCE_UNLOCK = "mutex_force_unlock": [
         fragments!(errors, damaged, probe_hash, hold_count, hold, publish),
         shared!(mutex_force_unlock),
@@ -117,6 +121,10 @@ scripts! {
         include_str!("lua/plain_acquire.lua"),
     ];
     PLAIN_RELEASE = "plain_release": [include_str!("lua/plain_release.lua")];
+    PLAIN_MIN_HOLD = "plain_min_hold": [
+        fragments!(errors, publish),
+        include_str!("lua/plain_min_hold.lua"),
+    ];
     PLAIN_RENEW = "plain_renew": [fragments!(errors), include_str!("lua/plain_renew.lua")];
     PLAIN_FORCE_UNLOCK = "plain_force_unlock": [
         fragments!(errors, damaged, publish),
@@ -166,6 +174,14 @@ scripts! {
     LATCH_COUNT_DOWN = "latch_count_down": [
         fragments!(errors, damaged, blame, integer, idempotency, count_update),
         include_str!("lua/latch_count_down.lua"),
+    ];
+    JOB_READ = "job_read": [
+        fragments!(errors, damaged, integer, float, number, time),
+        include_str!("lua/job_read.lua"),
+    ];
+    JOB_CLAIM = "job_claim": [
+        fragments!(errors, damaged, blame, probe_hash, hold_count, integer, float, number),
+        include_str!("lua/job_claim.lua"),
     ];
     COUNTER_ADD = "counter_add": [
         fragments!(errors, damaged, blame),

@@ -11,6 +11,7 @@ mod memory;
 mod permits;
 mod plain;
 pub mod quorum;
+mod run_once;
 mod rw;
 mod rw_writer;
 mod settings;
@@ -23,5 +24,6 @@ pub use memory::{
     age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist, plant,
     records, write,
 };
+pub use run_once::{RunOnceCall, call_run_once};
 pub use rw_writer::{WriterCall, call_writer};
 pub use settings::{call_sized, call_with_token_ttl, raise_token};

@@ -9,6 +9,7 @@ mod multi_lock;
 mod mutex;
 mod permits;
 mod read_write;
+mod run_once;
 mod scoped;
 mod support;
 mod thread_owners;

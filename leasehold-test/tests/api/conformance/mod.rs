@@ -11,6 +11,7 @@ mod latch;
 mod multi;
 mod mutex;
 mod permits;
+mod run_once;
 mod rw;
 mod scoped;
 mod semaphore;

@@ -155,6 +155,37 @@ pub(super) fn plain() -> Cases {
     }
 }
 
+fn early_release(script: &'static str, format: Format, verb: &str, count: &str) -> Cases {
+    let args = format!("1 {LOCK} {OWN} {CLIENT}:-1 60000 channel PUBLISH");
+    Cases {
+        keys: vec![(LOCK, format)],
+        states: [OWN, OTHER]
+            .map(|hold| format!("{verb} {LOCK} {hold}{count}"))
+            .into(),
+        requests: vec![Request::Eval(script, args)],
+    }
+}
+
+pub(super) fn min_hold() -> Cases {
+    early_release("mutex_min_hold", Format::Holds, "HSET", " 1")
+}
+
+pub(super) fn plain_min_hold() -> Cases {
+    early_release("plain_min_hold", Format::AnyString, "SET", "")
+}
+
+pub(super) fn jobs() -> Cases {
+    const RECORD: &str = "{t}a:leasehold_job";
+    Cases {
+        keys: vec![(LOCK, Format::Holds), (RECORD, Format::Integer)],
+        states: vec![format!("HSET {LOCK} {OWN} 1; SET {RECORD} 1000")],
+        requests: vec![
+            Request::Eval("job_read", format!("1 {RECORD}")),
+            Request::Eval("job_claim", format!("2 {LOCK} {RECORD} {OWN} {FUTURE}")),
+        ],
+    }
+}
+
 pub(super) fn fair_acquire() -> Call {
     on_lock!(Call::FairAcquire, hold, count: 1, ttl: TTL, place: Some(TTL))
 }

@@ -249,6 +249,7 @@ fn every_public_method_has_a_blocking_equivalent() {
         "Latch",
         "Election",
         "LeaderGuard",
+        "Job",
         "Counter",
         "FloatCounter",
         "RwLock",

@@ -374,6 +374,13 @@ const REQUIREMENTS: [Requirement; 13] = [
         patterns: |name| vec![format!("~{}:*", name.prefixed("leasehold_once"))],
     },
     Requirement {
+        severity: Severity::Warning,
+        feature: "jobs",
+        commands: "getex, set, time",
+        // The same rule as for read locks. It covers `Name::job_key`.
+        patterns: |name| vec![format!("~{}*", name.lease_key_prefix())],
+    },
+    Requirement {
         severity: Severity::Note,
         feature: "lock status and listing",
         commands: "scan, llen, lrange, getrange, hscan, zcard, zcount, zrangebyscore",

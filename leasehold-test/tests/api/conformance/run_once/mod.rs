@@ -1,0 +1,50 @@
+//! Minimum hold times and jobs.
+
+mod job;
+mod min_hold;
+mod paused;
+mod processes;
+
+macro_rules! on_all_stores {
+    ($($tests:tt)*) => {
+        on!(memory Memory; $($tests)*);
+        on!(local Local; $($tests)*);
+        on!(redis Redis; $($tests)*);
+    };
+}
+
+on_all_stores! {
+    min_hold::an_early_release_keeps_the_lock_for_the_minimum,
+    min_hold::waiters_acquire_when_the_minimum_ends,
+    min_hold::a_release_after_the_minimum_frees_the_lock,
+    min_hold::the_first_ttl_covers_the_minimum,
+    min_hold::late_requests_of_a_released_hold_change_nothing,
+    min_hold::an_unsupported_minimum_is_rejected,
+    job::a_period_runs_once,
+    job::a_long_run_is_never_overlapped,
+    job::a_canceled_run_is_not_repeated,
+    job::a_lost_mutex_cancels_the_run_and_the_loop_continues,
+    job::a_claim_is_idempotent_and_needs_the_mutex,
+    job::a_changed_period_starts_after_the_last_claim,
+    job::closing_the_client_ends_the_loop,
+    job::the_record_of_a_job_is_not_listed,
+    job::invalid_job_settings_are_rejected,
+}
+
+/// Tests with real processes, which cannot share a memory store.
+mod exits {
+    use super::processes;
+
+    macro_rules! on_shared_stores {
+        ($($tests:tt)*) => {
+            on!(local Local; $($tests)*);
+            on!(redis Redis; $($tests)*);
+        };
+    }
+
+    on_shared_stores! {
+        processes::the_minimum_outlives_the_process,
+        processes::the_minimum_outlives_a_killed_process,
+        processes::the_period_of_a_killed_runner_is_not_run_again,
+    }
+}

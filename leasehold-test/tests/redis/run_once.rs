@@ -1,0 +1,164 @@
+//! Minimum hold times and jobs with lost requests, outages and replicas.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use leasehold::{Client, Error, JobOutcome, Wire};
+use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
+use leasehold_test::{LONG, NO_SYNC_DELAY, Server, WAIT, eventually, long_timeouts, step};
+
+/// A period that no test outlasts.
+const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// The record of the job `x` once that period is claimed.
+const CLAIMED: &str = "3153600000000";
+const RECORD: &str = "{x}:leasehold_job";
+const POINTS: [Point; 2] = [Point::BeforeExecution, Point::AfterExecution];
+
+async fn start() -> (Server, Proxy, Client) {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts().connect(&proxy.url()).await.unwrap();
+    (server, proxy, client)
+}
+
+#[tokio::test]
+async fn a_canceled_acquire_ignores_the_minimum() {
+    let (server, proxy, client) = start().await;
+    let trigger = Trigger::script("mutex_acquire");
+    let fault = proxy.inject(trigger, Point::AfterExecution, Action::Stall);
+    let mutex = client.mutex("x").min_hold(LONG);
+    let exists = async || server.query::<bool>(&["EXISTS", "x"]).await;
+    let granted = async {
+        fault.fired().await;
+        assert!(exists().await);
+    };
+    tokio::select! {
+        result = mutex.lock() => panic!("{result:?}"),
+        () = granted => fault.resume(),
+    }
+    eventually("the acquire is rolled back", async || !exists().await).await;
+}
+
+#[tokio::test]
+async fn an_early_release_is_retried_after_a_lost_request_or_reply() {
+    let (server, proxy, client) = start().await;
+    let scripts = [
+        (Wire::Redisson, "mutex_min_hold"),
+        (Wire::Plain, "plain_min_hold"),
+    ];
+    for (wire, script) in scripts {
+        for point in POINTS {
+            let mutex = client.mutex("x").wire(wire).ttl(LONG * 6).min_hold(LONG);
+            let guard = mutex.lock().await.unwrap();
+            let released_id = guard.hold_id().as_str().replace(':', ":-");
+            let fault = proxy.inject(Trigger::script(script), point, Action::Disconnect);
+            step("the release", guard.release()).await.unwrap();
+            assert!(fault.has_fired());
+            let status = mutex.status().await.unwrap().unwrap();
+            assert_eq!(status.holders[0].hold.as_str(), released_id);
+            assert!(status.remaining.unwrap() <= LONG, "{status:?}");
+            server.query::<()>(&["DEL", "x"]).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_job_runs_once_wherever_the_connection_fails() {
+    let (server, proxy, client) = start().await;
+    let job = client.job("x", CENTURY);
+    for (script, nth) in [("job_read", 1), ("job_read", 2), ("job_claim", 1)] {
+        for point in POINTS {
+            let fault = proxy.inject(Trigger::script(script).nth(nth), point, Action::Disconnect);
+            let outcome = step("the run", job.try_run(async |_period, _lease| ())).await;
+            assert_eq!(outcome.unwrap(), JobOutcome::Ran(()), "{script} {point:?}");
+            assert!(fault.has_fired());
+            assert_eq!(server.query::<String>(&["GETDEL", RECORD]).await, CLAIMED);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_waiting_job_outlasts_an_outage_longer_than_the_call_timeout() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts()
+        .call_timeout(WAIT)
+        .connect(&proxy.url())
+        .await;
+    let job = client.unwrap().job("x", CENTURY);
+    proxy.set_upstream(0);
+    proxy.disconnect_all();
+    let outage = async {
+        for _ in 0..2 {
+            let error = job.try_run(async |_period, _lease| ()).await.unwrap_err();
+            assert!(error.is_retryable(), "{error:?}");
+        }
+        proxy.set_upstream(server.port());
+    };
+    let run = step("the run", job.run_next(async |_period, _lease| 7));
+    assert_eq!(tokio::join!(run, outage).0.unwrap(), 7);
+}
+
+#[tokio::test]
+async fn a_waiting_job_keeps_its_period_if_the_claim_times_out() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts()
+        .call_timeout(WAIT)
+        .connect(&proxy.url())
+        .await;
+    let job = client.unwrap().job("x", CENTURY);
+    let delay = Action::Delay(WAIT + WAIT / 4);
+    let fault = proxy.inject(Trigger::script("job_claim"), Point::AfterExecution, delay);
+    let run = step("the run", job.run_next(async |_period, _lease| 7));
+    assert_eq!(run.await.unwrap(), 7);
+    assert!(fault.has_fired());
+}
+
+#[tokio::test]
+async fn a_run_does_not_start_if_the_mutex_is_lost_before_the_claim() {
+    let (server, proxy, client) = start().await;
+    let trigger = Trigger::script("job_claim");
+    let fault = proxy.inject(trigger, Point::BeforeExecution, Action::Stall);
+    let (job, ran) = (client.job("x", CENTURY), Cell::new(false));
+    let remove = async {
+        fault.fired().await;
+        server.query::<()>(&["DEL", "x"]).await;
+        fault.resume();
+    };
+    let (result, ()) = tokio::join!(job.try_run(async |_period, _lease| ran.set(true)), remove);
+    assert!(matches!(result, Err(Error::Lost(_))), "{result:?}");
+    assert!(!ran.get() && !server.query::<bool>(&["EXISTS", RECORD]).await);
+}
+
+#[tokio::test]
+async fn a_run_starts_only_once_its_claim_is_replicated() {
+    let master = Server::start_with(&NO_SYNC_DELAY).await;
+    let port = master.port().to_string();
+    let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    master.wait_for_replicas(1).await;
+    let proxy = Proxy::start(master.port()).await;
+    let client = long_timeouts().replicas(1).connect(&proxy.url()).await;
+    let (job, ran) = (client.unwrap().job("x", CENTURY), Cell::new(false));
+    let trigger = Trigger::script("job_claim");
+    let fault = proxy.inject(trigger, Point::BeforeExecution, Action::Stall);
+    let run = job.try_run(async |_period, _lease| {
+        ran.set(true);
+        replica.query::<String>(&["GET", RECORD]).await
+    });
+    let delay_replication = async {
+        fault.fired().await;
+        replica.pause();
+        let waits = master.calls("wait").await;
+        fault.resume();
+        let is_waiting = async || {
+            let clients: String = master.query(&["INFO", "clients"]).await;
+            clients.contains("blocked_clients:1") || master.calls("wait").await > waits
+        };
+        eventually("the client waits for the replica", is_waiting).await;
+        assert!(!ran.get());
+        replica.resume();
+    };
+    let (outcome, ()) = tokio::join!(run, delay_replication);
+    assert_eq!(outcome.unwrap(), JobOutcome::Ran(CLAIMED.to_owned()));
+}

@@ -1,0 +1,106 @@
+//! The record of a job: the end of its last claimed period, in Unix ms.
+//!
+//! The record is a number without a TTL, so the local store keeps it across a reboot.
+
+use super::number::{parse_integer, stored_integer};
+use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use crate::error::{Error, Result};
+use crate::model::schedule::Progress;
+use crate::model::{HoldId, Name, Now};
+
+/// Reads the store's clock and the record.
+#[derive(Clone, Debug)]
+pub(crate) struct Read {
+    record: String,
+}
+
+impl Read {
+    pub(crate) fn new(name: &Name) -> Self {
+        let record = name.job_key();
+        Self { record }
+    }
+}
+
+impl Operation for Read {
+    const SCRIPT: Script = scripts::JOB_READ;
+    type Reply = Progress;
+
+    fn keys(&self) -> Vec<&str> {
+        vec![&self.record]
+    }
+
+    fn args(&self, _out: &mut Args<'_>) {}
+
+    fn parse(raw: Raw) -> Result<Progress> {
+        match raw.list()?.as_slice() {
+            [Raw::Int(now), end] => Ok(Progress::new(*now, parse_integer(&end.text()?)?)),
+            other => Err(Error::protocol(format!("a script returned {other:?}"))),
+        }
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Progress> {
+        let claimed_until = stored_integer(state, &self.record)?.unwrap_or(0);
+        let now = i64::try_from(now.epoch_ms).unwrap_or(i64::MAX);
+        Ok(Progress::new(now, claimed_until))
+    }
+}
+
+/// Raises the record to the end of a period, if `hold` has the job's lock.
+///
+/// Only the holder can change the record. What it [`Read`] under the lock therefore still applies,
+/// and a retry need not find out who wrote the record.
+#[derive(Clone, Debug)]
+pub(crate) struct Claim {
+    name: Name,
+    record: String,
+    hold: HoldId,
+    period_end: u64,
+}
+
+impl Claim {
+    pub(crate) fn new(name: &Name, hold: &HoldId, period_end: u64) -> Self {
+        Self {
+            name: name.clone(),
+            record: name.job_key(),
+            hold: hold.clone(),
+            period_end,
+        }
+    }
+}
+
+impl Operation for Claim {
+    const SCRIPT: Script = scripts::JOB_CLAIM;
+    /// Whether the hold has the lock, and so has claimed the period.
+    type Reply = bool;
+
+    fn keys(&self) -> Vec<&str> {
+        vec![self.name.as_str(), &self.record]
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(self.hold.as_str()).number(self.period_end);
+    }
+
+    fn parse(raw: Raw) -> Result<bool> {
+        Ok(raw.int()? == 1)
+    }
+
+    fn needs_replication(&self, claimed: &bool) -> bool {
+        *claimed
+    }
+
+    fn reports_loss(&self, claimed: &bool) -> bool {
+        !claimed
+    }
+
+    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
+        if state.count(self.name.as_str(), self.hold.as_str())? == 0 {
+            return Ok(false);
+        }
+        let claimed_until = stored_integer(state, &self.record)?.unwrap_or(0);
+        if i128::from(claimed_until) < i128::from(self.period_end) {
+            state.set_string(&self.record, &self.period_end.to_string());
+        }
+        Ok(true)
+    }
+}

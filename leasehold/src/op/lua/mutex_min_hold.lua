@@ -1,0 +1,31 @@
+-- Releases a mutex, but keeps its key for the rest of the minimum hold time. Idempotent.
+-- KEYS[1]  the lock
+-- ARGV[1]  hold ID
+-- ARGV[2]  the ID that replaces it, so that a late renewal does not find the hold
+-- ARGV[3]  TTL in ms; a shorter TTL is kept
+-- ARGV[4]  channel
+-- ARGV[5]  PUBLISH or SPUBLISH
+-- reply    2 + subscribers: released | 1: released, but the ACL denied the publish
+--          | -3: no such hold
+local lock = KEYS[1]
+local hold, released, ttl, channel, publish_command = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+
+local failure = probe_hash(lock)
+if failure then
+    return failure
+end
+local count = hold_count(redis.call('hget', lock, hold))
+if not count then
+    return damaged(lock, 'count')
+elseif count == 0 then
+    return -3
+end
+local lock_ttl = redis.call('pttl', lock)
+redis.call('hset', lock, released, '1')
+redis.call('hdel', lock, hold)
+-- The last write, because a short TTL can delete the key at once, and HSET would recreate it.
+if lock_ttl < 0 or lock_ttl > tonumber(ttl) then
+    redis.call('pexpire', lock, ttl)
+end
+-- The waiters retry, and learn the new TTL.
+return publish(publish_command, channel, '0')

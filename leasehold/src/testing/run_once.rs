@@ -1,0 +1,70 @@
+//! Raw operations for minimum hold times and jobs.
+
+use std::time::Duration;
+
+use super::call::{Reply, debug_reply, released, run};
+use crate::client::Client;
+use crate::error::Result;
+use crate::model::schedule::Progress;
+use crate::model::{HoldId, Name, Ttl, Wire};
+use crate::op::{job, min_hold};
+
+/// A raw operation for a minimum hold time or a job.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the fields are the operation's arguments")]
+#[non_exhaustive]
+pub enum RunOnceCall {
+    /// Releases a mutex, but keeps its key for `ttl`.
+    Release {
+        name: String,
+        hold: HoldId,
+        wire: Wire,
+        ttl: Duration,
+    },
+    /// Reads the end of a job's last claimed period. [`Reply::time`] is the store's Unix time.
+    Read { name: String },
+    /// Claims the period that ends at `period_end`, in Unix ms.
+    Claim {
+        name: String,
+        hold: HoldId,
+        period_end: u64,
+    },
+}
+
+/// Runs one such operation on the client's store.
+///
+/// # Errors
+///
+/// Returns the same errors as [`call`](super::call()).
+pub async fn call_run_once(client: &Client, call: &RunOnceCall) -> Result<Reply> {
+    match call {
+        RunOnceCall::Release {
+            name,
+            hold,
+            wire,
+            ttl,
+        } => {
+            let (name, hold, ttl) = (Name::new(name)?, hold.clone(), Ttl::fixed(*ttl)?);
+            let rest = min_hold::Remainder { name, hold, ttl };
+            match wire {
+                Wire::Redisson => run(client, &min_hold::MutexRelease(rest), released).await,
+                Wire::Plain => run(client, &min_hold::PlainRelease(rest), released).await,
+            }
+        }
+        RunOnceCall::Read { name } => {
+            let read = |progress: &Progress| Reply {
+                time: Some(Duration::from_millis(progress.now)),
+                ..debug_reply(&progress.claimed_until)
+            };
+            run(client, &job::Read::new(&Name::new(name)?), read).await
+        }
+        RunOnceCall::Claim {
+            name,
+            hold,
+            period_end,
+        } => {
+            let claim = job::Claim::new(&Name::new(name)?, hold, *period_end);
+            run(client, &claim, debug_reply).await
+        }
+    }
+}
