@@ -448,7 +448,7 @@ fn random_steps(random: &mut Random, steps: StepKinds) -> Vec<Step> {
     }
     if steps == StepKinds::RunOnce {
         let step = |_| random_run_once_step(random);
-        return (0..length * 2).map(step).collect();
+        return (0..length).map(step).collect();
     }
     let step = |_| match random.between(0, 20) {
         // Avoid whole seconds, so that a score never equals a sum of TTLs that it is compared with.

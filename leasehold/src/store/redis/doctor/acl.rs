@@ -282,7 +282,7 @@ fn command_for(command: &str, kind: PubSubMode) -> String {
     }
 }
 
-const REQUIREMENTS: [Requirement; 13] = [
+const REQUIREMENTS: [Requirement; 15] = [
     Requirement {
         severity: Severity::Error,
         feature: "acquiring, renewing and releasing most kinds of lock",
