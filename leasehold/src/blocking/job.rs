@@ -58,6 +58,11 @@ impl Job {
         /// See the async [`max_hold`](crate::Job::max_hold).
         #[doc(alias = "lockAtMostFor")]
         pub fn max_hold(..);
+
+        /// Requests a fencing token for each run.
+        ///
+        /// See the async [`fenced`](crate::Job::fenced).
+        pub fn fenced(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

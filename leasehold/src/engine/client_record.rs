@@ -119,7 +119,7 @@ impl RecordRefresher {
         let Some(record) = self.info.record() else {
             return;
         };
-        let options = self.shared.watchdog_options(self.shared.call_deadline());
+        let options = self.shared.renewal_options(self.shared.call_deadline());
         match self.shared.store.submit(record, options).await {
             Outcome::Done(since) => self.info.written(since),
             Outcome::NotExecuted(error) if !error.is_retryable() => {

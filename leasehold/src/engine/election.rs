@@ -10,6 +10,7 @@ use super::acquire::acquire;
 use super::hold::Hold;
 use super::owned_hold::OwnedHold;
 use super::request::{AcquireRequest, WaitLimit};
+use super::retry::retry;
 use super::shared::Shared;
 use super::state::Engine;
 use crate::error::{Error, Result};
@@ -103,7 +104,9 @@ impl Elected {
         };
         let reconnects = engine.subscriptions.reconnects();
         publisher.write(&first, timeout).await?;
-        engine.reaper.spawn(publisher.clone().refresh(reconnects));
+        engine
+            .shared
+            .spawn_renewal(publisher.clone().refresh(reconnects));
         Ok(Self { owned, publisher })
     }
 }
@@ -150,8 +153,9 @@ impl Publisher {
                     () = clock.sleep_until(clock.now().after(REFRESH_INTERVAL)) => {}
                 }
                 let request = self.latest.lock().clone();
-                let submit = |store: &Store, options| store.submit(request.clone(), options);
-                if let Err(error) = shared.execute(submit).await {
+                let options = shared.renewal_options(shared.call_deadline());
+                let submit = || shared.store.submit(request.clone(), options.clone());
+                if let Err(error) = retry(clock, options.deadline, submit).await {
                     let lock = self.hold.name().as_str();
                     tracing::warn!(lock, %error, "failed to refresh the leader record");
                 }

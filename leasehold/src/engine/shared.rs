@@ -27,8 +27,9 @@ pub(super) struct Shared {
     pub(super) shutdown: Shutdown,
     /// Limits a call that does not wait for a lock, including its retries.
     pub(super) call_timeout: Duration,
+    runtime: Runtime,
     /// The runtime of the watchdog, unless that is the client's own.
-    pub(super) renewal_runtime: Option<Handle>,
+    renewal_runtime: Option<Handle>,
     /// Whether requests may make the store report changes to their keys.
     pub(super) key_tracking: bool,
     pub(super) delayed_releases: Arc<DelayedReleases>,
@@ -47,6 +48,7 @@ impl Shared {
     ) -> Self {
         Self {
             key_tracking,
+            runtime: Runtime::current(),
             renewal_runtime: renewal_thread.then(|| store.background_runtime()).flatten(),
             delayed_releases: Arc::default(),
             exit: ExitFlush::new(Runtime::current()),
@@ -65,8 +67,17 @@ impl Shared {
         self.clock.now().after(self.call_timeout)
     }
 
-    /// Returns the options for a request of the watchdog.
-    pub(super) fn watchdog_options(&self, deadline: Timestamp) -> RequestOptions {
+    /// Spawns a task that keeps holds alive: on the renewal thread if the client uses it, and on
+    /// the client's runtime otherwise.
+    pub(super) fn spawn_renewal(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match &self.renewal_runtime {
+            Some(runtime) => drop(runtime.spawn(task)),
+            None => self.runtime.spawn(task),
+        }
+    }
+
+    /// Returns the options for a request of such a task.
+    pub(super) fn renewal_options(&self, deadline: Timestamp) -> RequestOptions {
         RequestOptions {
             background: self.renewal_runtime.is_some(),
             ..RequestOptions::new(deadline)

@@ -26,7 +26,7 @@ use crate::model::{Timestamp, Ttl};
 use crate::op::renew::Renewal;
 use crate::planted::{Fault, planted};
 use crate::store::{Outcome, Response};
-use crate::sync::task::{self, JoinSet};
+use crate::sync::task::JoinSet;
 use crate::sync::{Mutex, MutexGuard};
 
 /// The maximum number of holds per request.
@@ -44,8 +44,7 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the watchdog's task, which runs until the client is closed. It runs on the background
-    /// thread, unless the client has opted out or the store has no use for it.
+    /// Starts the watchdog's task, which runs until the client is closed.
     pub(super) fn start(
         shared: &Arc<Shared>,
         record: &Arc<RecordRefresher>,
@@ -58,11 +57,7 @@ impl Watchdog {
             alarm_advanced: tokio::sync::Notify::new(),
         });
         let (reconnects, subscriptions) = (subscriptions.reconnects(), Arc::clone(subscriptions));
-        let run = Arc::clone(&watchdog).run(reconnects, subscriptions);
-        match &shared.renewal_runtime {
-            Some(runtime) => drop(runtime.spawn(run)),
-            None => drop(task::spawn(run)),
-        }
+        shared.spawn_renewal(Arc::clone(&watchdog).run(reconnects, subscriptions));
         watchdog
     }
 
@@ -207,7 +202,7 @@ impl Watchdog {
     }
 
     fn submit(&self, kind: Kind, batch: Vec<Renewal>, deadline: Timestamp) -> Response<Vec<bool>> {
-        let mut options = self.shared.watchdog_options(deadline);
+        let mut options = self.shared.renewal_options(deadline);
         options.track = self.shared.key_tracking;
         dispatch::renew_all(&self.shared.store, kind, batch, options)
     }

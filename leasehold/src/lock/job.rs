@@ -97,6 +97,11 @@ impl Job {
         /// See [`Mutex::max_hold`](crate::Mutex::max_hold).
         #[doc(alias = "lockAtMostFor")]
         pub fn max_hold(..);
+
+        /// Requests a fencing token for each run, which [`Lease::token`] returns.
+        ///
+        /// See [`Mutex::fenced`](crate::Mutex::fenced).
+        pub fn fenced(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {
