@@ -45,7 +45,9 @@ async fn manual_user(server: &mut MultiplexedConnection) -> Vec<&'static str> {
 
 async fn client(server: &Server) -> Result<Client> {
     let url = format!("redis://locks:change-me@127.0.0.1:{}/2", server.port());
-    let builder = long_timeouts().prefix("app:").label("all");
+    // Hundreds of clients at once would starve the renewal thread, which all tests share.
+    let builder = long_timeouts().renewal_thread(false);
+    let builder = builder.prefix("app:").label("all");
     builder.connect(&url).await
 }
 

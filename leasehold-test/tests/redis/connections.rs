@@ -24,8 +24,16 @@ async fn a_unix_socket_url_supports_database_user_and_password() {
     let base_url = format!("unix://{}", path.replace(' ', "%20"));
     let url = format!("{base_url}?db=3&user=ann&pass=hun%26ter@2");
     let (one, two) = (
-        Client::connect(&url).await.unwrap(),
-        Client::connect(&url).await.unwrap(),
+        Client::builder()
+            .key_tracking(false)
+            .connect(&url)
+            .await
+            .unwrap(),
+        Client::builder()
+            .key_tracking(false)
+            .connect(&url)
+            .await
+            .unwrap(),
     );
     let guard = one.mutex("m").lock().await.unwrap();
     assert!(server.keys().await.is_empty(), "database 0");

@@ -144,7 +144,11 @@ async fn cancellation_at_any_point_leaks_no_lock() {
 async fn a_lost_reply_is_reported_as_neither_busy_nor_lost() {
     let server = Server::start_with(&DURABLE).await;
     let proxy = Proxy::start(server.port()).await;
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = Client::builder()
+        .key_tracking(false)
+        .connect(&proxy.url())
+        .await
+        .unwrap();
     for wire in WIRES {
         let lock = RedLock::new([&client], "x").wire(wire).answer_timeout(HANG);
         lock.lock().await.unwrap().release().await.unwrap();
@@ -178,7 +182,13 @@ async fn a_release_is_pipelined_behind_the_acquire_to_an_unresponsive_server() {
         let before = runtime.block_on(async {
             let mut clients = vec![];
             for server in &servers {
-                clients.push(Client::connect(&server.url()).await.unwrap());
+                clients.push(
+                    Client::builder()
+                        .key_tracking(false)
+                        .connect(&server.url())
+                        .await
+                        .unwrap(),
+                );
             }
             let lock = RedLock::new(&clients, "x");
             let guard = lock.lock().await.unwrap();
@@ -274,13 +284,21 @@ async fn a_late_grant_counts_while_the_first_client_runtime_is_idle() {
                 .build()
         };
         let (idle, other) = (runtime().unwrap(), runtime().unwrap());
-        let first = idle.block_on(Client::connect(&urls[0])).unwrap();
+        let first = idle
+            .block_on(Client::builder().key_tracking(false).connect(&urls[0]))
+            .unwrap();
         // A memory client has no connection to pipeline requests on.
         let memory = idle.block_on(async { Client::memory() });
         other.block_on(async {
             let mut clients = vec![first];
             for url in &urls[1..] {
-                clients.push(Client::connect(url).await.unwrap());
+                clients.push(
+                    Client::builder()
+                        .key_tracking(false)
+                        .connect(url)
+                        .await
+                        .unwrap(),
+                );
             }
             let memories = vec![memory, Client::memory(), Client::memory()];
             for (clients, responsive) in [(clients, 4), (memories, 3)] {
@@ -339,7 +357,11 @@ async fn releasing_a_lock_deleted_on_a_majority_reports_the_loss() {
 #[tokio::test]
 async fn the_release_of_a_dropped_guard_precedes_the_next_acquire() {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let client = Client::builder()
+        .key_tracking(false)
+        .connect(&server.url())
+        .await
+        .unwrap();
     for wire in WIRES {
         let mutex = |number| client.mutex(&format!("x{number}")).wire(wire);
         let mutexes: Vec<_> = (0..300).map(mutex).collect();
@@ -353,7 +375,11 @@ async fn the_release_of_a_dropped_guard_precedes_the_next_acquire() {
 #[tokio::test]
 async fn a_plain_lock_needs_its_acquire_script_only_if_it_is_busy() {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let client = Client::builder()
+        .key_tracking(false)
+        .connect(&server.url())
+        .await
+        .unwrap();
     let mutex = client.mutex("x").wire(Wire::Plain);
     let scripts = server.calls("evalsha").await;
     let guard = mutex.lock().await.unwrap();

@@ -47,7 +47,13 @@ async fn a_wait_that_is_shorter_than_a_round_trip_acquires_a_free_lock() {
 
     let others = [Server::start_with(&DURABLE).await, server];
     let mut clients = vec![client];
-    clients.push(Client::connect(&others[0].url()).await.unwrap());
+    clients.push(
+        Client::builder()
+            .key_tracking(false)
+            .connect(&others[0].url())
+            .await
+            .unwrap(),
+    );
     let quorum = red_lock(&clients, "q");
     assert!(quorum.try_lock_for(wait).await.unwrap().is_some());
 }
@@ -84,7 +90,11 @@ async fn permits_that_become_free_together_are_not_granted_one_per_round_trip() 
     waiters_parked(&client).await;
     // 500 round trips would outlast the hang guard.
     proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_millis(50)));
-    let other = Client::connect(&server.url()).await.unwrap();
+    let other = Client::builder()
+        .key_tracking(false)
+        .connect(&server.url())
+        .await
+        .unwrap();
     other.semaphore("s").release_many(500).await.unwrap();
     step("the waiters", waiters.join_all()).await;
     assert_eq!(server.query::<i64>(&["GET", "s"]).await, 0);

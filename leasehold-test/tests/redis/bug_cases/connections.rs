@@ -21,7 +21,11 @@ impl Pair {
     async fn start(builder: ClientBuilder) -> Self {
         let server = Server::start().await;
         let proxy = Proxy::start(server.port()).await;
-        let a = builder.connect(&proxy.url()).await.unwrap();
+        let a = builder
+            .key_tracking(false)
+            .connect(&proxy.url())
+            .await
+            .unwrap();
         let b = Client::connect(&server.url()).await.unwrap();
         Self {
             server,

@@ -26,7 +26,11 @@ impl Pair {
     async fn start() -> Self {
         let server = Server::start().await;
         let proxy = Proxy::start(server.port()).await;
-        let holder = Client::connect(&server.url()).await.unwrap();
+        let holder = Client::builder()
+            .key_tracking(false)
+            .connect(&server.url())
+            .await
+            .unwrap();
         let waiter = long_timeouts().connect(&proxy.url()).await.unwrap();
         Self {
             server,

@@ -63,7 +63,11 @@ pub(crate) fn acquire_call(hold: &str) -> Call {
 impl Fixture {
     pub(crate) async fn new() -> Self {
         let server = Server::start().await;
-        let client = Client::connect(&server.url()).await.unwrap();
+        let client = Client::builder()
+            .key_tracking(false)
+            .connect(&server.url())
+            .await
+            .unwrap();
         Self {
             connection: server.connection().await,
             server,

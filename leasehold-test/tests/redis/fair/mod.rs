@@ -182,7 +182,11 @@ async fn every_queue_key_is_prefixed() {
 async fn a_handover_takes_one_release_and_one_acquire() {
     const TURNS: u64 = 6;
     let fixture = Fixture::new().await;
-    let other = Client::connect(&fixture.server.url()).await.unwrap();
+    let other = Client::builder()
+        .key_tracking(false)
+        .connect(&fixture.server.url())
+        .await
+        .unwrap();
     let mut commands = vec![];
     for fair in [false, true] {
         let lock = move |client: Client| async move {

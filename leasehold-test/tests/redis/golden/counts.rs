@@ -19,7 +19,11 @@ const IDEMPOTENCY_KEY: &str = "leasehold_once:{s}:71b96ce8-2746-4f0c-9d6e-0d7c1f
 
 async fn start() -> (Server, Client) {
     let server = Server::start().await;
-    let client = Client::connect(&server.url()).await.unwrap();
+    let client = Client::builder()
+        .key_tracking(false)
+        .connect(&server.url())
+        .await
+        .unwrap();
     (server, client)
 }
 

@@ -35,7 +35,11 @@ struct Fixture {
 impl Fixture {
     async fn new() -> Self {
         let server = Server::start().await;
-        let client = Client::connect(&server.url()).await.unwrap();
+        let client = Client::builder()
+            .key_tracking(false)
+            .connect(&server.url())
+            .await
+            .unwrap();
         Self {
             server,
             client,
@@ -314,7 +318,11 @@ async fn a_notification_does_not_grant_the_lock() {
     let fixture = Fixture::new().await;
     let server = &fixture.server;
     let guard = fixture.client.mutex("foo").lock().await.unwrap();
-    let other = Client::connect(&server.url()).await.unwrap();
+    let other = Client::builder()
+        .key_tracking(false)
+        .connect(&server.url())
+        .await
+        .unwrap();
     let mutex = other.mutex("foo");
     let waiter = tokio::spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&other).await;

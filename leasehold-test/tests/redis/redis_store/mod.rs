@@ -22,7 +22,11 @@ use crate::support::raw_connection;
 const MILLI: Duration = Duration::from_millis(1);
 
 async fn client(server: &Server) -> Client {
-    Client::connect(&server.url()).await.unwrap()
+    Client::builder()
+        .key_tracking(false)
+        .connect(&server.url())
+        .await
+        .unwrap()
 }
 
 async fn raw(server: &Server) -> Raw {

@@ -57,7 +57,11 @@ async fn user_password_and_database_number_are_used() {
     let mut raw = raw(&server).await;
     let _: () = raw.query("ACL SETUSER ann on >hunter2 ~* &* +@all").await;
     let url = format!("redis://ann:hunter2@127.0.0.1:{}/3", server.port());
-    let client = Client::connect(&url).await.unwrap();
+    let client = Client::builder()
+        .key_tracking(false)
+        .connect(&url)
+        .await
+        .unwrap();
     assert_redacted(&client);
     let guard = client.mutex("third").lock().await.unwrap();
     assert_eq!(raw.query::<u64>("EXISTS third").await, 0);

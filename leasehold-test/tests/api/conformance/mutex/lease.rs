@@ -180,7 +180,7 @@ pub(super) async fn a_forgotten_hold_expires_after_its_ttl(kind: Kind) {
 
 pub(super) async fn the_last_guard_of_a_hold_releases_it(kind: Kind) {
     let store = Backend::start(kind).await;
-    let client = store.client().await;
+    let client = store.build(leasehold_test::long_timeouts()).await;
     let mutex = client.mutex("m");
     let first = mutex.lock().await.unwrap();
     let before = store.lock_commands().await;

@@ -201,3 +201,11 @@ pub(super) async fn invalid_job_settings_are_rejected(kind: Kind) {
     }
     assert_eq!(store.lock_commands().await, sent);
 }
+
+pub(super) async fn a_fenced_job_gives_its_work_a_token(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let job = store.client().await.job("x", SHORT).fenced();
+    let run = async || job.run_next(async |_, lease| lease.token()).await.unwrap();
+    let (first, second) = (run().await, run().await);
+    assert!(first.is_some() && second > first, "{first:?}, {second:?}");
+}

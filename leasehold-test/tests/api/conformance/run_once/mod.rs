@@ -21,6 +21,7 @@ on_all_stores! {
     min_hold::late_requests_of_a_released_hold_change_nothing,
     min_hold::an_unsupported_minimum_is_rejected,
     job::a_period_runs_once,
+    job::a_fenced_job_gives_its_work_a_token,
     job::a_long_run_is_never_overlapped,
     job::a_canceled_run_is_not_repeated,
     job::a_lost_mutex_cancels_the_run_and_the_loop_continues,
