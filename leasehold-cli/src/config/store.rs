@@ -84,17 +84,7 @@ impl StoreConfig {
             }
             (urls, _) => (urls, None, "--url".to_owned()),
         };
-        // An accidentally empty variable must not select the local store.
-        if urls.iter().any(String::is_empty) {
-            return Err(format!("{source}: the URL is empty"));
-        }
-        let parsed = parse(&urls).map_err(|error| format!("{source}: {error}"))?;
-        if parsed.iter().any(StoreUrl::is_memory) {
-            return Err(format!(
-                "{source}: a memory: URL keeps its locks inside one process, so the command would \
-                 exclude nobody; use local: or a server URL"
-            ));
-        }
+        let parsed = parse_usable(&urls).map_err(|error| format!("{source}: {error}"))?;
         let distributed = !parsed.is_empty() && !parsed.iter().any(StoreUrl::is_local);
         // CMD would resolve a relative `local:` path in the file against its own directory.
         let is_relative = |(url, text): (&StoreUrl, &String)| {
@@ -257,6 +247,23 @@ fn read_url_file(path: &Path, option: &str) -> Result<Vec<String>, UsageError> {
         ));
     }
     Ok(urls)
+}
+
+/// Parses the URLs, and rejects those that the command cannot use.
+fn parse_usable(urls: &[String]) -> Result<Vec<StoreUrl>, UsageError> {
+    // An accidentally empty variable must not select the local store.
+    if urls.iter().any(String::is_empty) {
+        return Err("the URL is empty".into());
+    }
+    let parsed = parse(urls).map_err(|error| error.to_string())?;
+    if parsed.iter().any(StoreUrl::is_memory) {
+        return Err(
+            "a memory: URL keeps its locks inside one process, so the command would \
+                    exclude nobody; use local: or a server URL"
+                .into(),
+        );
+    }
+    Ok(parsed)
 }
 
 #[cfg(test)]

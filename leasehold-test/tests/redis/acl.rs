@@ -408,14 +408,13 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
     let reader = lock.read().await.unwrap();
     let start_writer = async || {
         let waiting = lock.clone();
-        let writer = tokio::spawn(async move { waiting.write().await.unwrap() });
+        let mut writer = tokio::task::JoinSet::new();
+        writer.spawn(async move { waiting.write().await.unwrap() });
         leasehold_test::waiters_parked(&client).await;
         assert!(lock.try_read().await.unwrap().is_none());
         writer
     };
-    let canceled = start_writer().await;
-    canceled.abort();
-    drop(canceled.await);
+    start_writer().await.shutdown().await;
     lock.try_read()
         .await
         .unwrap()
@@ -427,7 +426,7 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
     let writer = start_writer().await;
     let upgraded = reader.try_upgrade().await.unwrap().unwrap();
     drop((reader, upgraded));
-    writer.await.unwrap().release().await.unwrap();
+    writer.join_all().await.remove(0).release().await.unwrap();
     assert!(lock.try_read().await.unwrap().is_some());
 }
 

@@ -20,7 +20,7 @@ const LOCK: &str = "m";
 const RAISED_LOCK: &str = "n";
 
 #[derive(Clone, Debug)]
-pub(super) enum Configured {
+pub(crate) enum Configured {
     Sized(PermitCall, NonZeroU64),
     Expiring(Call, Duration),
     Raise(Token, Option<Duration>),

@@ -88,7 +88,7 @@ impl Operation for WriteOrWait {
                 state.set_field(key, field, 1)?;
                 state.set_ttl(key, self.intent_ttl_ms, now.mono_ms);
             }
-            Acquired::Busy(_) | Acquired::OtherBusy(_) | Acquired::Gone => {}
+            Acquired::Busy(_) | Acquired::OtherBusy(_) | Acquired::Gone | Acquired::Missing => {}
         }
         Ok(acquired)
     }

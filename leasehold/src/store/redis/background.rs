@@ -65,7 +65,7 @@ impl BackgroundConnections {
         let copy = RequestOptions {
             in_flight: Arc::default(),
             background: false,
-            ..options.clone()
+            ..options
         };
         let fallback = request::submit(main, replicas, op.clone(), copy);
         let preferred = request::submit(own, replicas, op, options);
