@@ -16,6 +16,8 @@ mod unlock;
 mod wait;
 mod warnings;
 
+use std::time::Duration;
+
 use leasehold::{Client, Error};
 
 use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
@@ -26,19 +28,26 @@ use crate::output;
 use client::{dry_run_client, lock_status};
 use session::connect_within;
 
+/// How long the exit waits for the runtime to drop its tasks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {
     let sources = config.store.sources.clone();
     warnings::install(sources.clone());
-    // Renewals must continue while the main thread is blocked on a slow terminal.
+    // Connections must stay served while the main thread is blocked on a slow terminal.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build();
     match runtime {
-        Ok(runtime) => runtime
-            .block_on(dispatch(config))
-            .unwrap_or_else(|error| report(error, &sources)),
+        Ok(runtime) => {
+            let result = runtime.block_on(dispatch(config));
+            let exit = result.unwrap_or_else(|error| report(error, &sources));
+            // Each command has already waited for its releases for as long as it should.
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+            exit
+        }
         Err(error) => {
             output::print_stderr(&format!("cannot start the async runtime: {error}"));
             Exit::Internal

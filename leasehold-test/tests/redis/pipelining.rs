@@ -23,6 +23,7 @@ async fn three_servers() -> (Vec<Server>, Vec<Client>) {
         clients.push(
             Client::builder()
                 .call_timeout(HANG)
+                .key_tracking(false)
                 .connect(&server.url())
                 .await
                 .unwrap(),
