@@ -148,6 +148,7 @@ async fn run_backs_off_while_the_server_is_out_of_memory() {
 async fn the_leader_restores_a_lost_value_after_a_reconnect() {
     let server = Server::start().await;
     let client = long_timeouts().connect(&server.url()).await.unwrap();
+    let periodic_refresh = tokio::time::Instant::now() + Duration::from_secs(10);
     let guard = client.election("x").ttl(LONG).campaign("a").await.unwrap();
     guard.set_value("b").await.unwrap();
     // A replica that was promoted before the last write reached it has this record.
@@ -160,6 +161,7 @@ async fn the_leader_restores_a_lost_value_after_a_reconnect() {
         .query::<u64>(&["CLIENT", "KILL", "TYPE", "normal"])
         .await;
     assert_eq!(until_value(&mut observer, "b").await, guard.term());
+    assert!(tokio::time::Instant::now() < periodic_refresh);
 }
 
 #[tokio::test]

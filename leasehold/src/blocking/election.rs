@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use super::{Interrupt, LeaderGuard, LeaderObserver};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lock::{LockOptions, setters};
 use crate::model::leader::Leader;
 
@@ -55,6 +55,11 @@ impl Election {
         /// See the async [`ttl`](crate::Election::ttl).
         pub fn ttl(..);
 
+        /// Stops renewal once a term has lasted for `longest`.
+        ///
+        /// See the async [`max_hold`](crate::Election::max_hold).
+        pub fn max_hold(..);
+
         /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
         /// is unavailable.
         ///
@@ -87,7 +92,7 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// Returns [`Interrupted`](crate::Error::Interrupted), without being the leader, if the wait is
+    /// Returns [`Interrupted`](Error::Interrupted), without being the leader, if the wait is
     /// interrupted. Other errors are the same as for [`campaign`](Self::campaign).
     ///
     /// # Panics
@@ -162,7 +167,7 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// Returns [`Interrupted`](crate::Error::Interrupted) if a campaign is interrupted. Other
+    /// Returns [`Interrupted`](Error::Interrupted) if a campaign is interrupted. Other
     /// errors are the same as for [`run`](Self::run).
     ///
     /// # Panics
@@ -179,8 +184,7 @@ impl Election {
             let campaign = interrupt.run(self.inner.campaign_through_outages(value));
             let guard = LeaderGuard::new(self.driver.call(campaign)?, &self.driver);
             let output = work(&guard);
-            if guard.is_leader() {
-                let _ = guard.resign();
+            if guard.is_leader() && !matches!(guard.resign(), Err(Error::Lost(_))) {
                 return Ok(output);
             }
         }

@@ -82,10 +82,13 @@ impl Observer {
             self.releases.mark_seen();
             self.records.mark_seen();
             self.reconnects.mark_unchanged();
+            let sent_at = clock.now();
             match self.engine.execute(Read(Keys::new(&self.name))).await {
+                // The caller stopped polling while the request was in flight.
+                Ok(_) if clock.now().since(sent_at) > self.engine.shared.call_timeout => continue,
                 Ok(current) => {
                     let remaining = current.as_ref().and_then(|current| current.remaining);
-                    let expiry = |ttl| clock.now().after(ttl + TTL_RESOLUTION);
+                    let expiry = |ttl| sent_at.after(ttl + TTL_RESOLUTION);
                     return Ok(LastRead {
                         leader: current.map(|current| current.leader),
                         expires_at: remaining.map_or(Timestamp::NEVER, expiry),

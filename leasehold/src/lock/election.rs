@@ -74,6 +74,12 @@ impl Election {
         /// and the limits are those of [`Mutex::ttl`](crate::Mutex::ttl).
         pub fn ttl(..);
 
+        /// Stops renewal once a term has lasted for `longest`, so that it ends within one more TTL.
+        ///
+        /// This limits how long a leader that hangs keeps the others waiting. [`run`](Self::run)
+        /// then campaigns again. By default there is no limit.
+        pub fn max_hold(..);
+
         /// Sets the outage timeout: how long [`campaign`](Self::campaign) retries while the store
         /// is unavailable.
         ///
@@ -145,8 +151,8 @@ impl Election {
     ///
     /// If the leadership is lost, this cancels `work` by dropping its future, campaigns again with
     /// `value`, and calls `work` anew in the next term that it wins. While the store is
-    /// unavailable, it keeps campaigning. When `work` completes with the lease still valid, this
-    /// resigns and returns its output.
+    /// unavailable, it keeps campaigning. When `work` completes, this resigns and returns its
+    /// output, unless the leadership turns out to have been lost: then it campaigns again too.
     ///
     /// Each term runs a new clone of `work`. Keep state that must outlast a term behind a shared
     /// reference or an `Arc`.
@@ -182,8 +188,9 @@ impl Election {
         loop {
             let guard = self.campaign_through_outages(value).await?;
             let (lease, work) = (guard.lease(), work.clone());
-            if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await {
-                let _ = guard.resign().await;
+            if let Ok(output) = lease.while_held(work(guard.leadership.clone())).await
+                && !matches!(guard.resign().await, Err(Error::Lost(_)))
+            {
                 return Ok(output);
             }
         }

@@ -27,6 +27,8 @@ on_all_stores! {
     observe::closing_the_client_ends_the_stream,
     observe::observers_do_not_keep_candidates_from_taking_turns,
     run::run_cancels_its_work_at_a_loss_and_campaigns_again,
+    run::run_campaigns_again_if_the_resignation_finds_a_loss,
+    run::a_term_ends_after_the_maximum_hold_time,
     run::dropping_run_resigns,
 }
 

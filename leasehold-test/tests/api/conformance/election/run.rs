@@ -57,3 +57,26 @@ pub(super) async fn dropping_run_resigns(kind: Kind) {
         .unwrap();
     assert!(next.term() > term);
 }
+
+pub(super) async fn run_campaigns_again_if_the_resignation_finds_a_loss(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let client = store.build(leasehold_test::long_timeouts()).await;
+    let (election, calls) = (client.election("x").ttl(LONG), AtomicU32::new(0));
+    let output = election.run("a", async |_| {
+        let call = calls.fetch_add(1, Ordering::Relaxed) + 1;
+        if call == 1 {
+            store.remove("x").await;
+        }
+        call
+    });
+    assert_eq!(output.await.unwrap(), 2);
+}
+
+pub(super) async fn a_term_ends_after_the_maximum_hold_time(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let (a, b) = store.clients().await;
+    let limited = a.election("x").ttl(TTL).max_hold(TTL / 4);
+    let first = limited.campaign("a").await.unwrap();
+    let second = step("the next term", b.election("x").campaign("b")).await;
+    assert!(!first.is_leader() && second.unwrap().term() > first.term());
+}
