@@ -83,7 +83,10 @@ impl Job {
     #[track_caller]
     pub fn try_run<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<JobOutcome<T>> {
         match self.driver.call(self.inner.try_claim())? {
-            Ok(claim) => self.run(claim, work).map(JobOutcome::Ran),
+            Ok((period, guard)) => {
+                let guard = MutexGuard::new(guard, &self.driver);
+                JobOutcome::of_work(guard.run(|lease| work(period, lease)))
+            }
             Err(skipped) => Ok(skipped),
         }
     }

@@ -8,10 +8,12 @@ use std::time::Duration;
 use super::guard::MutexGuard;
 use super::lease::Lease;
 use super::options::LockOptions;
+use super::outcome::WorkOutcome;
 use super::setters::setters;
 use crate::engine::job::{self, Claim};
 use crate::engine::{Engine, Kind};
 use crate::error::{Error, Result};
+use crate::model::Loss;
 use crate::model::schedule::{Period, Schedule};
 
 /// Work that runs at most once per period, however many processes try to run it.
@@ -54,6 +56,9 @@ pub struct Job {
 pub enum JobOutcome<T> {
     /// The work ran, and returned this value.
     Ran(T),
+    /// The work returned this value, but the mutex was lost before its release. The run may have
+    /// overlapped the next one.
+    RanButLost(T, Loss),
     /// The current period was already claimed. Its run may be in progress, finished or failed.
     #[non_exhaustive]
     AlreadyClaimed {
@@ -71,6 +76,15 @@ pub enum JobOutcome<T> {
         /// The time until `next` starts, by the store's clock.
         starts_in: Duration,
     },
+}
+
+impl<T> JobOutcome<T> {
+    pub(crate) fn of_work(outcome: WorkOutcome<T>) -> Result<Self> {
+        match outcome {
+            WorkOutcome::CompletedButLost(output, loss) => Ok(Self::RanButLost(output, loss)),
+            other => other.into_result().map(Self::Ran),
+        }
+    }
 }
 
 impl Job {
@@ -128,7 +142,9 @@ impl Job {
         work: impl AsyncFnOnce(Period, Lease) -> T,
     ) -> Result<JobOutcome<T>> {
         match self.try_claim().await? {
-            Ok((period, guard)) => run(period, guard, work).await.map(JobOutcome::Ran),
+            Ok((period, guard)) => {
+                JobOutcome::of_work(guard.run(async |lease| work(period, lease).await).await)
+            }
             Err(skipped) => Ok(skipped),
         }
     }
@@ -141,7 +157,8 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// - [`Error::Lost`] if the mutex is lost before `work` completes, which cancels `work`.
+    /// - [`Error::Lost`] if the mutex is lost before its release. `work` is canceled unless it has
+    ///   finished; [`try_run`](Self::try_run) tells the two apart.
     /// - [`Error::Closed`] if the client is closed.
     /// - [`Error::Config`] if the name, the period or a setting is invalid.
     /// - Any other error that is not [retryable](Error::is_retryable).
@@ -151,7 +168,7 @@ impl Job {
     /// Same as [`try_run`](Self::try_run).
     pub async fn run_next<T>(&self, work: impl AsyncFnOnce(Period, Lease) -> T) -> Result<T> {
         let (period, guard) = self.claim_next().await?;
-        run(period, guard, work).await
+        guard.scope(async |lease| work(period, lease).await).await
     }
 
     /// Runs `work` in every period that this caller claims, until the client is closed.
@@ -205,14 +222,6 @@ impl Job {
             schedule: Schedule::new(self.period)?,
         })
     }
-}
-
-async fn run<T>(
-    period: Period,
-    guard: MutexGuard,
-    work: impl AsyncFnOnce(Period, Lease) -> T,
-) -> Result<T> {
-    guard.scope(async |lease| work(period, lease).await).await
 }
 
 impl fmt::Debug for Job {

@@ -209,3 +209,12 @@ pub(super) async fn a_fenced_job_gives_its_work_a_token(kind: Kind) {
     let (first, second) = (run().await, run().await);
     assert!(first.is_some() && second > first, "{first:?}, {second:?}");
 }
+
+pub(super) async fn try_run_keeps_the_output_of_work_that_finished_after_a_loss(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let client = store.build(leasehold_test::long_timeouts()).await;
+    let job = client.job("x", CENTURY).ttl(leasehold_test::LONG);
+    let outcome = job.try_run(async |_, _| store.remove("x").await).await;
+    let expected = JobOutcome::RanButLost((), leasehold::Loss::Removed);
+    assert_eq!(outcome.unwrap(), expected);
+}

@@ -24,6 +24,7 @@ on_all_stores! {
     job::a_fenced_job_gives_its_work_a_token,
     job::a_long_run_is_never_overlapped,
     job::a_canceled_run_is_not_repeated,
+    job::try_run_keeps_the_output_of_work_that_finished_after_a_loss,
     job::a_lost_mutex_cancels_the_run_and_the_loop_continues,
     job::a_claim_is_idempotent_and_needs_the_mutex,
     job::a_changed_period_starts_after_the_last_claim,
