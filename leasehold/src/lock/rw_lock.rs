@@ -130,7 +130,8 @@ impl RwLock {
         /// and Leasehold 0.1.0. [`try_write`](Self::try_write) does not wait, so it blocks nobody.
         ///
         /// A writer that times out or is canceled unblocks the readers at once. One that crashes,
-        /// or whose future is no longer polled, blocks them for at most 5 seconds.
+        /// or whose future is no longer polled, blocks them for 5 seconds, or for at most 10 if
+        /// another writer gives up meanwhile.
         ///
         /// **A task that holds a read lock must not acquire a second one**, because that would wait
         /// for the writer, which waits for the first. Use [`reenter`](crate::guard::Guard::reenter)

@@ -225,13 +225,13 @@ scripts! {
     ];
     RW_READ = "rw_read": [shared!(rw_fragments), include_str!("lua/rw_read.lua")];
     RW_WRITE = "rw_write": [
-        fragments!(errors, damaged, blame, probe_hash, hold_count, hold),
+        fragments!(errors, damaged, blame, probe_hash, hold_count, hold, time, format),
         shared!(fencing_token),
         function!("acquire_mutex(KEYS, ARGV)", shared!(mutex_acquire)),
         include_str!("lua/rw_write.lua"),
     ];
     RW_WITHDRAW = "rw_withdraw": [
-        fragments!(errors, damaged, blame, probe_hash, hold_count, publish),
+        fragments!(errors, damaged, blame, probe_hash, hold_count, publish, time, format),
         include_str!("lua/rw_withdraw.lua"),
     ];
     RW_UPGRADE = "rw_upgrade": [

@@ -267,11 +267,11 @@ pub(super) fn waiting_writers() -> Cases {
         on_lock!(WriterCall::WriteOrWait, hold, ttl: TTL, fenced: true, intent_ttl: TTL),
         on_lock!(WriterCall::Withdraw, hold),
     ];
-    let waiting = format!("SET {TOKEN} 7; HSET {INTENTS} {OWN}:waiting 1");
+    let waiting = format!("SET {TOKEN} 7; ZADD {INTENTS} {FUTURE} {OWN}");
     Cases {
         keys: vec![
             (LOCK, Format::Holds),
-            (INTENTS, Format::Record),
+            (INTENTS, Format::Deadlines),
             (TOKEN, Format::Token),
         ],
         states: vec![

@@ -2,18 +2,18 @@
 -- While readers hold the lock, it records the writer's intent, which makes new readers wait.
 -- The mutex script above gets its own KEYS and ARGV.
 -- KEYS[1]  the lock
--- KEYS[2]  the intents of the waiting writers
+-- KEYS[2]  the intents of the waiting writers, scored by expiry in Unix ms
 -- KEYS[3]  the fencing token counter, if fenced
 -- ARGV[1]  the hold's field
 -- ARGV[2]  TTL in ms
--- ARGV[3]  the field of the writer's intent
+-- ARGV[3]  the writer's member in the intents
 -- ARGV[4]  TTL of the intents in ms
 -- ARGV[5]  TTL of the fencing token counter in ms, if it expires
 -- reply    as for the mutex script
 local lock, intents, token_key = KEYS[1], KEYS[2], KEYS[3]
 local field, ttl, intent, intent_ttl = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 
-local waiting = redis.pcall('hlen', intents)
+local waiting = redis.pcall('zcard', intents)
 if is_error(waiting) then
     return probe_hash(lock) or blame(intents, waiting)
 end
@@ -27,13 +27,14 @@ if type(reply) ~= 'number' then
         redis.pcall('del', intents)
     end
 elseif redis.call('hget', lock, 'mode') == 'read' then
-    local written = redis.pcall('hset', intents, intent, '1')
+    local deadline = to_millis(redis.call('time')) + tonumber(intent_ttl)
+    local written = redis.pcall('zadd', intents, format_integer(deadline), intent)
     if is_error(written) then
         return written
     end
     local extended = redis.pcall('pexpire', intents, intent_ttl)
     if is_error(extended) then
-        redis.call('hdel', intents, intent)
+        redis.call('zrem', intents, intent)
         return extended
     end
 end

@@ -1,6 +1,7 @@
 //! Writer preference: the intents with which waiting writers make new readers wait.
 //!
-//! The intents are the fields of one hash, and share its TTL. Readers check only that TTL.
+//! The intents are the members of a sorted set, scored by their expiry. The key has the TTL of the
+//! latest one, and readers check only that.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use super::leases::{MODE, READING};
 use super::{WRITE_UNLOCKED, Write, write_field};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
+use crate::op::keyspace::Value;
 use crate::op::reply::{Acquired, Released};
 use crate::op::{Args, Keyspace, Operation, Raw, Script, mutex, scripts};
 
@@ -15,15 +17,14 @@ use crate::op::{Args, Keyspace, Operation, Raw, Script, mutex, scripts};
 #[derive(Clone, Debug)]
 struct Intent {
     key: String,
-    field: String,
+    member: String,
 }
 
 impl Intent {
     fn new(name: &Name, hold: &HoldId) -> Self {
         Self {
             key: name.write_intents_key(),
-            // Without the suffix, `list` and the local store would take the hash for a mutex.
-            field: [hold.as_str(), ":waiting"].concat(),
+            member: hold.as_str().to_owned(),
         }
     }
 }
@@ -61,7 +62,7 @@ impl Operation for WriteOrWait {
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.write.0.hold.as_str())
             .number(self.write.0.ttl.as_millis())
-            .text(&self.intent.field)
+            .text(&self.intent.member)
             .number(self.intent_ttl_ms);
         if let Some(counter) = &self.write.0.token_key {
             counter.ttl_arg(out);
@@ -77,15 +78,17 @@ impl Operation for WriteOrWait {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
-        let Intent { key, field } = &self.intent;
-        state.hash(key)?;
+        let Intent { key, member } = &self.intent;
+        let mut intents = state.sorted(key)?;
         let acquired = self.write.apply(state, now)?;
         let mode = state.hash(self.write.0.name.as_str())?.get(MODE);
         let has_readers = mode.is_some_and(|mode| mode == READING);
         match acquired {
             Acquired::Held(_) => _ = state.remove(key),
             Acquired::Busy(_) if has_readers => {
-                state.set_field(key, field, 1)?;
+                let expiry = now.epoch_ms.saturating_add(self.intent_ttl_ms);
+                intents.insert(member.clone(), score(expiry));
+                state.replace(key, Value::SortedSet(intents));
                 state.set_ttl(key, self.intent_ttl_ms, now.mono_ms);
             }
             Acquired::Busy(_) | Acquired::OtherBusy(_) | Acquired::Gone | Acquired::Missing => {}
@@ -122,7 +125,7 @@ impl Operation for Withdraw {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(self.field.as_str())
-            .text(&self.intent.field)
+            .text(&self.intent.member)
             .text(self.name.rw_channel())
             .publish();
     }
@@ -131,17 +134,28 @@ impl Operation for Withdraw {
         Released::parse(&raw, "withdraw")
     }
 
-    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
-        let (lock, Intent { key, field }) = (self.name.as_str(), &self.intent);
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
+        let (lock, Intent { key, member }) = (self.name.as_str(), &self.intent);
         let is_held = state.count(lock, self.field.as_str())? > 0;
-        let was_waiting = state.hash(key)?.contains_key(field);
-        state.remove_field(key, field);
+        let mut intents = state.sorted(key)?;
+        let was_last = intents.remove(member).is_some()
+            && intents
+                .values()
+                .all(|&expiry| expiry <= score(now.epoch_ms));
+        if was_last {
+            intents.clear();
+        }
+        state.replace(key, Value::SortedSet(intents));
         if is_held {
             state.remove(lock);
-        } else if !was_waiting || state.value(key).is_some() {
+        } else if !was_last {
             return Ok(Released::Gone);
         }
         let subscribers = state.publish(self.name.rw_channel(), WRITE_UNLOCKED);
         Ok(Released::notified(subscribers))
     }
+}
+
+fn score(unix_ms: u64) -> i64 {
+    i64::try_from(unix_ms).unwrap_or(i64::MAX)
 }

@@ -234,3 +234,22 @@ pub(super) async fn a_waiting_writer_does_not_block_the_current_holders(kind: Ki
     downgraded.release().await.unwrap();
     waiting.await.unwrap().release().await.unwrap();
 }
+
+pub(super) async fn short_waits_do_not_keep_a_dead_writers_intent(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let (one, two) = store.clients().await;
+    let _reader = one.rw_lock("m").read().await.unwrap();
+    let lock = two.rw_lock("m").prefer_writers();
+    let mut dead = Box::pin(lock.write());
+    tokio::select! {
+        writer = &mut dead => panic!("a reader holds the lock: {writer:?}"),
+        () = until_readers_are_blocked(&one) => {}
+    }
+    let retrying = one.rw_lock("m").prefer_writers();
+    eventually("readers are admitted between two waits", async || {
+        let writer = retrying.try_write_for(WORK * 10).await;
+        assert!(!matches!(writer, Ok(Some(_))));
+        admits_readers(&one).await
+    })
+    .await;
+}
