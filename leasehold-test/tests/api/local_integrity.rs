@@ -91,7 +91,9 @@ const CORRUPTIONS: [(&str, Corruption); 7] = [
 async fn a_corrupt_file_is_reported_and_left_unchanged() {
     for (what, corrupt) in CORRUPTIONS {
         let dir = directory();
-        let client = client(dir.path()).await;
+        // A check of the holds would race with the corruption.
+        let builder = Client::builder().key_tracking(false);
+        let client = builder.connect(&url(dir.path())).await.unwrap();
         let first = client.mutex("{x}1").lock().await.unwrap();
         let _second = client.mutex("{x}2").lock().await.unwrap();
         let path = lock_file(dir.path());

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use futures_util::stream::{self, StreamExt};
 use leasehold::{Client, testing};
-use leasehold_test::{Backend, Cluster, Group, HANG, Kind, LONG, Server, within};
+use leasehold_test::{Backend, Cluster, Group, HANG, Kind, LONG, Server, long_timeouts, within};
 use tokio::process::Command;
 use tokio::runtime::Builder;
 
@@ -59,6 +59,29 @@ async fn an_ordinary_exit_releases_the_lock_on_every_topology_and_the_local_stor
     for url in [group.url(), cluster.url(), local.url().unwrap()] {
         assert_released_at_exit(&url, 3).await;
     }
+}
+
+#[tokio::test]
+async fn an_unresponsive_cluster_master_does_not_delay_a_release_on_another() {
+    let cluster = Cluster::start().await;
+    let (url, own) = (cluster.url(), cluster.master_of("x", None).await);
+    let server = &cluster.servers[own];
+    let (held, is_held) = tokio::sync::oneshot::channel();
+    let (exit, may_exit) = tokio::sync::oneshot::channel();
+    let program = tokio::task::spawn_blocking(move || {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let client = long_timeouts().connect(&url).await.unwrap();
+            let _guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
+            held.send(()).unwrap();
+            may_exit.await.unwrap();
+        });
+    });
+    is_held.await.unwrap();
+    cluster.servers[(own + 1) % 3].pause();
+    exit.send(()).unwrap();
+    program.await.unwrap();
+    assert_eq!(server.query::<u64>(&["EXISTS", "x"]).await, 0);
 }
 
 #[test]

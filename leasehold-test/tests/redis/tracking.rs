@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Client, MutexGuard, Wire};
-use leasehold_test::{Cluster, LONG, Server, TTL, assert_lost_at_renewal, eventually, step};
+use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::{
+    Cluster, Group, LONG, Proxy, Server, TTL, assert_lost_at_renewal, eventually, long_timeouts,
+    step,
+};
 
 /// Acquires a lock whose first renewal comes after every hang guard, and waits for its first check.
 async fn tracked_lock(client: &Client, name: &str) -> MutexGuard {
@@ -124,4 +128,60 @@ async fn a_lease_survives_a_server_that_accepts_no_second_connection() {
     let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
     tokio::time::sleep(TTL + Duration::from_millis(750)).await;
     guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_key_stays_tracked_after_a_renewal_that_waits_for_replicas() {
+    let group = Group::pair().await;
+    let master = &group.servers[0];
+    let builder = Client::builder().replicas(1);
+    let client = builder.connect(&master.url()).await.unwrap();
+    let guard = client.mutex("x").ttl(TTL * 2).lock().await.unwrap();
+    eventually("the key is tracked after a renewal", async || {
+        let is_renewed = stats(&client).renewal_batches > 1;
+        let info: String = master.query(&["INFO", "stats"]).await;
+        is_renewed && info.contains("tracking_total_keys:1\r")
+    })
+    .await;
+    guard.release().await.unwrap();
+}
+
+/// Acquires and releases a lock once the client's second connection is in use.
+async fn open_second_connection(client: &Client) {
+    let guard = tracked_lock(client, "first").await;
+    eventually("the second check", async || stats(client).checks > 1).await;
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lease_survives_a_second_connection_that_stops_replying() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    // With this response timeout, the client never replaces the connection.
+    let builder = long_timeouts().key_tracking(true);
+    let client = builder.connect(&proxy.url()).await.unwrap();
+    open_second_connection(&client).await;
+    proxy.set_connection_flow(1, Direction::Requests, Flow::Stopped);
+    let guard = client.mutex("x").ttl(TTL * 3).lock().await.unwrap();
+    let first = leasehold::testing::deadline(&guard.lease());
+    let is_renewed = async || leasehold::testing::deadline(&guard.lease()) > first;
+    eventually("the lease is renewed", is_renewed).await;
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_main_connection_follows_the_second_one_to_a_new_master() {
+    let (old, new) = tokio::join!(Server::start(), Server::start());
+    let proxy = Proxy::start(old.port()).await;
+    let client = Client::connect(&proxy.url()).await.unwrap();
+    proxy.set_upstream(new.port());
+    let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
+    step("the loss", guard.lost()).await;
+    eventually("the client acquires on the new master", async || {
+        let Ok(Some(_guard)) = client.mutex("y").try_lock().await else {
+            return false;
+        };
+        new.keys().await.contains(&"y".to_owned())
+    })
+    .await;
 }

@@ -6,13 +6,14 @@
 use std::sync::{Arc, Weak};
 
 use crate::engine::{self, Engine};
+use crate::store::THREADS_OUTLIVE_MAIN;
 use crate::sync::Mutex;
 
 static CLIENTS: Mutex<Vec<Weak<Engine>>> = Mutex::new(Vec::new());
 
 thread_local! {
     static HOOK: Option<Hook> =
-        (cfg!(unix) && std::thread::current().name() == Some("main")).then(|| Hook);
+        (THREADS_OUTLIVE_MAIN && std::thread::current().name() == Some("main")).then(|| Hook);
 }
 
 pub(super) fn register(engine: &Arc<Engine>) {

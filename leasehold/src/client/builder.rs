@@ -390,8 +390,8 @@ impl ClientBuilder {
     /// a backlog of requests can delay a renewal.
     ///
     /// With `false`, renewals use the client's runtime and its main connection. That saves a
-    /// connection, and lets the locks of a process expire while its runtime is blocked. The
-    /// in-memory store always behaves like this, so that it follows tokio's pausable clock.
+    /// connection, and lets the locks of a process expire while its runtime is blocked. A client
+    /// of a [`Memory`] always behaves like this, so that it follows tokio's pausable clock.
     #[doc(alias = "watchdog")]
     #[must_use]
     pub fn renewal_thread(mut self, enabled: bool) -> Self {
@@ -402,9 +402,9 @@ impl ClientBuilder {
     /// Sets whether the store reports changes to the keys of held locks. Defaults to `true`.
     ///
     /// A holder then [learns of a loss](crate::manual::leases_and_loss#detecting-a-loss) at once.
-    /// That costs one request when a lock has been held for about a second, and one whenever another
-    /// client changes its key. With `false`, the client never sends `CLIENT TRACKING`, and the next
-    /// renewal detects a loss.
+    /// That costs one request when a lock has been held for about a second, and one whenever
+    /// another client changes its key. With `false`, the client never sends `CLIENT TRACKING`, and
+    /// the next renewal detects a loss.
     #[doc(alias = "CLIENT TRACKING")]
     #[must_use]
     pub fn key_tracking(mut self, enabled: bool) -> Self {

@@ -1,8 +1,8 @@
 //! Keeps the process alive for the releases that are pending when a client's runtime shuts down.
 //!
-//! A runtime drops its tasks on shutdown, and refuses new ones. A background release that is dropped
-//! unfinished moves to the background thread. The last one to be dropped then blocks until all
-//! have finished there, which delays the end of `main`.
+//! A runtime drops its tasks on shutdown, and refuses new ones. A background release that is
+//! dropped unfinished moves to the background thread. The last one to be dropped then blocks until
+//! all have finished there, which delays the end of `main`.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;

@@ -28,6 +28,9 @@ use crate::planted::{Fault, planted};
 use crate::store::{Outcome, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy};
 
+/// How long a rollback at exit waits for a delayed acquire.
+const EXIT_REPEAT_DELAY: Duration = Duration::from_millis(100);
+
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
 /// renewal that follows the request would report a loss.
 pub(super) fn stop_renewal(engine: &Engine, hold: &Hold) {
@@ -276,8 +279,12 @@ impl Drop for BackgroundRelease {
         match unfinished.and_then(|pending| shared.store.background_runtime().zip(Some(pending))) {
             Some((runtime, pending)) => {
                 let moved = shared.exit.release_moved();
-                let release =
-                    release_after_shutdown(Arc::clone(shared), self.spec.clone(), pending);
+                let release = release_after_shutdown(
+                    Arc::clone(shared),
+                    self.spec.clone(),
+                    self.is_held,
+                    pending,
+                );
                 runtime.spawn(async move {
                     release.await;
                     drop(moved);
@@ -292,7 +299,13 @@ impl Drop for BackgroundRelease {
 
 /// Releases a hold whose client's runtime has shut down. The process is probably about to exit, so
 /// this does not wait for a store that is down.
-async fn release_after_shutdown(shared: Arc<Shared>, spec: HoldSpec, mut pending: PendingRelease) {
+async fn release_after_shutdown(
+    shared: Arc<Shared>,
+    spec: HoldSpec,
+    is_held: bool,
+    mut pending: PendingRelease,
+) {
+    let may_overtake_acquire = !is_held && spec.in_flight.is_pending();
     let mut options = spec.options(shared.clock.now().after(EXIT_TIMEOUT));
     (options.background, options.fail_fast) = (true, true);
     let attempt = || async {
@@ -301,7 +314,14 @@ async fn release_after_shutdown(shared: Arc<Shared>, spec: HoldSpec, mut pending
             outcome => outcome.map(Ok),
         }
     };
-    match retry(shared.clock, options.deadline, attempt).await {
+    let mut result = retry(shared.clock, options.deadline, attempt).await;
+    if may_overtake_acquire && matches!(result, Ok(Ok(Released::Gone))) {
+        // The acquire was sent on another connection, and may still be on its way.
+        let repeat_at = shared.clock.now().after(EXIT_REPEAT_DELAY);
+        shared.clock.sleep_until(repeat_at).await;
+        result = retry(shared.clock, options.deadline, attempt).await;
+    }
+    match result {
         Ok(Ok(_)) => pending.confirm(),
         Ok(Err(error)) | Err(error) => warn_unreleased(&spec, &error),
     }

@@ -193,11 +193,11 @@ impl Watchdog {
         let checks = holds.iter().map(|hold| renewal(hold, None)).collect();
         let deadline = self.shared.call_deadline();
         if let Outcome::Done(held) = self.submit(kind, checks, deadline).await {
+            (self.shared.stats.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
             for (hold, _) in holds.iter().zip(held).filter(|(_, held)| !held) {
                 hold.mark_lost(LossReason::MissingAtRenewal);
                 self.unwatch(hold);
             }
-            (self.shared.stats.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
         }
     }
 

@@ -6,6 +6,7 @@
 //! | `unix_time` | The time since the Unix epoch. |
 //! | `configure_tcp` | Sets the socket options that the system supports. |
 //! | `HAS_UNIX_SOCKETS`, `connect_unix` | For `unix:` URLs. |
+//! | `THREADS_OUTLIVE_MAIN` | Whether other threads still run while the main thread's destructors do. |
 //! | `boot_id`, `network_file_system`, `SOCKET_PATH_LEN` | For the local store, on Unix only. |
 
 #[cfg(all(unix, not(target_os = "macos")))]
@@ -27,3 +28,5 @@ pub(crate) use tcp::configure_tcp;
 pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
+
+pub(crate) const THREADS_OUTLIVE_MAIN: bool = cfg!(unix);

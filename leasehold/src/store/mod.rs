@@ -28,6 +28,7 @@ use crate::model::{
 };
 use crate::op::Operation;
 
+pub(crate) use crate::platform::THREADS_OUTLIVE_MAIN;
 pub(crate) use client_info::SharedClientInfo;
 pub(crate) use clock::Clock;
 use closable::Closable;
@@ -96,12 +97,12 @@ impl Store {
         matches!(self, Self::Redis(_))
     }
 
-    /// Returns the runtime for [background](RequestOptions::background) requests. The memory store
-    /// has none, because its clock belongs to the client's runtime.
+    /// Returns the runtime for [background](RequestOptions::background) requests. A store with
+    /// tokio's clock has none, because that clock belongs to the client's runtime.
     pub(crate) fn background_runtime(&self) -> Option<Handle> {
-        match self {
-            Self::Memory(_) => None,
-            Self::Local(_) | Self::Redis(_) => background::runtime(),
+        match self.clock() {
+            Clock::Tokio(_) => None,
+            Clock::Boot => background::runtime(),
         }
     }
 

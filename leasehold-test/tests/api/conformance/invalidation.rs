@@ -73,7 +73,8 @@ async fn a_holder_learns_at_once_that_the_lock_has_a_new_holder(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let old = one.mutex("m").ttl(LONG).lock().await.unwrap();
-    checked(&one, 1).await;
+    // On Redis, the second connection checks the hold again once it is open.
+    checked(&one, if kind == Kind::Redis { 2 } else { 1 }).await;
     store.remove("m").await;
     let new = two.mutex("m").ttl(LONG).lock().await.unwrap();
     assert_lost_at_once(kind, &old.lease()).await;

@@ -29,9 +29,12 @@ async fn wait_on(kind: Kind, capture: &Capture) {
 #[tokio::test]
 async fn waiting_for_a_missing_semaphore_warns_once() {
     isolated_async(async {
-        for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
-            Capture::run(async |capture| wait_on(kind, capture).await).await;
-        }
+        Capture::run(async |capture| {
+            for kind in [Kind::Memory, Kind::Local, Kind::Redis] {
+                wait_on(kind, capture).await;
+            }
+        })
+        .await;
     })
     .await;
 }

@@ -9,11 +9,14 @@ use futures_util::future::{BoxFuture, Either, select};
 
 use super::discovery::Discovery;
 use super::request;
+use super::session::Session;
 use super::settings::Settings;
-use crate::error::Error;
+use super::topology::Topology;
 use crate::op::Operation;
 use crate::store::url::StoreUrl;
-use crate::store::{Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, background};
+use crate::store::{
+    Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, background,
+};
 
 pub(super) struct BackgroundConnections {
     url: StoreUrl,
@@ -37,8 +40,9 @@ impl BackgroundConnections {
 
     /// Submits an idempotent request.
     ///
-    /// Until the background connection is open, the request also goes to the `main` connection, and
-    /// the first reply counts. A lease then survives a server that accepts no further connections.
+    /// While the background connection is not open or not replying, the request also goes to the
+    /// `main` connection, and the first reply counts. A lease then survives a server that accepts no
+    /// further connections, and an idle connection that a firewall has dropped.
     pub(super) fn submit<O: Operation>(
         &self,
         main: &Discovery,
@@ -47,29 +51,46 @@ impl BackgroundConnections {
     ) -> BoxFuture<'static, Outcome<O::Reply>> {
         debug_assert!(O::IDEMPOTENT);
         let replicas = self.settings.replicas;
-        let Some(own) = self.discovery() else {
-            return request::submit(main, replicas, op, options);
-        };
-        let session = |discovery: &Discovery| {
-            let topology = discovery.get()?;
-            topology.try_session(topology.route(|| op.keys().first().copied()))
-        };
-        match (session(own), session(main)) {
-            // The host name may now lead to another server than it did for this connection.
-            (Some(own), Some(main)) if own.connection.id < main.connection.id => {
-                own.connection.close();
-            }
-            (Some(_), _) => return request::submit(own, replicas, op, options),
-            (None, _) => {}
-        }
         let copy = RequestOptions {
             in_flight: Arc::default(),
             background: false,
             ..options
         };
-        let fallback = request::submit(main, replicas, op.clone(), copy);
-        let preferred = request::submit(own, replicas, op, options);
-        Box::pin(first_reply(preferred, fallback))
+        let Some(own) = self.discovery() else {
+            return request::submit(main, replicas, op, copy);
+        };
+        let session = |discovery: &Discovery| {
+            let topology = discovery.get()?;
+            topology.try_session(topology.route(|| op.keys().first().copied()))
+        };
+        let main_session = session(main);
+        let is_usable = match (session(own), &main_session) {
+            // The host name may now lead to another server than it did for this connection.
+            (Some(own), Some(main)) if own.connection.id < main.connection.id => {
+                own.connection.close();
+                false
+            }
+            (own, _) => own.is_some_and(|own| !own.connection.is_stalled()),
+        };
+        // Only a release at exit fails fast, and by then nothing drives the main connection.
+        let is_at_exit = options.fail_fast;
+        let fallback =
+            (!is_usable && !is_at_exit).then(|| request::submit(main, replicas, op.clone(), copy));
+        let preferred = request::submit(own, replicas, op.clone(), options);
+        if let Some(fallback) = fallback {
+            return Box::pin(first_reply(preferred, fallback));
+        }
+        let main = main.get().cloned().zip(main_session);
+        Box::pin(async move {
+            let outcome = preferred.await;
+            if let (Outcome::Done(reply), Some((topology, session))) = (&outcome, main)
+                && op.reports_loss(reply)
+                && !is_at_exit
+            {
+                tokio::spawn(close_if_not_lost(topology, session, op));
+            }
+            outcome
+        })
     }
 
     fn discovery(&self) -> Option<&Discovery> {
@@ -83,20 +104,27 @@ impl BackgroundConnections {
     }
 }
 
-/// Returns the first reply to either request, or else the more informative failure.
+/// Returns the first outcome, unless that is a rejection on the background connection. After any
+/// other failure the caller retries, instead of waiting for the other request.
 async fn first_reply<T>(
     preferred: BoxFuture<'static, Outcome<T>>,
     fallback: BoxFuture<'static, Outcome<T>>,
 ) -> Outcome<T> {
     match select(preferred, fallback).await {
-        Either::Left((Outcome::NotExecuted(error), fallback)) => match fallback.await {
-            // The client's runtime has shut down, which says nothing about the server.
-            Outcome::NotExecuted(Error::Closed(_)) => Outcome::NotExecuted(error),
-            outcome => outcome,
-        },
-        Either::Right((Outcome::NotExecuted(Error::Closed(_)), preferred)) => preferred.await,
-        // After any other failure the caller retries, instead of waiting for the other request.
+        Either::Left((Outcome::NotExecuted(_), fallback)) => fallback.await,
         Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
+    }
+}
+
+/// Closes the main connection if its server still has a hold that the newer connection's lacks.
+///
+/// The host name then leads to a new master while the old one still accepts writes. Until the main
+/// connection follows, every lock that it acquires would be lost.
+async fn close_if_not_lost<O: Operation>(topology: Arc<Topology>, main: Arc<Session>, op: O) {
+    let deadline = Clock::Boot.now().after(main.connection.response_timeout());
+    let outcome = request::submit_to(&topology, 0, op.clone(), RequestOptions::new(deadline));
+    if matches!(outcome.await, Outcome::Done(reply) if !op.reports_loss(&reply)) {
+        main.connection.close();
     }
 }
 

@@ -20,6 +20,7 @@ use super::node::Node;
 use super::pubsub::{PubSub, PubSubMode};
 use super::reply::string;
 use super::session::Session;
+use super::settings::Settings;
 use super::slots::{Slots, preferred_endpoints, slot_of};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -89,9 +90,10 @@ impl Cluster {
     pub(super) async fn connect(
         seeds: Vec<Endpoint>,
         kind: Option<PubSubMode>,
-        timeout: Duration,
+        settings: &Settings,
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
+        let timeout = settings.response_timeout;
         let template = seeds.first().cloned();
         let template =
             template.ok_or_else(|| Error::config("the URL does not specify a server"))?;
@@ -115,9 +117,10 @@ impl Cluster {
             }
         };
         // An unresponsive master must not block startup.
-        let _ = Clock::Boot
-            .timeout_at(Clock::Boot.now().after(timeout), all)
-            .await;
+        if !settings.lazy {
+            let deadline = Clock::Boot.now().after(timeout);
+            Clock::Boot.timeout_at(deadline, all).await;
+        }
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).refresh());
         Ok(Self {

@@ -80,6 +80,11 @@ impl Connection {
         !self.closed.load(Ordering::Acquire) && !self.driver.is_finished()
     }
 
+    /// Returns `true` if a request has timed out since the last reply.
+    pub(super) fn is_stalled(&self) -> bool {
+        !self.stall.lock().total.is_zero()
+    }
+
     /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
     pub(super) fn close(&self) {
         self.closed.store(true, Ordering::Release);

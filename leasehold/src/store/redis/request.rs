@@ -44,7 +44,7 @@ pub(super) fn submit<O: Operation>(
     })
 }
 
-fn submit_to<O: Operation>(
+pub(super) fn submit_to<O: Operation>(
     topology: &Arc<Topology>,
     replicas: u32,
     op: O,
@@ -365,7 +365,11 @@ impl Request {
         let (session, deadline) = (&target.session, self.options.deadline);
         if self.replicas > 0 && !planted(Fault::ReplicasAreNotAwaited) {
             let (keys, replication) = (call.keys(), &session.replication);
-            Box::pin(replication.wait(&keys, target.is_asking, self.replicas, deadline)).await?;
+            let waited = replication.wait(&keys, target.is_asking, self.replicas, deadline);
+            let waited = Box::pin(waited).await;
+            // The write that precedes `WAIT` has ended the tracking of its key.
+            self.track(call, session);
+            waited?;
         }
         // The caller may read a reply long after it arrived. The watchdog revalidates holds after a
         // reconnect, but it may have done so before it knew of this grant.

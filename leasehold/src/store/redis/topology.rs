@@ -60,7 +60,7 @@ impl Topology {
                         PubSubMode::Global
                     }
                 });
-                let cluster = Cluster::connect(seeds, mode, timeout, events).await?;
+                let cluster = Cluster::connect(seeds, mode, settings, events).await?;
                 return Ok(Self::Cluster(cluster));
             }
         };
