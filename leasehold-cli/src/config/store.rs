@@ -255,7 +255,7 @@ fn parse_usable(urls: &[String]) -> Result<Vec<StoreUrl>, UsageError> {
     if urls.iter().any(String::is_empty) {
         return Err("the URL is empty".into());
     }
-    let parsed = parse(urls).map_err(|error| error.to_string())?;
+    let parsed = parse(urls)?;
     if parsed.iter().any(StoreUrl::is_memory) {
         return Err(
             "a memory: URL keeps its locks inside one process, so the command would \

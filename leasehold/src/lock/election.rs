@@ -10,9 +10,7 @@ use super::leadership::Leadership;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::setters::setters;
 use crate::engine::{AcquireRequest, Engine, Kind, WaitLimit, election};
-#[cfg(doc)]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::leader::{Leader, check_value};
 use crate::op::election::{Keys, Read};
 
