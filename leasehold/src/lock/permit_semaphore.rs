@@ -478,7 +478,7 @@ impl PermitSemaphore {
 
     /// Deletes the semaphore and all its permits. Returns `true` if it existed.
     ///
-    /// Holders detect the loss at their next renewal. Waiters keep waiting until the number of
+    /// The holders lose their permits. Waiters keep waiting until the number of
     /// permits is set again, which the next acquire of a handle with a [`size`](Self::size) does.
     ///
     /// # Errors

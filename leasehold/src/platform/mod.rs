@@ -29,4 +29,5 @@ pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
 
+#[cfg(feature = "blocking")]
 pub(crate) const THREADS_OUTLIVE_MAIN: bool = cfg!(unix);

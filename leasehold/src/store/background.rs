@@ -13,7 +13,7 @@ static RUNTIME: Mutex<Option<(u32, Handle)>> = Mutex::new(None);
 /// Returns the thread's runtime, starting it if necessary. Logs a failure and returns `None`.
 pub(super) fn runtime() -> Option<Handle> {
     let (mut runtime, process) = (RUNTIME.lock(), std::process::id());
-    // The parent's runtime must not be dropped either, because both processes share its descriptors.
+    // The parent's runtime must not be dropped either: both processes share its descriptors.
     std::mem::forget(runtime.take_if(|(owner, _)| *owner != process));
     if runtime.is_none() {
         match start() {
@@ -26,7 +26,7 @@ pub(super) fn runtime() -> Option<Handle> {
 
 fn start() -> io::Result<Handle> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    // The thread builds the runtime, because dropping one in the caller's async context would panic.
+    // The thread builds the runtime, because dropping one in an async context would panic.
     let run = move || match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             let _ = sender.send(Ok(runtime.handle().clone()));

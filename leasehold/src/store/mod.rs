@@ -28,6 +28,7 @@ use crate::model::{
 };
 use crate::op::Operation;
 
+#[cfg(feature = "blocking")]
 pub(crate) use crate::platform::THREADS_OUTLIVE_MAIN;
 pub(crate) use client_info::SharedClientInfo;
 pub(crate) use clock::Clock;

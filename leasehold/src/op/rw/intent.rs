@@ -156,6 +156,6 @@ impl Operation for Withdraw {
     }
 }
 
-fn score(unix_ms: u64) -> i64 {
-    i64::try_from(unix_ms).unwrap_or(i64::MAX)
+fn score(epoch_ms: u64) -> i64 {
+    i64::try_from(epoch_ms).unwrap_or(i64::MAX)
 }

@@ -64,7 +64,7 @@ impl Tracker {
         })
     }
 
-    /// Tracks those of `keys` that have a hold in the file at `path`. Polls on the caller's runtime.
+    /// Tracks the holds of `keys` in the file at `path`. Polls on the caller's runtime.
     pub(super) fn track(self: &Arc<Self>, path: PathBuf, keys: &[&str]) {
         let mut state = self.state.lock();
         let State {

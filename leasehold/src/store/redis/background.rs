@@ -41,8 +41,8 @@ impl BackgroundConnections {
     /// Submits an idempotent request.
     ///
     /// While the background connection is not open or not replying, the request also goes to the
-    /// `main` connection, and the first reply counts. A lease then survives a server that accepts no
-    /// further connections, and an idle connection that a firewall has dropped.
+    /// `main` connection, and the first reply counts. A lease then survives a server that accepts
+    /// no further connections, and an idle connection that a firewall has dropped.
     pub(super) fn submit<O: Operation>(
         &self,
         main: &Discovery,
