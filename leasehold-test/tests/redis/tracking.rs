@@ -157,8 +157,8 @@ async fn open_second_connection(client: &Client) {
 async fn a_lease_survives_a_second_connection_that_stops_replying() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    // With this response timeout, the client never replaces the connection.
     let builder = long_timeouts().key_tracking(true);
+    let builder = builder.response_timeout(leasehold_test::WAIT);
     let client = builder.connect(&proxy.url()).await.unwrap();
     open_second_connection(&client).await;
     proxy.set_connection_flow(1, Direction::Requests, Flow::Stopped);
@@ -166,6 +166,8 @@ async fn a_lease_survives_a_second_connection_that_stops_replying() {
     let first = leasehold::testing::deadline(&guard.lease());
     let is_renewed = async || leasehold::testing::deadline(&guard.lease()) > first;
     eventually("the lease is renewed", is_renewed).await;
+    let is_replaced = async || proxy.connections() > 2;
+    eventually("the connection is replaced", is_replaced).await;
     guard.release().await.unwrap();
 }
 

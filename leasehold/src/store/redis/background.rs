@@ -64,21 +64,23 @@ impl BackgroundConnections {
             topology.try_session(topology.route(|| op.keys().first().copied()))
         };
         let main_session = session(main);
-        let is_usable = match (session(own), &main_session) {
+        let own_session = match (session(own), &main_session) {
             // The host name may now lead to another server than it did for this connection.
             (Some(own), Some(main)) if own.connection.id < main.connection.id => {
                 own.connection.close();
-                false
+                None
             }
-            (own, _) => own.is_some_and(|own| !own.connection.is_stalled()),
+            (own, _) => own,
         };
+        let is_open = own_session.is_some();
+        let is_usable = own_session.is_some_and(|own| !own.connection.is_stalled());
         // Only a release at exit fails fast, and by then nothing drives the main connection.
         let is_at_exit = options.fail_fast;
         let fallback =
             (!is_usable && !is_at_exit).then(|| request::submit(main, replicas, op.clone(), copy));
         let preferred = request::submit(own, replicas, op.clone(), options);
         if let Some(fallback) = fallback {
-            return Box::pin(first_reply(preferred, fallback));
+            return Box::pin(first_reply(preferred, is_open, fallback));
         }
         let main = main.get().cloned().zip(main_session);
         Box::pin(async move {
@@ -104,14 +106,21 @@ impl BackgroundConnections {
     }
 }
 
-/// Returns the first outcome, unless that is a rejection on the background connection. After any
-/// other failure the caller retries, instead of waiting for the other request.
-async fn first_reply<T>(
+/// Returns the first outcome, unless that is a rejection and the other request can still succeed.
+/// `is_open` tells whether `preferred` has a connection; if not, it may never get one.
+async fn first_reply<T: Send + 'static>(
     preferred: BoxFuture<'static, Outcome<T>>,
+    is_open: bool,
     fallback: BoxFuture<'static, Outcome<T>>,
 ) -> Outcome<T> {
     match select(preferred, fallback).await {
         Either::Left((Outcome::NotExecuted(_), fallback)) => fallback.await,
+        Either::Right((Outcome::NotExecuted(_), preferred)) if is_open => preferred.await,
+        Either::Right((outcome, preferred)) if is_open => {
+            // Its reply ends the connection's stall, and its timeout leads to a reconnect.
+            tokio::spawn(preferred);
+            outcome
+        }
         Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
     }
 }
