@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::dry_run_client;
-use super::session;
+use super::progress;
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -64,7 +64,7 @@ async fn show_progress(client: &Client, task: &Count) -> Infallible {
         print_stderr(&format!("still waiting: {reason}"));
     }
     let (name, plain) = (task.name.clone(), false);
-    session::show_progress(client, &[LockRef { name, plain }]).await
+    progress::show_progress(client, &[LockRef { name, plain }]).await
 }
 
 /// Returns an explanation if the semaphore does not exist.

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::client::lock_status;
 use super::locks::OUTAGE_TIMEOUT;
-use super::session;
+use super::progress;
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -26,7 +26,7 @@ pub(super) async fn wait(
 ) -> Result<Exit, CommandError> {
     let free = tokio::select! {
         free = poll_until_free(client, &task, wait_limit) => free?,
-        never = session::show_progress(client, std::slice::from_ref(&task.lock)) => match never {},
+        never = progress::show_progress(client, std::slice::from_ref(&task.lock)) => match never {},
     };
     if free {
         return Ok(Exit::Success);

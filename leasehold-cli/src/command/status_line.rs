@@ -1,0 +1,38 @@
+//! A status line on the terminal.
+
+use std::io::{self, Write};
+
+use rustix::process::getpgrp;
+use rustix::termios::{tcgetpgrp, tcgetwinsize};
+
+/// Moves the cursor to the start of the line and erases the line.
+const CLEAR_LINE: &str = "\r\x1b[K";
+
+/// A status line on the terminal, erased on drop.
+pub(super) struct StatusLine;
+
+impl StatusLine {
+    pub(super) fn show(&self, text: &str) {
+        // A background job must not overwrite the output of the foreground job.
+        if tcgetpgrp(io::stderr()).is_ok_and(|group| group == getpgrp()) {
+            // A terminal of unknown width reports 0.
+            let width = tcgetwinsize(io::stderr()).map_or(0, |size| usize::from(size.ws_col));
+            let width = if width == 0 { 80 } else { width };
+            // A line that wraps could not be erased.
+            let text: String = text.chars().take(width - 1).collect();
+            write_stderr(&format!("{CLEAR_LINE}{text}"));
+        }
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        if tcgetpgrp(io::stderr()).is_ok_and(|group| group == getpgrp()) {
+            write_stderr(CLEAR_LINE);
+        }
+    }
+}
+
+fn write_stderr(text: &str) {
+    let _ = io::stderr().write_all(text.as_bytes());
+}
