@@ -19,6 +19,7 @@ mod errors;
 mod help;
 mod kinds;
 mod plain_and_fencing;
+mod pty;
 mod red_lock;
 mod rotation;
 mod run;

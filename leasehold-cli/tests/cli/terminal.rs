@@ -1,84 +1,8 @@
-//! `leasehold run` in a terminal, which script(1) provides.
+//! `leasehold run` in a terminal.
 
-use std::io::Read;
-use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
-
+use crate::pty::{EOF, INTERRUPT, QUIT, SUSPEND, Terminal};
 use crate::run::shutdown::{Job, PLAIN, TRAPPING};
-use crate::support::{
-    Fixture, Process, ProcessOutput, SHORT_TTL, eventually, in_foreground, poll_until, stopped,
-};
-
-const INTERRUPT: &str = "\x03";
-const QUIT: &str = "\x1c";
-const SUSPEND: &str = "\x1a";
-const EOF: &str = "\x04";
-
-/// A pseudo-terminal, and the output that it has received.
-struct Terminal {
-    process: Process,
-    screen: Arc<Mutex<String>>,
-}
-
-impl Terminal {
-    fn open(fixture: &Fixture, command: &str) -> Self {
-        let mut script = Command::new("script");
-        fixture.configure(&mut script);
-        script
-            .args(["-qefc", command, "/dev/null"])
-            .env("SHELL", "/bin/sh")
-            .stdin(Stdio::piped());
-        let mut process = Process::spawn(&mut script);
-        let mut output = process.take_stdout();
-        let screen = Arc::new(Mutex::new(String::new()));
-        let written = Arc::clone(&screen);
-        std::thread::spawn(move || {
-            let mut buffer = [0; 4096];
-            while let Ok(length @ 1..) = output.read(&mut buffer) {
-                let text = String::from_utf8_lossy(&buffer[..length]);
-                written.lock().expect("poisoned mutex").push_str(&text);
-            }
-        });
-        Self { process, screen }
-    }
-
-    /// Starts an interactive shell with job control. Markers such as `sh''ell` distinguish a
-    /// command's output from the echo of its input.
-    fn shell(fixture: &Fixture) -> Self {
-        let mut terminal = Self::open(fixture, "exec sh -i");
-        terminal.send_keys("PS1=; set -m\n");
-        terminal.send_keys("echo sh''ell\n");
-        terminal.wait_for_text("shell\r\n");
-        terminal
-    }
-
-    fn send_keys(&mut self, keys: &str) {
-        self.process.write_stdin(keys);
-    }
-
-    /// Waits until `text` appears, then consumes and returns the output up to its end.
-    fn wait_for_text(&self, text: &str) -> String {
-        let mut consumed = String::new();
-        let found = poll_until(|| {
-            let mut screen = self.screen.lock().expect("poisoned mutex");
-            let Some(at) = screen.find(text) else {
-                return false;
-            };
-            consumed = screen.drain(..at + text.len()).collect();
-            true
-        });
-        assert!(
-            found,
-            "no {text:?} on {:?}",
-            self.screen.lock().expect("poisoned mutex")
-        );
-        consumed
-    }
-
-    fn wait(self) -> ProcessOutput {
-        self.process.wait()
-    }
-}
+use crate::support::{Fixture, SHORT_TTL, eventually, in_foreground, stopped};
 
 #[test]
 fn a_command_reads_the_terminal_and_ctrl_c_kills_it() {
