@@ -8,6 +8,7 @@ mod locks;
 mod parse;
 mod redact;
 mod sources;
+mod top;
 mod values;
 
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, S
 pub(crate) use locks::{Acquire, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
+pub(crate) use top::Top;
 use values::{address_mapping, duration};
 
 /// Distributed locks on Redis or Valkey: flock(1) across hosts
@@ -263,6 +265,9 @@ pub(crate) enum Command {
     /// List held locks, sorted by name
     #[command(after_long_help = examples::LS)]
     Ls(Ls),
+
+    #[command(after_long_help = top::EXAMPLES)]
+    Top(Top),
 
     /// Wait until a lock is free, without acquiring it
     ///

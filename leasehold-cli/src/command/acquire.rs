@@ -51,7 +51,7 @@ async fn acquire_and_print(
     cleanup: &mut Cleanup,
 ) -> Result<Exit, CommandError> {
     let acquisition = Acquisition {
-        client,
+        clients: std::slice::from_ref(client),
         spec: &task.locks,
         locks: &locks(client, task),
         wait_limit: task.wait_limit,

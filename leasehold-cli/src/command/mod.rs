@@ -8,6 +8,7 @@ mod hints;
 mod locks;
 mod ls;
 mod progress;
+mod red_lock;
 mod release;
 mod renew;
 mod rotation;
@@ -15,6 +16,7 @@ mod run;
 mod session;
 mod status;
 mod status_line;
+mod top;
 mod unlock;
 mod wait;
 mod warnings;
@@ -63,12 +65,16 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         Task::Run(task) => return run::run(&config.store, task).await,
         Task::Acquire(task) => return acquire::acquire(&config.store, task).await,
         Task::Doctor { json } => return doctor::doctor(&config.store, json).await,
+        Task::Top(args) => return top::top(&config.store, args).await,
         Task::Request(request) => request,
     };
     match &request {
         Request::Renew(task) => renew::validate(&config.store, task).await?,
         Request::Count(task) => count::validate(&config.store, task).await?,
         other => validate(&config.store, other.lock()).await?,
+    }
+    if config.store.urls.len() > 1 {
+        return red_lock::execute(&config.store, request).await;
     }
     let (client, wait_limit) = connect_within(&config.store, "", request.wait_limit()).await?;
     let (names, expected) = hints::expected_by(&request);

@@ -9,6 +9,7 @@ use leasehold::{Client, Holder};
 use tokio::time::sleep;
 
 use super::client::lock_status;
+use super::locks::AnyLock;
 use super::status_line::StatusLine;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
 use crate::output::{escaped, print_stderr};
@@ -16,11 +17,12 @@ use crate::view;
 
 /// Warns of a deadlock, then shows progress until dropped.
 pub(super) async fn of_acquisition(
-    client: &Client,
+    clients: &[Client],
+    _: &AnyLock,
     spec: &LockSpec,
     wait_limit: WaitLimit,
 ) -> Infallible {
-    let locks = spec.refs();
+    let (client, locks) = (&clients[0], spec.refs());
     let is_shared = matches!(spec.kind, Kind::Read | Kind::Permit(_));
     if wait_limit == WaitLimit::Unbounded && !is_shared {
         warn_of_deadlock(client, &locks).await;

@@ -90,7 +90,7 @@ async fn run_under_lock(
     cleanup: &mut Cleanup,
 ) -> Result<Exit, CommandError> {
     let acquisition = Acquisition {
-        client: &clients[0],
+        clients,
         spec: &task.locks,
         locks: &locks(clients, store, task)?,
         wait_limit: task.wait_limit,
@@ -193,6 +193,7 @@ impl Execution<'_> {
             lease: &lease,
             grace: self.task.grace,
             hold_files: self.guard.hold_files()?,
+            inherit_hold_files: true,
             environment: self.environment(),
         })?;
         let mut lease_poll = interval(LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10));

@@ -1,5 +1,6 @@
 //! The phases of a subcommand that may wait: connect, acquire, clean up.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -78,7 +79,7 @@ pub(super) async fn connect_within(
 /// An acquisition that shows its progress and that a signal can cancel.
 #[derive(Debug)]
 pub(super) struct Acquisition<'a> {
-    pub(super) client: &'a Client,
+    pub(super) clients: &'a [Client],
     pub(super) spec: &'a LockSpec,
     pub(super) locks: &'a AnyLock,
     pub(super) wait_limit: WaitLimit,
@@ -100,7 +101,7 @@ impl Acquisition<'_> {
                 return Ok(Err(Exit::Signal(number)));
             }
             guard = self.locks.acquire(self.wait_limit) => guard?,
-            never = progress::of_acquisition(self.client, self.spec, self.wait_limit) => match never {},
+            never = self.show_progress() => match never {},
         };
         Ok(guard.ok_or_else(|| {
             let names = quoted(&self.spec.names, " or ");
@@ -110,6 +111,10 @@ impl Acquisition<'_> {
             });
             self.busy
         }))
+    }
+
+    async fn show_progress(&self) -> Infallible {
+        progress::of_acquisition(self.clients, self.locks, self.spec, self.wait_limit).await
     }
 }
 

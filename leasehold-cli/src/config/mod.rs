@@ -36,6 +36,7 @@ pub(crate) enum Task {
     Run(Run),
     Acquire(Acquire),
     Doctor { json: bool },
+    Top(cli::Top),
     Request(Request),
 }
 
@@ -112,6 +113,7 @@ impl TryFrom<Cli> for Config {
             cli::Command::Run(run) => Task::Run(run.try_into()?),
             cli::Command::Acquire(acquire) => Task::Acquire(acquire.try_into()?),
             cli::Command::Doctor(cli::Doctor { json }) => Task::Doctor { json },
+            cli::Command::Top(top) => Task::Top(top),
             other => Task::Request(other.try_into()?),
         };
         Ok(Self { store, task })
@@ -162,6 +164,7 @@ impl TryFrom<cli::Command> for Request {
             cli::Command::Run(_)
             | cli::Command::Acquire(_)
             | cli::Command::Doctor(_)
+            | cli::Command::Top(_)
             | cli::Command::Completions(_)
             | cli::Command::Man(_) => {
                 return Err("internal error: the subcommand is not a store query".into());

@@ -28,6 +28,8 @@ pub(crate) struct Job<'a> {
     pub(crate) lease: &'a Lease,
     pub(crate) grace: Duration,
     pub(crate) hold_files: Vec<File>,
+    /// Whether the command gets copies of the hold files. The supervisor always has them.
+    pub(crate) inherit_hold_files: bool,
     /// The variables to set for the command. `None` unsets one.
     pub(crate) environment: Vec<(&'static str, Option<OsString>)>,
 }
@@ -84,6 +86,7 @@ impl SupervisorHandle {
         }
         command.args(in_foreground.then_some("--foreground"));
         command.arg(format!("--hold-files={}", job.hold_files.len()));
+        command.args(job.inherit_hold_files.then_some("--inherit"));
         for (name, value) in job.environment {
             match value {
                 Some(value) => command.env(name, value),

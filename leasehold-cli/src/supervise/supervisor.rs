@@ -52,9 +52,13 @@ struct Args {
     #[arg(long)]
     foreground: bool,
 
-    /// The number of hold files that the command inherits.
+    /// The number of hold files.
     #[arg(long)]
     hold_files: usize,
+
+    /// Whether the command inherits the hold files.
+    #[arg(long)]
+    inherit: bool,
 }
 
 /// Runs the supervisor until the command has exited.
@@ -89,7 +93,7 @@ async fn supervise(args: Args) -> io::Result<()> {
         reports.send(Report::Signaled(Signal::TERM.as_raw()));
         return Ok(());
     }
-    let started = match descriptors.start(&reports) {
+    let started = match descriptors.start(args.inherit, &reports) {
         Ok(started) => started,
         Err(error) => {
             let invalid = rustix::io::Errno::INVAL.raw_os_error();
@@ -196,8 +200,8 @@ impl Descriptors {
     }
 
     /// Starts the command as the leader of a new group.
-    fn start(self, reports: &Sender) -> io::Result<Started> {
-        for hold in &self.holds {
+    fn start(self, inherit: bool, reports: &Sender) -> io::Result<Started> {
+        for hold in self.holds.iter().filter(|_| inherit) {
             fcntl_setfd(hold, FdFlags::empty())?;
         }
         let launcher = Launcher::spawn(self.stdout)?;

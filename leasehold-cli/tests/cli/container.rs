@@ -1,0 +1,1 @@
+//! `leasehold` as PID 1.

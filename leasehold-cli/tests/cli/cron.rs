@@ -1,0 +1,1 @@
+//! `--quiet` and `--once-per`.

@@ -1,0 +1,1 @@
+//! `leasehold leader` and `leasehold elect`.

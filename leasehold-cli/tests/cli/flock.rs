@@ -1,0 +1,1 @@
+//! The options of flock(1).

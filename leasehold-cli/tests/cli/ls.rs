@@ -1,0 +1,1 @@
+//! `leasehold ls` on a large database.

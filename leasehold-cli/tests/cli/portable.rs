@@ -1,0 +1,1 @@
+//! The portable process control, which macOS uses.

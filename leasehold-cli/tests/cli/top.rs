@@ -1,0 +1,1 @@
+//! `leasehold top` in a pseudo-terminal.
