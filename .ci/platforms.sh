@@ -30,6 +30,10 @@ part_platforms() (
             --target "$target" --config "target.$target.ring_core_${ring//./_}_.rustc-link-lib=[]" \
             -- -D warnings
     done
+    echo "check: type-checking the CLI for aarch64-apple-darwin"
+    cargo clippy -p leasehold-cli --locked --target aarch64-apple-darwin \
+        --config "target.aarch64-apple-darwin.ring_core_${ring//./_}_.rustc-link-lib=[]" \
+        -- -D warnings
 )
 
 part_wine() (

@@ -3,8 +3,11 @@
 use std::process::ExitCode;
 
 use leasehold::{Answer, Error, Refusal};
-use rustix::process::{DumpableBehavior, Signal, set_dumpable_behavior};
+use rustix::process::Signal;
 use signal_hook::low_level::emulate_default_handler;
+
+use crate::platform::platform;
+use crate::signals::is_init;
 
 /// The exit code section of `--help`.
 pub(crate) const TABLE: &str = "\
@@ -106,9 +109,11 @@ impl Exit {
             && [Signal::INT, Signal::QUIT]
                 .map(Signal::as_raw)
                 .contains(&number)
+            // PID 1 cannot be killed by its own signal.
+            && !is_init()
         {
             // A core dump of this process would overwrite that of CMD.
-            let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
+            platform().disable_core_dump();
             let _ = emulate_default_handler(number);
         }
         self.code().into()

@@ -1,7 +1,7 @@
 //! `leasehold`: flock(1) across hosts.
 
-#[cfg(any(target_os = "macos", windows))]
-compile_error!("the leasehold CLI requires Linux; build the library with `-p leasehold`");
+#[cfg(not(unix))]
+compile_error!("the leasehold CLI requires Linux or macOS; build the library with `-p leasehold`");
 
 mod cli;
 mod command;
@@ -10,6 +10,7 @@ mod error;
 mod exit;
 mod output;
 mod pages;
+mod platform;
 mod signals;
 mod supervise;
 mod view;
@@ -20,13 +21,12 @@ use clap::error::{ContextKind, ContextValue};
 
 use crate::cli::{Cli, Command};
 use crate::exit::Exit;
-use crate::supervise::Role;
 
 fn main() -> ExitCode {
-    // Internal roles are not subcommands, which keeps them out of the help and the completions.
-    if let Some(role) = Role::from_args() {
-        return supervise::run_as(role).finish();
+    if let Some(exit) = supervise::run_if_supervisor() {
+        return exit.finish();
     }
+    signals::emulate_defaults_if_init();
     Cli::try_parse()
         .map_or_else(report_parse_error, run)
         .finish()

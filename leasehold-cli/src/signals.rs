@@ -1,13 +1,17 @@
-//! Signal handling for `run` and its supervisor.
+//! Signal handling for the subcommands and the supervisor.
 
-use std::fmt::Display;
 use std::future::poll_fn;
 use std::io;
 use std::ops::BitOr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, getpid};
+use signal_hook::flag::register_conditional_shutdown;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::platform::platform;
 
 /// The signals that are forwarded to the command. Before it starts, all but `SIGWINCH` cancel the
 /// wait for the lock.
@@ -29,6 +33,31 @@ const TERMINATING: [SignalKind; 4] = [
     SignalKind::quit(),
 ];
 
+/// The forwarded signals that this process inherited as ignored.
+static IGNORED: LazyLock<SignalSet> = LazyLock::new(|| {
+    SignalSet(platform().ignored_signals(&FORWARDED.map(|kind| kind.as_raw_value())))
+});
+
+/// Whether a terminating signal ends PID 1 at once. [`Signals::listen`] clears it.
+static EXITS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
+
+/// Returns `true` if this process is PID 1, as in a container.
+pub(crate) fn is_init() -> bool {
+    getpid().is_init()
+}
+
+/// As PID 1, exits with 128+N on a terminating signal, until [`Signals::listen`] takes over.
+///
+/// The kernel discards a signal for PID 1 unless the process has a handler for it.
+pub(crate) fn emulate_defaults_if_init() {
+    if is_init() {
+        for number in terminating() {
+            // This fails only for a signal that cannot be caught.
+            let _ = register_conditional_shutdown(number, 128 + number, EXITS_ON_SIGNAL.clone());
+        }
+    }
+}
+
 /// Receives the signals that are delivered to this process after [`Signals::listen`].
 #[derive(Debug)]
 pub(crate) struct Signals {
@@ -40,6 +69,7 @@ impl Signals {
     /// Installs handlers for `SIGCONT` and for the forwarded signals that are not ignored.
     pub(crate) fn listen() -> io::Result<Self> {
         let forwarded = catch(&FORWARDED)?;
+        EXITS_ON_SIGNAL.store(false, Ordering::SeqCst);
         let sigcont = rustix::process::Signal::CONT.as_raw();
         Ok(Self {
             forwarded,
@@ -101,37 +131,31 @@ pub(crate) enum Caught {
 /// Skips ignored signals, such as `SIGHUP` under nohup(1). Exec resets a caught signal to its
 /// default action, so the command would no longer ignore it.
 pub(crate) fn catch(kinds: &[SignalKind]) -> io::Result<Vec<(i32, Signal)>> {
-    let ignored = ignored();
     kinds
         .iter()
         .map(|kind| (kind.as_raw_value(), *kind))
-        .filter(|(number, _)| !ignored.contains(SignalSet::of(*number)))
+        .filter(|(number, _)| !IGNORED.contains(SignalSet::of(*number)))
         .map(|(number, kind)| Ok((number, signal(kind)?)))
         .collect()
 }
 
 /// Returns the terminating signals that this process does not ignore.
 pub(crate) fn terminating() -> impl Iterator<Item = i32> {
-    let ignored = ignored();
     let numbers = TERMINATING.iter().map(SignalKind::as_raw_value);
-    numbers.filter(move |&number| !ignored.contains(SignalSet::of(number)))
+    numbers.filter(|&number| !IGNORED.contains(SignalSet::of(number)))
 }
 
-fn ignored() -> SignalSet {
-    SignalSet::read("self", "SigIgn:")
-}
-
-/// A signal mask as in `/proc/PID/status`: bit n - 1 stands for signal n.
+/// A signal mask: bit n - 1 stands for signal n.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SignalSet(u64);
 
 impl SignalSet {
     pub(crate) fn ignored_by(pid: Pid) -> Self {
-        Self::read(pid.as_raw_nonzero(), "SigIgn:")
+        Self(platform().signals_ignored_by(pid))
     }
 
     pub(crate) fn pending_for(pid: Pid) -> Self {
-        Self::read(pid.as_raw_nonzero(), "ShdPnd:")
+        Self(platform().signals_pending_for(pid))
     }
 
     /// Returns the intersection with [`terminating`].
@@ -150,16 +174,6 @@ impl SignalSet {
 
     fn of(number: i32) -> Self {
         Self(1 << (number - 1))
-    }
-
-    /// Returns the empty set if the process is gone.
-    fn read(process: impl Display, label: &str) -> Self {
-        let status = std::fs::read(format!("/proc/{process}/status")).unwrap_or_default();
-        String::from_utf8_lossy(&status)
-            .lines()
-            .find_map(|line| line.strip_prefix(label))
-            .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-            .map_or(Self(0), Self)
     }
 }
 

@@ -47,6 +47,9 @@ pub(crate) fn run(config: Config) -> Exit {
         .build();
     match runtime {
         Ok(runtime) => {
+            if crate::signals::is_init() {
+                runtime.spawn(crate::supervise::reap_orphans());
+            }
             let result = runtime.block_on(dispatch(config));
             let exit = result.unwrap_or_else(|error| report(error, &sources));
             // Each command has already waited for its releases for as long as it should.

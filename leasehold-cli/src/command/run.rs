@@ -20,7 +20,8 @@ use crate::exit::Exit;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Caught, Signals, is_terminating};
 use crate::supervise::{
-    HOLD_VARIABLE, Instruction, Job, Report, SupervisorHandle, reap_orphans, terminal,
+    HOLD_VARIABLE, Instruction, Job, Report, SupervisorHandle, describe_failure, reap_orphans,
+    terminal,
 };
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
@@ -286,11 +287,7 @@ impl Execution<'_> {
             Report::Signaled(number) => Exit::Signal(number),
             Report::Failed(errno) => {
                 let error = io::Error::from_raw_os_error(errno);
-                let program = self.task.command.first().map(|arg| arg.to_string_lossy());
-                print_stderr(&format!(
-                    "cannot run {:?}: {error}",
-                    program.unwrap_or_default()
-                ));
+                print_stderr(&describe_failure(&self.task.command, &error));
                 match error.kind() {
                     io::ErrorKind::NotFound => Exit::NotFound,
                     _ => Exit::CannotStart,

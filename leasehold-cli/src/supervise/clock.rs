@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
+
+use crate::platform::platform;
 
 /// Returns the milliseconds since boot.
 pub(super) fn now() -> u64 {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = clock_gettime(platform().clock());
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let millis = u64::try_from(time.tv_nsec / 1_000_000).unwrap_or(0);
     seconds * 1000 + millis

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::clock;
-use super::processes::{children, signal_group, subtrees};
+use super::processes::{signal_group, subtrees};
 use crate::signals::SignalSet;
 
 /// How long to wait before reporting why `run` has not exited.
@@ -36,18 +36,19 @@ impl Drain {
         }
     }
 
-    /// Sends `SIGTERM` to newly adopted processes that the original signal missed.
-    pub(super) fn terminate_orphans(&mut self) {
-        for (pid, group) in children() {
+    /// Sends `SIGTERM` to the new `orphans`, pairs of a pid and a group, that the original signal
+    /// missed.
+    pub(super) fn terminate_orphans(&mut self, orphans: Vec<(Pid, Pid)>) {
+        for (pid, group) in orphans {
             if group != self.group || self.received.is_empty() {
                 if self.terminated_groups.insert(group) {
                     signal_group(group, Signal::TERM);
                     signal_group(group, Signal::CONT);
                 }
             } else if !self.terminated_processes.contains(&pid) && self.is_immune_job(pid) {
-                for member in subtrees(|process| process.pid() == Some(pid)) {
-                    self.terminated_processes.insert(member);
-                    let _ = kill_process(member, Signal::TERM);
+                for member in subtrees(|process| process.pid == pid) {
+                    self.terminated_processes.insert(member.pid);
+                    let _ = kill_process(member.pid, Signal::TERM);
                 }
             }
         }

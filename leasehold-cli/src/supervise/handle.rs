@@ -1,25 +1,26 @@
 //! Starts and controls the supervisor from `run`.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream as StdStream;
 use std::process::Stdio;
 use std::time::Duration;
 
 use leasehold::Lease;
 use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
 use super::ipc::{Receiver, Sender};
 use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
-use super::processes::{all_reaped, descendants, reap_exited, signal_all};
+use super::processes::{Descendants, reap_exited};
 use super::protocol::{Instruction, Report};
-use super::role::Role;
-use super::{clock, ipc, launcher, terminal};
+use super::{SUPERVISOR_ARGUMENT, SUPERVISOR_NAME, clock, ipc, terminal};
+use crate::platform::platform;
 
 /// The command to supervise, and its lease.
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl SupervisorHandle {
     /// Starts the supervisor, which starts the command.
     pub(crate) fn start(job: Job<'_>) -> io::Result<Self> {
         // If the supervisor is killed, the command becomes our child.
-        set_child_subreaper(Some(getpid()))?;
+        platform().adopt_orphans(true)?;
         let (ours, theirs) = StdStream::pair()?;
         let (stdin, stdout) = (io::stdin(), io::stdout());
         for hold_file in &job.hold_files {
@@ -61,12 +62,10 @@ impl SupervisorHandle {
             // two copies.
             fcntl_setfd(hold_file, FdFlags::CLOEXEC)?;
         }
-        let argv_file = launcher::argv_file(job.command)?;
         let (liveness_reader, liveness_writer) = io::pipe()?;
         let mut descriptors = vec![
             stdin.as_fd(),
             stdout.as_fd(),
-            argv_file.as_fd(),
             liveness_reader.as_fd(),
             liveness_writer.as_fd(),
         ];
@@ -74,8 +73,10 @@ impl SupervisorHandle {
         ipc::send_fds(&ours, &descriptors)?;
 
         let deadline = deadline(job.lease);
-        let mut command = Command::from(Role::Supervisor.command());
+        let mut command = Command::new(platform().executable()?);
         command
+            .arg0(OsStr::from_bytes(SUPERVISOR_NAME.to_bytes()))
+            .arg(SUPERVISOR_ARGUMENT)
             .arg(format!("--deadline={deadline}"))
             .arg(format!("--grace={}", clock::millis(job.grace).max(1)));
         let job_control = terminal::foreground_state();
@@ -98,6 +99,10 @@ impl SupervisorHandle {
             .stdout(Stdio::null())
             .process_group(0)
             .spawn()?;
+        // Close our copy of the supervisor's end, so that the write fails if the supervisor dies.
+        drop(command);
+        // The missing report shows such a failure.
+        let _ = ipc::send_argv(&ours, job.command);
         let (reports, instructions) = ipc::split(ours)?;
         Ok(Self {
             child,
@@ -167,23 +172,24 @@ impl SupervisorHandle {
     pub(crate) async fn terminate_orphans(mut self, grace: Duration, lease: &Lease) -> usize {
         let mut group = self.group;
         self.wait().await;
+        let mut descendants = Descendants::new(group, self.monitor);
         let grace = clock::millis(grace);
         let start = clock::now();
         let kill_at = kill_time(start.saturating_add(grace), deadline(lease), grace).max(start);
-        signal_all(group, Signal::TERM);
-        signal_all(group, Signal::CONT);
+        descendants.signal(group, Signal::TERM);
+        descendants.signal(group, Signal::CONT);
         loop {
             let now = clock::now();
             reap_exited();
-            if all_reaped(&mut self.monitor) {
+            if descendants.all_reaped() {
                 return 0;
             }
             if now >= kill_at.saturating_add(KILL_TIMEOUT_MS) {
-                return descendants(self.monitor).len();
+                return descendants.scan().len();
             }
             if now >= kill_at {
                 // Once its members are reaped, the group's id may be reused.
-                signal_all(group.take(), Signal::KILL);
+                descendants.signal(group.take(), Signal::KILL);
             }
             sleep(Duration::from_millis(10)).await;
         }

@@ -1,15 +1,19 @@
-//! The socket between `run` and its supervisor. It carries file descriptors once, then lines in
-//! both directions.
+//! The socket between `run` and its supervisor. It carries file descriptors and the command
+//! line once, then lines in both directions.
 //!
 //! The descriptors are passed instead of inherited, so that no other child process can inherit
-//! them.
+//! them. If the command line were among the supervisor's arguments, `pkill -f CMD` would select the
+//! supervisor too.
 
+use std::ffi::{CString, OsString};
 use std::fmt::Display;
-use std::io::{self, IoSlice, IoSliceMut, Write};
+use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
@@ -41,10 +45,10 @@ pub(super) fn split(socket: UnixStream) -> io::Result<(Receiver, Sender)> {
     Ok((receiver, sender))
 }
 
-/// Standard input and output, the argv file, both ends of the liveness pipe, and the hold files.
-const MAX_FDS: usize = 5 + MAX_LOCKS;
+/// Standard input and output, both ends of the liveness pipe, and the hold files.
+const MAX_FDS: usize = 4 + MAX_LOCKS;
 
-/// Sends file descriptors. Must precede the first line.
+/// Sends file descriptors. Must be the first message.
 pub(super) fn send_fds(socket: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
     let mut control = SendAncillaryBuffer::new(&mut space);
@@ -66,12 +70,31 @@ pub(super) fn receive_fds(socket: &UnixStream) -> io::Result<Vec<OwnedFd>> {
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];
     let iov = &mut [IoSliceMut::new(&mut byte)];
-    recvmsg(socket, iov, &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    Ok(control
-        .drain()
-        .flat_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(descriptors) => descriptors.collect(),
-            _ => Vec::new(),
-        })
-        .collect())
+    recvmsg(socket, iov, &mut control, RecvFlags::empty())?;
+    let descriptors = control.drain().flat_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(descriptors) => descriptors.collect(),
+        _ => Vec::new(),
+    });
+    // macOS has no `MSG_CMSG_CLOEXEC`.
+    let close_on_exec = |fd: OwnedFd| Ok(fcntl_setfd(&fd, FdFlags::CLOEXEC).map(|()| fd)?);
+    descriptors.map(close_on_exec).collect()
+}
+
+/// Sends the command line: its length, then each argument and a NUL. Blocks if it exceeds the
+/// socket's buffer, so the supervisor must be running.
+pub(super) fn send_argv(mut socket: &UnixStream, argv: &[OsString]) -> io::Result<()> {
+    let bytes = argv.iter().flat_map(|arg| [arg.as_bytes(), b"\0"]);
+    let bytes = bytes.collect::<Vec<_>>().concat();
+    socket.write_all(&[&bytes.len().to_ne_bytes(), &bytes[..]].concat())
+}
+
+/// Receives the command line from [`send_argv`].
+pub(super) fn receive_argv(mut socket: &UnixStream) -> io::Result<Vec<CString>> {
+    let mut length = [0; size_of::<usize>()];
+    socket.read_exact(&mut length)?;
+    let mut bytes = vec![0; usize::from_ne_bytes(length)];
+    socket.read_exact(&mut bytes)?;
+    bytes.pop();
+    let arguments = bytes.split(|&byte| byte == 0).map(CString::new);
+    Ok(arguments.collect::<Result<_, _>>()?)
 }

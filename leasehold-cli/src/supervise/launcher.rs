@@ -1,46 +1,35 @@
-//! Starts the command with a parent-death signal, and resolves it as a shell would.
-//!
-//! A process can only set its own parent-death signal, and running code between fork and exec needs
-//! `unsafe`. So the supervisor starts this binary as a launcher, which sets the signal and then
-//! replaces itself with the command.
+//! The launcher: a fork of the supervisor that becomes the command once the monitor is in place.
 
 use std::convert::Infallible;
 use std::env;
 use std::ffi::{CString, OsStr, OsString};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::io::{self, Read, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use nix::errno::Errno;
-use nix::unistd::{dup2_stdin, execv};
-use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::net::sockopt::socket_peercred;
-use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+use nix::sys::signal::SigSet;
+use nix::unistd::{dup2_stdin, dup2_stdout, execv};
+use rustix::process::{Pid, Signal, getpid, getppid};
 
-use super::ipc;
-use super::role::Role;
+use super::fork::fork;
+use crate::platform::platform;
 
 /// How much of a file is read to distinguish a script from a binary for another architecture.
 const TEXT_PROBE_BYTES: u64 = 512;
 /// The search path if `PATH` is unset.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
-/// Writes the command line to an anonymous file for the launcher.
-///
-/// If it were among the supervisor's arguments, `pkill -f CMD` would select the supervisor too.
-pub(super) fn argv_file(argv: &[OsString]) -> io::Result<File> {
-    let mut file = File::from(memfd_create("argv", MemfdFlags::CLOEXEC)?);
-    for argument in argv {
-        file.write_all(CString::new(argument.as_bytes())?.as_bytes_with_nul())?;
-    }
-    file.rewind()?;
-    Ok(file)
+/// What the command starts with.
+pub(super) struct Program {
+    pub(super) argv: Vec<CString>,
+    pub(super) stdin: OwnedFd,
+    pub(super) stdout: OwnedFd,
+    pub(super) signal_mask: SigSet,
 }
 
 /// The leader of a new process group, waiting to become the command. It exits if this is dropped.
@@ -50,22 +39,23 @@ pub(super) struct Launcher {
 }
 
 impl Launcher {
-    /// Call this on the main thread: the parent-death signal fires when the calling thread exits.
-    pub(super) fn spawn(stdout: OwnedFd) -> io::Result<Self> {
-        let (socket, theirs) = UnixStream::pair()?;
-        let child = Role::Launcher
-            .command()
-            .stdin(OwnedFd::from(theirs))
-            .stdout(stdout)
-            .process_group(0)
-            .spawn()?;
-        let pid = Pid::from_child(&child);
-        Ok(Self { pid, socket })
+    pub(super) fn fork(program: Program) -> io::Result<Self> {
+        let (socket, mut theirs) = UnixStream::pair()?;
+        let supervisor = getpid();
+        if let Some(pid) = fork(c"hold-launcher", None)? {
+            return Ok(Self { pid, socket });
+        }
+        drop(socket);
+        let Err(error) = launch(program, supervisor, &theirs);
+        let errno = error.raw_os_error().unwrap_or(Errno::EINVAL as i32);
+        // If the supervisor has exited, `run` reports that instead.
+        let _ = theirs.write_all(&errno.to_ne_bytes());
+        std::process::exit(1)
     }
 
-    /// Tells the launcher to execute the command in `argv_file`, and waits for the result.
-    pub(super) fn exec(mut self, argv_file: OwnedFd, stdin: OwnedFd) -> io::Result<()> {
-        ipc::send_fds(&self.socket, &[argv_file.as_fd(), stdin.as_fd()])?;
+    /// Tells the launcher to execute the command, and waits for the result.
+    pub(super) fn exec(mut self) -> io::Result<()> {
+        self.socket.write_all(&[0])?;
         let mut errno = [0; 4];
         match self.socket.read_exact(&mut errno) {
             Ok(()) => Err(io::Error::from_raw_os_error(i32::from_ne_bytes(errno))),
@@ -75,32 +65,19 @@ impl Launcher {
     }
 }
 
-/// The launcher's entry point. Returns only if the command could not be started.
-pub(super) fn main() -> io::Result<()> {
-    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let Err(error) = launch(&socket);
-    let errno = error.raw_os_error().unwrap_or(Errno::EINVAL as i32);
-    // If the supervisor has exited, `run` reports that instead.
-    let _ = socket.write_all(&errno.to_ne_bytes());
-    Ok(())
-}
-
-fn launch(socket: &UnixStream) -> io::Result<Infallible> {
-    set_parent_process_death_signal(Some(Signal::KILL))?;
+fn launch(program: Program, supervisor: Pid, mut socket: &UnixStream) -> io::Result<Infallible> {
+    platform().die_with_parent()?;
     // The kernel sends no signal if the supervisor died before that call.
-    if getppid() != Some(socket_peercred(socket)?.pid) {
+    if getppid() != Some(supervisor) {
         return Err(Errno::ESRCH.into());
     }
-    let [argv_file, stdin] =
-        <[OwnedFd; 2]>::try_from(ipc::receive_fds(socket)?).map_err(|_| Errno::EBADF)?;
-    let mut argv = Vec::new();
-    for argument in BufReader::new(File::from(argv_file)).split(0) {
-        argv.push(CString::new(argument?)?);
-    }
-    dup2_stdin(stdin)?;
+    dup2_stdin(program.stdin)?;
+    dup2_stdout(program.stdout)?;
     // Rust ignores SIGPIPE, which the command would inherit. Exec resets a handler to the default.
-    signal_hook::flag::register(Signal::PIPE.as_raw(), Arc::new(AtomicBool::new(false)))?;
-    exec(&argv)
+    signal_hook::flag::register(Signal::PIPE.as_raw(), Arc::default())?;
+    socket.read_exact(&mut [0])?;
+    program.signal_mask.thread_set_mask()?;
+    exec(&program.argv)
 }
 
 /// Like execvp(3), except that it never passes a binary file to the shell.
@@ -138,7 +115,39 @@ fn candidates(program: &OsStr) -> Vec<PathBuf> {
 }
 
 fn is_text(path: &Path) -> bool {
+    head(path).is_some_and(|head| !head.contains(&0))
+}
+
+fn head(path: &Path) -> Option<Vec<u8>> {
     let mut head = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(TEXT_PROBE_BYTES).read_to_end(&mut head));
-    read.is_ok() && !head.contains(&0)
+    let mut file = File::open(path).ok()?.take(TEXT_PROBE_BYTES);
+    file.read_to_end(&mut head).ok().map(|_| head)
+}
+
+/// Explains why the command could not be started.
+///
+/// The kernel reports a missing interpreter as if the script itself were missing.
+pub(crate) fn describe_failure(argv: &[OsString], error: &io::Error) -> String {
+    let program = argv.first().map(OsString::as_os_str).unwrap_or_default();
+    let script = (error.kind() == io::ErrorKind::NotFound)
+        .then(|| candidates(program).into_iter().find(|path| path.is_file()))
+        .flatten();
+    let reason = match script.as_deref().and_then(interpreter) {
+        Some(name) if name.ends_with('\r') => {
+            "the script has Windows line endings (CRLF); convert them to LF".to_owned()
+        }
+        Some(name) => format!("its interpreter {name:?} was not found"),
+        None => error.to_string(),
+    };
+    format!("cannot run {:?}: {reason}", program.to_string_lossy())
+}
+
+/// Returns the program that follows `#!` on the first line of `script`.
+fn interpreter(script: &Path) -> Option<String> {
+    let head = head(script)?;
+    let line = String::from_utf8_lossy(head.strip_prefix(b"#!")?);
+    let mut words = line
+        .trim_start_matches([' ', '\t'])
+        .split([' ', '\t', '\n']);
+    words.next().map(str::to_owned)
 }

@@ -1,12 +1,13 @@
 //! Terminates the command before its lease expires, even if `run` hangs or is killed.
 //!
-//! `run` starts this binary again as a supervisor in a new process group, and the supervisor starts
+//! `run` starts this binary again as a supervisor in a new process group, and the supervisor forks
 //! the command in another. The supervisor never contacts the store: `run` sends it each new lease
 //! deadline. If both are killed, the kernel kills the command ([`launcher`]) and the [`monitor`]
 //! kills its descendants.
 
 mod clock;
 mod drain;
+mod fork;
 mod handle;
 mod ipc;
 mod kill_schedule;
@@ -14,34 +15,40 @@ mod launcher;
 mod monitor;
 mod processes;
 mod protocol;
-mod role;
+mod startup;
 mod supervisor;
 pub(crate) mod terminal;
 
 pub(crate) use handle::{Job, SupervisorHandle};
+pub(crate) use launcher::describe_failure;
 pub(crate) use monitor::HOLD_VARIABLE;
 pub(crate) use processes::reap_orphans;
 pub(crate) use protocol::{Instruction, Report};
-pub(crate) use role::Role;
+
+use std::ffi::CStr;
 
 use crate::exit::Exit;
 use crate::output::print_stderr;
+use crate::platform::platform;
 
-/// Runs this process in `role`.
-pub(crate) fn run_as(role: Role) -> Exit {
-    // Otherwise the kernel names the process "exe".
-    let _ = rustix::thread::set_name(role.name());
-    let result = match role {
-        Role::Supervisor => supervisor::main(),
-        Role::Launcher => launcher::main(),
-        Role::Monitor => monitor::main(),
-    };
-    if let Err(error) = result {
-        let name = role.name().to_string_lossy();
-        print_stderr(&format!(
-            "{name}, an internal process of `run`, failed: {error}"
-        ));
-        return Exit::Internal;
+/// The supervisor's first argument. It is not a subcommand, which keeps it out of the help.
+const SUPERVISOR_ARGUMENT: &str = "supervise";
+/// The supervisor's process name and `argv[0]`. It omits "leasehold", so that `pkill leasehold`
+/// does not match.
+const SUPERVISOR_NAME: &CStr = c"hold-supervisor";
+
+/// Runs the supervisor if `run` started this process as one. Call it before starting any thread.
+pub(crate) fn run_if_supervisor() -> Option<Exit> {
+    if std::env::args_os().nth(1)? != SUPERVISOR_ARGUMENT {
+        return None;
     }
-    Exit::Success
+    // Otherwise the kernel names the process "exe".
+    platform().set_process_name(SUPERVISOR_NAME);
+    let Err(error) = supervisor::main() else {
+        return Some(Exit::Success);
+    };
+    print_stderr(&format!(
+        "hold-supervisor, an internal process of `run`, failed: {error}"
+    ));
+    Some(Exit::Internal)
 }

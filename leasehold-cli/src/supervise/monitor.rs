@@ -9,53 +9,36 @@
 use std::env;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::process::CommandExt;
-use std::process::Stdio;
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, SigmaskHow};
-use rustix::process::{Pid, Signal, getpgrp, kill_current_process_group, kill_process};
+use nix::unistd::dup2_stdin;
+use rustix::process::{Signal, getpgrp, kill_current_process_group, kill_process};
 
 use super::clock;
 use super::kill_schedule::KILL_TIMEOUT_MS;
-use super::processes::{Process, subtrees};
-use super::role::Role;
+use super::processes::subtrees;
+use crate::platform::{Process, platform};
 
 /// The environment variable that contains the command's hold ID.
 pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";
 
-/// Starts the monitor in `group`, reading from `liveness_pipe`.
-pub(super) fn spawn(group: Pid, liveness_pipe: OwnedFd) -> io::Result<Pid> {
-    // The child inherits the mask, so it cannot miss a signal while it starts.
-    let previous = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let child = Role::Monitor
-        .command()
-        .stdin(liveness_pipe)
-        .stdout(Stdio::null())
-        .process_group(group.as_raw_nonzero().get())
-        .spawn();
-    previous.thread_set_mask()?;
-    Ok(Pid::from_child(&child?))
-}
-
 /// The monitor's entry point. Normally the supervisor kills it while it is still reading.
 #[expect(clippy::disallowed_methods, reason = "this process has no runtime")]
-pub(super) fn main() -> io::Result<()> {
-    // Started from a shell, it would kill the user's process group.
-    if !SigSet::thread_get_mask()?.contains(nix::sys::signal::Signal::SIGTERM) {
-        return Err(io::Error::other("only the supervisor may start it"));
-    }
+pub(super) fn main(liveness_pipe: OwnedFd) -> io::Result<()> {
+    // This also closes the socket to `run`, which must see its end when the supervisor dies.
+    dup2_stdin(liveness_pipe)?;
     let hold = env::var(HOLD_VARIABLE).map_err(io::Error::other)?;
     let entry = format!("{HOLD_VARIABLE}={hold}");
     io::copy(&mut io::stdin(), &mut io::sink())?;
 
     // The lease may be about to expire, so there is no grace period. The group comes first, because
     // reading another process's environment can block.
-    let in_group = |process: &Process| process.group() == Some(getpgrp());
+    let in_group = |process: &Process| process.group == Some(getpgrp());
     kill_subtrees(in_group);
     // Orphans now belong to init. Only the inherited hold id identifies those outside the group.
-    let in_job =
-        |process: &Process| in_group(process) || (!hold.is_empty() && process.has_env(&entry));
+    let in_job = |process: &Process| {
+        in_group(process) || (!hold.is_empty() && platform().has_env(process.pid, &entry))
+    };
     let deadline = clock::now() + KILL_TIMEOUT_MS;
     while kill_subtrees(in_job) > 0 && clock::now() < deadline {
         std::thread::sleep(Duration::from_millis(10));
@@ -68,6 +51,6 @@ pub(super) fn main() -> io::Result<()> {
 fn kill_subtrees(is_root: impl Fn(&Process) -> bool) -> usize {
     subtrees(is_root)
         .into_iter()
-        .filter(|&pid| kill_process(pid, Signal::KILL).is_ok())
+        .filter(|process| kill_process(process.pid, Signal::KILL).is_ok())
         .count()
 }

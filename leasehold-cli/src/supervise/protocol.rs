@@ -21,7 +21,7 @@ pub(crate) enum Instruction {
 pub(crate) enum Report {
     /// The monitor has this process id.
     Monitor(i32),
-    /// The command is running with this pid, which is also the ID of its process group.
+    /// The command is starting with this pid, which is also the ID of its process group.
     Started(i32),
     /// The command could not be started, with this errno.
     Failed(i32),

@@ -2,30 +2,27 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream as StdStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
-use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::process::{
-    Pid, Signal, WaitOptions, WaitStatus, getpgid, getpid, set_child_subreaper, wait,
-};
+use nix::sys::signal::{SigSet, SigmaskHow};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpgid, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::drain::Drain;
 use super::ipc::{Receiver, Sender};
 use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
-use super::launcher::Launcher;
-use super::processes::{
-    all_reaped, children, descendants, kill_and_reap, signal_all, signal_group,
-};
+use super::processes::{Descendants, has_child_in, kill_and_reap, signal_group};
 use super::protocol::{Instruction, Report};
+use super::startup::Forks;
 use super::terminal::Terminal;
-use super::{clock, ipc, monitor};
+use super::{clock, ipc};
+use crate::platform::platform;
 use crate::signals::{SignalSet, catch, terminating};
 
 /// The upper limit on the grace period after `run` has died.
@@ -65,35 +62,47 @@ struct Args {
 pub(super) fn main() -> io::Result<()> {
     let args = Args::try_parse_from(std::env::args_os().skip(1))
         .map_err(|error| io::Error::other(error.kind().to_string()))?;
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(supervise(args))
-}
-
-async fn supervise(args: Args) -> io::Result<()> {
+    platform().adopt_orphans(true)?;
+    let terminating: Vec<_> = terminating().collect();
+    // The forks inherit the mask, so the monitor cannot miss a signal while it starts.
+    let signal_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let forks = Forks::start(args.hold_files, args.inherit, signal_mask);
     // A service manager may signal every process, but the supervisor must outlive the command.
     let signalled = Arc::new(AtomicBool::new(false));
-    for number in terminating() {
+    for number in terminating {
         signal_hook::flag::register(number, Arc::clone(&signalled))?;
     }
-    let _caught = catch(&[SignalKind::user_defined1(), SignalKind::user_defined2()])?;
-    let mut children = signal(SignalKind::child())?;
-    set_child_subreaper(Some(getpid()))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        let _caught = catch(&[SignalKind::user_defined1(), SignalKind::user_defined2()])?;
+        signal_mask.thread_set_mask()?;
+        supervise(args, forks, signalled).await
+    })
+}
 
+async fn supervise(
+    args: Args,
+    forks: io::Result<Forks>,
+    signalled: Arc<AtomicBool>,
+) -> io::Result<()> {
+    let mut children = signal(SignalKind::child())?;
     let socket = StdStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let descriptors = Descriptors::receive(&socket, args.hold_files)?;
+    let (instructions, reports) = ipc::split(socket)?;
     let owner = args.terminal_of.and_then(Pid::from_raw);
     // If the terminal has hung up in the meantime, run without job control.
     let terminal = owner.and_then(|owner| Terminal::new(owner).ok());
-    let (instructions, reports) = ipc::split(socket)?;
 
     if clock::now().saturating_add(args.grace) >= args.deadline {
+        if let Ok(forks) = forks {
+            forks.cancel();
+        }
         reports.send(Report::Expiring);
         reports.send(Report::Signaled(Signal::TERM.as_raw()));
         return Ok(());
     }
-    let started = match descriptors.start(args.inherit, &reports) {
+    let started = match forks.and_then(|forks| forks.exec(&reports)) {
         Ok(started) => started,
         Err(error) => {
             let invalid = rustix::io::Errno::INVAL.raw_os_error();
@@ -101,10 +110,9 @@ async fn supervise(args: Args) -> io::Result<()> {
             return Ok(());
         }
     };
-    reports.send(Report::Started(started.group.as_raw_nonzero().get()));
     let mut supervisor = Supervisor {
         group: started.group,
-        monitor: Some(started.monitor),
+        descendants: Descendants::new(Some(started.group), Some(started.monitor)),
         terminal,
         reports,
         deadline: args.deadline,
@@ -153,81 +161,10 @@ async fn next_instruction(instructions: &mut Option<Receiver>) -> Option<String>
     line
 }
 
-/// The file descriptors that `run` passes to the supervisor.
-struct Descriptors {
-    stdin: OwnedFd,
-    stdout: OwnedFd,
-    argv_file: OwnedFd,
-    liveness_reader: OwnedFd,
-    liveness_writer: OwnedFd,
-    holds: Vec<OwnedFd>,
-}
-
-/// A running command, and the descriptors that stay open until the supervisor exits.
-struct Started {
-    group: Pid,
-    monitor: Pid,
-    _liveness: OwnedFd,
-    /// The command may close its copies.
-    _holds: Vec<OwnedFd>,
-}
-
-impl Descriptors {
-    fn receive(socket: &StdStream, hold_files: usize) -> io::Result<Self> {
-        let mut descriptors = ipc::receive_fds(socket)?.into_iter();
-        let fixed: Vec<_> = descriptors.by_ref().take(5).collect();
-        let Ok([stdin, stdout, argv_file, liveness_reader, liveness_writer]) =
-            <[OwnedFd; 5]>::try_from(fixed)
-        else {
-            return Err(io::Error::other(
-                "the parent process passed too few file descriptors",
-            ));
-        };
-        let holds: Vec<_> = descriptors.collect();
-        if holds.len() != hold_files {
-            return Err(io::Error::other(
-                "the parent process did not pass one file descriptor per local lock",
-            ));
-        }
-        Ok(Self {
-            stdin,
-            stdout,
-            argv_file,
-            liveness_reader,
-            liveness_writer,
-            holds,
-        })
-    }
-
-    /// Starts the command as the leader of a new group.
-    fn start(self, inherit: bool, reports: &Sender) -> io::Result<Started> {
-        for hold in self.holds.iter().filter(|_| inherit) {
-            fcntl_setfd(hold, FdFlags::empty())?;
-        }
-        let launcher = Launcher::spawn(self.stdout)?;
-        let group = launcher.pid;
-        let monitor =
-            monitor::spawn(group, self.liveness_reader).inspect_err(|_| kill_and_reap(group))?;
-        reports.send(Report::Monitor(monitor.as_raw_nonzero().get()));
-        // Both have inherited the hold files, so they must be gone before `run` releases the lock.
-        launcher.exec(self.argv_file, self.stdin).inspect_err(|_| {
-            kill_and_reap(group);
-            kill_and_reap(monitor);
-        })?;
-        Ok(Started {
-            group,
-            monitor,
-            _liveness: self.liveness_writer,
-            _holds: self.holds,
-        })
-    }
-}
-
 struct Supervisor {
     /// The command's pid, which is also the ID of its process group.
     group: Pid,
-    /// The monitor, until it is reaped.
-    monitor: Option<Pid>,
+    descendants: Descendants,
     terminal: Option<Terminal>,
     reports: Sender,
     deadline: u64,
@@ -278,12 +215,23 @@ impl Supervisor {
     fn forward(&mut self, signal: Signal) {
         self.forwarded = self.forwarded | signal.into();
         let groups = match self.exit {
-            None => HashSet::from([self.group]),
-            Some(_) => children().into_iter().map(|(_, group)| group).collect(),
+            None => {
+                self.descendants.track();
+                HashSet::from([self.group])
+            }
+            Some(_) => self.orphans().into_iter().map(|(_, group)| group).collect(),
         };
         for group in groups {
             signal_group(group, signal);
         }
+    }
+
+    /// Returns the pid and the group of each orphan. The command's group counts as one, because a
+    /// scan can miss its members.
+    fn orphans(&mut self) -> Vec<(Pid, Pid)> {
+        let mut orphans = self.descendants.roots();
+        orphans.extend(self.live_group().map(|group| (group, group)));
+        orphans
     }
 
     fn on_parent_exit(&mut self) {
@@ -302,15 +250,15 @@ impl Supervisor {
             kill_at,
             gave_up: false,
         });
-        signal_all(self.live_group(), Signal::TERM);
+        self.descendants.signal(self.live_group(), Signal::TERM);
         // A stopped process cannot handle the signal.
-        signal_all(self.live_group(), Signal::CONT);
+        self.descendants.signal(self.live_group(), Signal::CONT);
     }
 
     /// Returns the command's group while its ID cannot have been reused. Members that remain after
     /// that are still found as descendants.
     fn live_group(&self) -> Option<Pid> {
-        (self.exit.is_none() || self.monitor.is_some()).then_some(self.group)
+        (self.exit.is_none() || has_child_in(self.group)).then_some(self.group)
     }
 
     /// Sends `SIGTERM` or `SIGKILL` if it is due.
@@ -328,7 +276,7 @@ impl Supervisor {
             .as_mut()
             .filter(|termination| now >= termination.kill_at)
         {
-            signal_all(group, Signal::KILL);
+            self.descendants.signal(group, Signal::KILL);
             termination.gave_up = now >= termination.kill_at.saturating_add(KILL_TIMEOUT_MS);
         }
     }
@@ -341,8 +289,8 @@ impl Supervisor {
                 self.on_stop(pid, signal);
             } else if pid == self.group && self.exit.is_none() {
                 self.on_exit(status);
-            } else if Some(pid) == self.monitor {
-                self.monitor = None;
+            } else if Some(pid) == self.descendants.monitor {
+                self.descendants.monitor = None;
             }
         }
     }
@@ -363,7 +311,11 @@ impl Supervisor {
     fn on_exit(&mut self, status: WaitStatus) {
         let killed = status.terminating_signal().map(Report::Signaled);
         self.exit = status.exit_status().map(Report::Exited).or(killed);
-        let observed = self.monitor.map(SignalSet::pending_for).unwrap_or_default();
+        let observed = self
+            .descendants
+            .monitor
+            .map(SignalSet::pending_for)
+            .unwrap_or_default();
         let received = (self.forwarded | observed).only_terminating();
         // A wrapper that alone received HUP, INT, QUIT or TERM reports it as 128 plus its number.
         let trapped = matches!(status.exit_status(), Some(129..=131 | 143));
@@ -381,16 +333,17 @@ impl Supervisor {
     }
 
     fn poll_drain(&mut self) {
-        let (Some(drain), None) = (&mut self.drain, &self.termination) else {
+        let Some(mut drain) = self.drain.take_if(|_| self.termination.is_none()) else {
             return;
         };
-        drain.terminate_orphans();
+        drain.terminate_orphans(self.orphans());
         if drain.take_notice()
-            && let Some(pid) = descendants(self.monitor).first()
+            && let Some(process) = self.descendants.scan().first()
         {
             self.reports
-                .send(Report::Draining(pid.as_raw_nonzero().get()));
+                .send(Report::Draining(process.pid.as_raw_nonzero().get()));
         }
+        self.drain = Some(drain);
     }
 
     /// Returns `true` once the supervisor may exit. As in a shell, the background children of a
@@ -399,7 +352,7 @@ impl Supervisor {
         match &self.termination {
             None if self.drain.is_none() => self.exit.is_some(),
             Some(termination) if termination.gave_up => true,
-            _ => self.exit.is_some() && all_reaped(&mut self.monitor),
+            _ => self.exit.is_some() && self.descendants.all_reaped(),
         }
     }
 
@@ -407,11 +360,12 @@ impl Supervisor {
         if let Some(terminal) = &mut self.terminal {
             terminal.restore();
         }
-        if let Some(monitor) = self.monitor {
+        if let Some(monitor) = self.descendants.monitor {
             kill_and_reap(monitor);
         }
-        let survivors = descendants(None).len();
-        if self.termination.is_some() && survivors > 0 {
+        if self.termination.is_some()
+            && let survivors @ 1.. = self.descendants.scan().len()
+        {
             let survivors = i32::try_from(survivors).unwrap_or(i32::MAX);
             self.reports.send(Report::Survivors(survivors));
         }
