@@ -25,7 +25,6 @@ mod input;
 mod kinds;
 mod ls;
 mod plain_and_fencing;
-mod portable;
 mod pty;
 mod red_lock;
 mod rotation;

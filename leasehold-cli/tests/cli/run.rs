@@ -1,6 +1,7 @@
 //! `leasehold run`, on each store.
 
 mod kill;
+mod portable;
 pub(crate) mod shutdown;
 
 use crate::support::{
@@ -379,6 +380,32 @@ fn the_command_starts_with_its_exact_arguments_and_default_signals() {
         result.stdout.contains("SigBlk:\t0000000000000000"),
         "{result:?}"
     );
+}
+
+#[test]
+fn a_command_line_larger_than_a_socket_buffer_arrives_whole() {
+    let argument = "x".repeat(100_000);
+    let mut args = vec!["run", "job", "--", "printf", "%s"];
+    args.extend([argument.as_str(); 6]);
+    assert_eq!(Fixture::local().exec(&args).stdout.len(), 600_000);
+}
+
+#[test]
+fn a_missing_interpreter_and_crlf_line_endings_are_named() {
+    let fixture = Fixture::local();
+    for (first_line, expected) in [
+        ("#!/bin/sh\\r", "Windows line endings (CRLF)"),
+        (
+            "#! /no/python -u",
+            "its interpreter \"/no/python\" was not found",
+        ),
+    ] {
+        let write = format!("printf '{first_line}\\n' > script; chmod +x script");
+        assert_eq!(fixture.run(&[], &write).wait().code, 0);
+        let result = fixture.exec(&["run", "job", "--", "./script"]);
+        assert_eq!(result.code, 127, "{result:?}");
+        assert!(result.stderr.contains(expected), "{result:?}");
+    }
 }
 
 #[test]

@@ -72,13 +72,18 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 pub(crate) struct Fixture {
     dir: TempDir,
     server: Option<Server>,
+    portable: bool,
 }
 
 impl Fixture {
     /// Creates a fixture that uses the local store.
     pub(crate) fn local() -> Self {
         let dir = tempfile::tempdir().expect("cannot create a directory");
-        Self { dir, server: None }
+        Self {
+            dir,
+            server: None,
+            portable: false,
+        }
     }
 
     /// Creates a fixture with its own Redis server.
@@ -93,6 +98,14 @@ impl Fixture {
         Self {
             server: Some(Server::start(options)),
             ..Self::local()
+        }
+    }
+
+    /// Makes `leasehold` control processes as it does on macOS.
+    pub(crate) fn portable(self) -> Self {
+        Self {
+            portable: true,
+            ..self
         }
     }
 
@@ -152,6 +165,9 @@ impl Fixture {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
+        if self.portable {
+            command.env("LEASEHOLD_TEST_PORTABLE", "1");
+        }
         if let Some(server) = &self.server {
             command.env("LEASEHOLD_URL", server.url());
         }
@@ -306,6 +322,15 @@ fn stat_field(pid: &str, index: usize) -> Option<String> {
     fields.split_whitespace().nth(index).map(str::to_owned)
 }
 
+/// Returns the pids of the children of `parent`.
+pub(crate) fn children(parent: &str) -> Vec<String> {
+    let entries = fs::read_dir("/proc").expect("cannot list /proc");
+    entries
+        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
+        .filter(|pid| stat_field(pid, 1).is_some_and(|found| found == parent))
+        .collect()
+}
+
 /// Returns `true` if the process exists and is not a zombie.
 pub(crate) fn alive(pid: &str) -> bool {
     stat_field(pid, 0).is_some_and(|state| state != "Z" && state != "X")
@@ -345,7 +370,7 @@ fn catch_ignored_signals() {
 }
 
 /// Returns `true` if signal `number` is in the set that `/proc/PID/status` lists after `label`.
-fn in_signal_set(pid: &str, label: &str, number: i32) -> bool {
+pub(crate) fn in_signal_set(pid: &str, label: &str, number: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status
         .lines()

@@ -3,18 +3,14 @@
 use std::fs;
 
 use super::shutdown::{Job, PLAIN};
-use crate::support::{alive, eventually, kill, stopped};
+use crate::support::{alive, children, eventually, kill, stopped};
 
 /// Returns the pids of the supervisor and its children, except the command.
 fn internal_processes(job: &Job) -> Vec<String> {
     let [supervisor, wrapper] =
         ["supervisor", "wrapper"].map(|file| job.fixture.wait_for_file(file));
-    let parent = format!("PPid:\t{supervisor}\n");
-    let mut found: Vec<_> = fs::read_dir("/proc")
-        .unwrap()
-        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-        .filter(|pid| *pid != wrapper && proc_file(pid, "status").contains(&parent))
-        .collect();
+    let mut found = children(&supervisor);
+    found.retain(|pid| *pid != wrapper);
     found.push(supervisor);
     found
 }
@@ -24,7 +20,7 @@ fn proc_file(pid: &str, file: &str) -> String {
 }
 
 /// Stops `run` first and kills it last, so that it cannot react to the death of the `others`.
-fn kill_together(run: &str, others: &[String]) {
+pub(super) fn kill_together(run: &str, others: &[String]) {
     kill("STOP", run);
     eventually("`run` to stop", || stopped(run));
     for pid in others {

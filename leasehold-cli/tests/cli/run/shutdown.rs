@@ -30,7 +30,10 @@ pub(crate) struct Job {
 
 impl Job {
     pub(crate) fn new(wrapper: &str) -> Self {
-        let fixture = Fixture::redis();
+        Self::in_fixture(Fixture::redis(), wrapper)
+    }
+
+    pub(super) fn in_fixture(fixture: Fixture, wrapper: &str) -> Self {
         let wrapper = format!("ulimit -c 0; echo $PPID > supervisor; echo $$ > wrapper; {wrapper}");
         fs::write(fixture.file("wrapper.sh"), wrapper).unwrap();
         fs::write(fixture.file("worker.sh"), WORKER).unwrap();

@@ -1,1 +1,0 @@
-//! The portable process control, which macOS uses.
