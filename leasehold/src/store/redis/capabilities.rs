@@ -1,7 +1,7 @@
 //! Finds out what a server can do: which protocol it speaks, and how it runs scripts.
 //!
-//! Every connection tries the commands anew. Neither a version nor the wording of a refusal decides
-//! anything, because hosted services and proxies differ from Redis in both.
+//! Every connection tries the commands anew. It ignores versions, and uses the wording of an error
+//! only to recognize an outage, because hosted services and proxies differ from Redis in both.
 
 use std::future::ready;
 use std::pin::pin;
@@ -31,7 +31,7 @@ const PROBE_SCRIPT: Source<'static> = Source {
     text: "return 1",
     hash: "e0e1f9fabfc9d4800c877a703b823ac0578ff8db",
 };
-/// Declared for proxies that require a key, and never accessed. The documented ACL allows it.
+/// A key for proxies that require one. It is never written. The documented ACL allows it.
 pub(super) const PROBE_KEY: &str = "leasehold:client:probe";
 
 /// What the server behind one command connection can do.

@@ -56,7 +56,7 @@ pub(super) struct Endpoint {
 struct History {
     /// The dialect of the latest connection, or `None` before the first.
     dialect: Option<Dialect>,
-    /// When the server first rejected the credentials since that connection.
+    /// When the server first rejected the credentials since it last accepted a login.
     rejected_at: Option<Timestamp>,
 }
 
@@ -209,6 +209,12 @@ impl Endpoint {
         self.open_stream(deadline, &AtomicBool::new(false)).await
     }
 
+    /// Records that the server has accepted a login, which ends a rotation.
+    pub(super) fn login_succeeded(&self, used: Option<&Credentials>) {
+        self.login.on_accepted(used);
+        self.history.lock().rejected_at = None;
+    }
+
     /// Converts the failure of a login.
     pub(super) fn login_failed(&self, cause: RedisError, used: Option<&Credentials>) -> Error {
         let server = self.to_string();
@@ -248,11 +254,8 @@ impl Endpoint {
                 return Err(self.login_failed(cause, credentials.as_ref()));
             }
         };
-        self.login.on_accepted(credentials.as_ref());
-        *self.history.lock() = History {
-            dialect: Some(handle.dialect),
-            rejected_at: None,
-        };
+        self.login_succeeded(credentials.as_ref());
+        self.history.lock().dialect = Some(handle.dialect);
         let (queue, task) = RequestQueue::new(handle.clone(), io);
         let mut driver = JoinSet::new();
         let abort = driver.spawn(task);
@@ -339,6 +342,7 @@ mod tests {
     use super::*;
     use crate::model::{ClientId, Ttl};
     use crate::op::record::{ClientInfo, WriteRecord};
+    use crate::store::credentials::Provider;
     use crate::store::redis::url::Servers;
 
     fn parse(url: &str) -> Result<Endpoint> {
@@ -377,6 +381,24 @@ mod tests {
         assert_eq!(endpoint.login.password.as_deref(), Some("s@cret"));
         assert_eq!(endpoint.database, 3);
         assert!(!format!("{endpoint:?}").contains("cret"));
+    }
+
+    #[test]
+    fn an_accepted_login_restores_the_grace_for_the_next_rotation() {
+        let mut endpoint = parse("redis://host").unwrap();
+        let never_called = std::future::pending::<Result<Credentials>>;
+        endpoint.login.provider = Some(Provider::new(never_called));
+        *endpoint.history.lock() = History {
+            dialect: Some(Dialect::Resp3),
+            rejected_at: Some(Clock::Boot.now().before(ROTATION_GRACE)),
+        };
+        let reject = || {
+            let cause = (redis::ErrorKind::AuthenticationFailed, "wrong password");
+            endpoint.login_failed(cause.into(), None)
+        };
+        assert!(matches!(reject(), Error::Refused(Refusal::Auth(_))));
+        endpoint.login_succeeded(None);
+        assert!(reject().is_retryable());
     }
 
     #[test]

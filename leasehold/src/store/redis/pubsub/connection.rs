@@ -154,7 +154,9 @@ impl PubSubConnection {
             }
         }
         let named = self.frames.recv().await;
-        named.map(drop).ok_or_else(closed)
+        named.ok_or_else(closed)?;
+        server.login_succeeded(credentials);
+        Ok(())
     }
 }
 
