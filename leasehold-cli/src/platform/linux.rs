@@ -54,10 +54,10 @@ impl Platform for Linux {
         Some(entries.filter_map(read).collect())
     }
 
-    fn has_env(&self, pid: Pid, entry: &str) -> bool {
+    fn has_env(&self, pid: Pid, entry: &CStr) -> bool {
         let environ = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         let mut entries = environ.split(|&byte| byte == 0);
-        entries.any(|found| found == entry.as_bytes())
+        entries.any(|found| found == entry.to_bytes())
     }
 
     fn ignored_signals(&self, _: &[i32]) -> u64 {

@@ -90,7 +90,7 @@ pub(crate) trait Platform {
 
     /// Returns `true` if `pid` is known to have started with `entry`, a `NAME=value` pair, in its
     /// environment.
-    fn has_env(&self, _pid: Pid, _entry: &str) -> bool {
+    fn has_env(&self, _pid: Pid, _entry: &CStr) -> bool {
         false
     }
 

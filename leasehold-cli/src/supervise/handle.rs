@@ -1,25 +1,26 @@
-//! Starts and controls the supervisor from `run`.
+//! Controls the supervisor from `run`.
 
-use std::ffi::{OsStr, OsString};
+use std::collections::BTreeMap;
+use std::ffi::{CString, OsStr, OsString};
 use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::UnixStream as StdStream;
-use std::process::Stdio;
 use std::time::Duration;
 
 use leasehold::Lease;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
 
+use super::assignment::{Assignment, Settings};
 use super::ipc::{Receiver, Sender};
 use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
-use super::processes::{Descendants, reap_exited};
+use super::processes::{Descendants, is_running, reap_exited};
 use super::protocol::{Instruction, Report};
-use super::{SUPERVISOR_ARGUMENT, SUPERVISOR_NAME, clock, ipc, terminal};
+use super::standby::Standby;
+use super::{clock, ipc, terminal};
 use crate::platform::platform;
 
 /// The command to supervise, and its lease.
@@ -38,7 +39,9 @@ pub(crate) struct Job<'a> {
 /// A running supervisor. If this process dies, the supervisor terminates the command.
 #[derive(Debug)]
 pub(crate) struct SupervisorHandle {
-    child: Child,
+    /// The supervisor, until it is reaped.
+    pid: Option<Pid>,
+    sigchld: unix::Signal,
     reports: Receiver,
     instructions: Sender,
     group: Option<Pid>,
@@ -51,61 +54,48 @@ pub(crate) struct SupervisorHandle {
 }
 
 impl SupervisorHandle {
-    /// Starts the supervisor, which starts the command.
-    pub(crate) fn start(job: Job<'_>) -> io::Result<Self> {
+    /// Makes the supervisor start the command.
+    pub(crate) fn start(standby: Standby, job: Job<'_>) -> io::Result<Self> {
         // If the supervisor is killed, the command becomes our child.
         platform().adopt_orphans(true)?;
-        let (ours, theirs) = StdStream::pair()?;
-        let (stdin, stdout) = (io::stdin(), io::stdout());
+        let sigchld = unix::signal(SignalKind::child())?;
         for hold_file in &job.hold_files {
-            // The file is passed over the socket. If it were also inherited, the command would have
-            // two copies.
+            // The file is passed over the socket, so a new supervisor must not inherit it too.
             fcntl_setfd(hold_file, FdFlags::CLOEXEC)?;
         }
-        let (liveness_reader, liveness_writer) = io::pipe()?;
-        let mut descriptors = vec![
-            stdin.as_fd(),
-            stdout.as_fd(),
-            liveness_reader.as_fd(),
-            liveness_writer.as_fd(),
-        ];
-        descriptors.extend(job.hold_files.iter().map(AsFd::as_fd));
-        ipc::send_fds(&ours, &descriptors)?;
-
-        let deadline = deadline(job.lease);
-        let mut command = Command::new(platform().executable()?);
-        command
-            .arg0(OsStr::from_bytes(SUPERVISOR_NAME.to_bytes()))
-            .arg(SUPERVISOR_ARGUMENT)
-            .arg(format!("--deadline={deadline}"))
-            .arg(format!("--grace={}", clock::millis(job.grace).max(1)));
         let job_control = terminal::foreground_state();
         let in_foreground = job_control.is_some_and(|(_, foreground)| foreground)
             && terminal::starts_in_foreground();
-        if let Some((group, _)) = job_control {
-            command.arg(format!("--terminal-of={}", group.as_raw_nonzero()));
+        let deadline = deadline(job.lease);
+        let (liveness_reader, liveness_writer) = io::pipe()?;
+        let argv = job.command.iter().map(|arg| CString::new(arg.as_bytes()));
+        let assignment = Assignment {
+            settings: Settings {
+                deadline,
+                grace: clock::millis(job.grace).max(1),
+                terminal_of: job_control.map(|(group, _)| group),
+                foreground: in_foreground,
+                inherit_holds: job.inherit_hold_files,
+            },
+            argv: argv.collect::<Result<_, _>>()?,
+            environment: environment(job.environment)?,
+            stdin: io::stdin().as_fd().try_clone_to_owned()?,
+            stdout: io::stdout().as_fd().try_clone_to_owned()?,
+            liveness_reader: liveness_reader.into(),
+            liveness_writer: liveness_writer.try_clone()?.into(),
+            holds: job.hold_files.into_iter().map(OwnedFd::from).collect(),
+        };
+        let (pid, socket) = standby.take()?;
+        // If the supervisor has just died, the missing report shows that.
+        if let Err(error) = assignment.send(&socket)
+            && error.kind() != io::ErrorKind::BrokenPipe
+        {
+            return Err(error);
         }
-        command.args(in_foreground.then_some("--foreground"));
-        command.arg(format!("--hold-files={}", job.hold_files.len()));
-        command.args(job.inherit_hold_files.then_some("--inherit"));
-        for (name, value) in job.environment {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        let child = command
-            .stdin(OwnedFd::from(theirs))
-            .stdout(Stdio::null())
-            .process_group(0)
-            .spawn()?;
-        // Close our copy of the supervisor's end, so that the write fails if the supervisor dies.
-        drop(command);
-        // The missing report shows such a failure.
-        let _ = ipc::send_argv(&ours, job.command);
-        let (reports, instructions) = ipc::split(ours)?;
+        let (reports, instructions) = ipc::split(socket)?;
         Ok(Self {
-            child,
+            pid: Some(pid),
+            sigchld,
             reports,
             instructions,
             group: None,
@@ -148,8 +138,7 @@ impl SupervisorHandle {
     /// Resumes the supervisor in case it was stopped, and sends the deadline if the lease has been
     /// extended.
     pub(crate) fn sync_deadline(&mut self, lease: &Lease) {
-        let pid = self.child.id().and_then(|pid| i32::try_from(pid).ok());
-        if let Some(pid) = pid.and_then(Pid::from_raw) {
+        if let Some(pid) = self.pid {
             let _ = kill_process(pid, Signal::CONT);
         }
         let deadline = deadline(lease);
@@ -161,7 +150,10 @@ impl SupervisorHandle {
 
     /// Waits until the supervisor has exited, which closes its file descriptors.
     pub(crate) async fn wait(&mut self) {
-        let _ = self.child.wait().await;
+        while self.pid.is_some_and(is_running) {
+            self.sigchld.recv().await;
+        }
+        self.pid = None;
     }
 
     /// Terminates the command after the supervisor was killed, before the lease expires. Returns
@@ -194,6 +186,23 @@ impl SupervisorHandle {
             sleep(Duration::from_millis(10)).await;
         }
     }
+}
+
+/// Returns the environment of this process with `changes`, as `NAME=value` pairs.
+fn environment(changes: Vec<(&str, Option<OsString>)>) -> io::Result<Vec<CString>> {
+    let mut variables = BTreeMap::from_iter(std::env::vars_os());
+    for (name, value) in changes {
+        match value {
+            Some(value) => variables.insert(name.into(), value),
+            None => variables.remove(OsStr::new(name)),
+        };
+    }
+    let pair = |(name, value): (OsString, OsString)| {
+        Ok(CString::new(
+            [name.as_bytes(), b"=", value.as_bytes()].concat(),
+        )?)
+    };
+    variables.into_iter().map(pair).collect()
 }
 
 /// Returns when the lease expires, on the shared clock. Reads the clock first, so that a delay

@@ -1,16 +1,11 @@
-//! The socket between `run` and its supervisor. It carries file descriptors and the command
-//! line once, then lines in both directions.
-//!
-//! The descriptors are passed instead of inherited, so that no other child process can inherit
-//! them. If the command line were among the supervisor's arguments, `pkill -f CMD` would select the
-//! supervisor too.
+//! The socket between `run` and its supervisor. It carries the [assignment](super::assignment) once, then
+//! lines in both directions.
 
-use std::ffi::{CString, OsString};
+use std::ffi::CString;
 use std::fmt::Display;
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{BorrowedFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -80,21 +75,19 @@ pub(super) fn receive_fds(socket: &UnixStream) -> io::Result<Vec<OwnedFd>> {
     descriptors.map(close_on_exec).collect()
 }
 
-/// Sends the command line: its length, then each argument and a NUL. Blocks if it exceeds the
-/// socket's buffer, so the supervisor must be running.
-pub(super) fn send_argv(mut socket: &UnixStream, argv: &[OsString]) -> io::Result<()> {
-    let bytes = argv.iter().flat_map(|arg| [arg.as_bytes(), b"\0"]);
-    let bytes = bytes.collect::<Vec<_>>().concat();
+/// Sends the total length, then each string and a NUL. Blocks while the socket's buffer is full.
+pub(super) fn send_strings(mut socket: &UnixStream, strings: &[CString]) -> io::Result<()> {
+    let bytes = Vec::from_iter(strings.iter().map(CString::as_bytes_with_nul)).concat();
     socket.write_all(&[&bytes.len().to_ne_bytes(), &bytes[..]].concat())
 }
 
-/// Receives the command line from [`send_argv`].
-pub(super) fn receive_argv(mut socket: &UnixStream) -> io::Result<Vec<CString>> {
+/// Receives the strings from [`send_strings`].
+pub(super) fn receive_strings(mut socket: &UnixStream) -> io::Result<Vec<CString>> {
     let mut length = [0; size_of::<usize>()];
     socket.read_exact(&mut length)?;
     let mut bytes = vec![0; usize::from_ne_bytes(length)];
     socket.read_exact(&mut bytes)?;
-    bytes.pop();
-    let arguments = bytes.split(|&byte| byte == 0).map(CString::new);
-    Ok(arguments.collect::<Result<_, _>>()?)
+    let strings = bytes.split_inclusive(|&byte| byte == 0);
+    let strings = strings.map(|string| CString::from_vec_with_nul(string.to_vec()));
+    strings.collect::<Result<_, _>>().map_err(io::Error::other)
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
-use nix::unistd::{dup2_stdin, dup2_stdout, execv};
+use nix::unistd::{dup2_stdin, dup2_stdout, execve};
 use rustix::process::{Pid, Signal, getpid, getppid};
 
 use super::fork::fork;
@@ -27,6 +27,7 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 /// What the command starts with.
 pub(super) struct Program {
     pub(super) argv: Vec<CString>,
+    pub(super) environment: Vec<CString>,
     pub(super) stdin: OwnedFd,
     pub(super) stdout: OwnedFd,
     pub(super) signal_mask: SigSet,
@@ -77,20 +78,24 @@ fn launch(program: Program, supervisor: Pid, mut socket: &UnixStream) -> io::Res
     signal_hook::flag::register(Signal::PIPE.as_raw(), Arc::default())?;
     socket.read_exact(&mut [0])?;
     program.signal_mask.thread_set_mask()?;
-    exec(&program.argv)
+    exec(&program.argv, &program.environment)
 }
 
 /// Like execvp(3), except that it never passes a binary file to the shell.
-fn exec(argv: &[CString]) -> io::Result<Infallible> {
+fn exec(argv: &[CString], environment: &[CString]) -> io::Result<Infallible> {
     let (program, arguments) = argv.split_first().ok_or(Errno::EINVAL)?;
     let mut failure = Errno::ENOENT;
     for path in candidates(OsStr::from_bytes(program.as_bytes())) {
         let file = CString::new(path.as_os_str().as_bytes())?;
-        let Err(errno) = execv(&file, argv);
+        let Err(errno) = execve(&file, argv, environment);
         match errno {
             Errno::ENOEXEC if is_text(&path) => {
                 let shell = [c"/bin/sh".into(), c"--".into(), file];
-                return Ok(execv(c"/bin/sh", &[&shell[..], arguments].concat())?);
+                return Ok(execve(
+                    c"/bin/sh",
+                    &[&shell[..], arguments].concat(),
+                    environment,
+                )?);
             }
             Errno::EACCES => failure = errno,
             Errno::ENOENT | Errno::ENOTDIR | Errno::ESTALE | Errno::ENODEV | Errno::ETIMEDOUT => {

@@ -5,6 +5,7 @@
 //! deadline. If both are killed, the kernel kills the command ([`launcher`]) and the [`monitor`]
 //! kills its descendants.
 
+mod assignment;
 mod clock;
 mod drain;
 mod fork;
@@ -15,6 +16,7 @@ mod launcher;
 mod monitor;
 mod processes;
 mod protocol;
+mod standby;
 mod startup;
 mod supervisor;
 pub(crate) mod terminal;
@@ -24,26 +26,19 @@ pub(crate) use launcher::describe_failure;
 pub(crate) use monitor::HOLD_VARIABLE;
 pub(crate) use processes::reap_orphans;
 pub(crate) use protocol::{Instruction, Report};
-
-use std::ffi::CStr;
+pub(crate) use standby::Standby;
 
 use crate::exit::Exit;
 use crate::output::print_stderr;
 use crate::platform::platform;
 
-/// The supervisor's first argument. It is not a subcommand, which keeps it out of the help.
-const SUPERVISOR_ARGUMENT: &str = "supervise";
-/// The supervisor's process name and `argv[0]`. It omits "leasehold", so that `pkill leasehold`
-/// does not match.
-const SUPERVISOR_NAME: &CStr = c"hold-supervisor";
-
 /// Runs the supervisor if `run` started this process as one. Call it before starting any thread.
 pub(crate) fn run_if_supervisor() -> Option<Exit> {
-    if std::env::args_os().nth(1)? != SUPERVISOR_ARGUMENT {
+    if std::env::args_os().nth(1)? != standby::ARGUMENT {
         return None;
     }
     // Otherwise the kernel names the process "exe".
-    platform().set_process_name(SUPERVISOR_NAME);
+    platform().set_process_name(standby::NAME);
     let Err(error) = supervisor::main() else {
         return Some(Exit::Success);
     };

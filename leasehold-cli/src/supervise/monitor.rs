@@ -6,7 +6,7 @@
 //! It also kills the command's descendants when both `run` and the supervisor have died. It detects
 //! that by reading from a pipe whose only writers are those two.
 
-use std::env;
+use std::ffi::CString;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -22,13 +22,20 @@ use crate::platform::{Process, platform};
 /// The environment variable that contains the command's hold ID.
 pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";
 
+/// Returns the entry of the command's `environment` that identifies its descendants.
+pub(super) fn marker(environment: &[CString]) -> Option<CString> {
+    let is_hold = |entry: &&CString| {
+        let rest = entry.as_bytes().strip_prefix(HOLD_VARIABLE.as_bytes());
+        matches!(rest, Some([b'=', _, ..]))
+    };
+    environment.iter().find(is_hold).cloned()
+}
+
 /// The monitor's entry point. Normally the supervisor kills it while it is still reading.
 #[expect(clippy::disallowed_methods, reason = "this process has no runtime")]
-pub(super) fn main(liveness_pipe: OwnedFd) -> io::Result<()> {
+pub(super) fn main(liveness_pipe: OwnedFd, marker: Option<CString>) -> io::Result<()> {
     // This also closes the socket to `run`, which must see its end when the supervisor dies.
     dup2_stdin(liveness_pipe)?;
-    let hold = env::var(HOLD_VARIABLE).map_err(io::Error::other)?;
-    let entry = format!("{HOLD_VARIABLE}={hold}");
     io::copy(&mut io::stdin(), &mut io::sink())?;
 
     // The lease may be about to expire, so there is no grace period. The group comes first, because
@@ -36,9 +43,12 @@ pub(super) fn main(liveness_pipe: OwnedFd) -> io::Result<()> {
     let in_group = |process: &Process| process.group == Some(getpgrp());
     kill_subtrees(in_group);
     // Orphans now belong to init. Only the inherited hold id identifies those outside the group.
-    let in_job = |process: &Process| {
-        in_group(process) || (!hold.is_empty() && platform().has_env(process.pid, &entry))
+    let is_marked = |pid| {
+        marker
+            .as_ref()
+            .is_some_and(|entry| platform().has_env(pid, entry))
     };
+    let in_job = |process: &Process| in_group(process) || is_marked(process.pid);
     let deadline = clock::now() + KILL_TIMEOUT_MS;
     while kill_subtrees(in_job) > 0 && clock::now() < deadline {
         std::thread::sleep(Duration::from_millis(10));

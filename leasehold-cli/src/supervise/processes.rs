@@ -129,9 +129,14 @@ fn select_subtrees(all: &[Process], is_root: impl Fn(&Process) -> bool) -> Vec<P
     found
 }
 
+/// Returns `true` unless the child `pid` has exited, in which case it is reaped.
+pub(super) fn is_running(pid: Pid) -> bool {
+    matches!(waitpid(Some(pid), WaitOptions::NOHANG), Ok(None))
+}
+
 /// Kills `child` and waits for it. Does nothing if it has already been reaped.
 pub(super) fn kill_and_reap(child: Pid) {
-    if let Ok(None) = waitpid(Some(child), WaitOptions::NOHANG) {
+    if is_running(child) {
         let _ = kill_process(child, Signal::KILL);
         let _ = waitpid(Some(child), WaitOptions::empty());
     }

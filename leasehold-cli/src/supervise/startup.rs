@@ -1,15 +1,15 @@
 //! Starts the command and its monitor from the supervisor.
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::net::UnixStream;
+use std::os::fd::OwnedFd;
 
 use nix::sys::signal::SigSet;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Pid;
 
+use super::assignment::Assignment;
 use super::fork::fork;
-use super::ipc::{self, Sender};
+use super::ipc::Sender;
 use super::launcher::{Launcher, Program};
 use super::monitor;
 use super::processes::kill_and_reap;
@@ -31,21 +31,25 @@ pub(super) struct Started {
 }
 
 impl Forks {
-    /// Receives the command from `run`, and forks. The command inherits the hold files if `inherit`
-    /// is set, and starts with `signal_mask`.
-    pub(super) fn start(hold_files: usize, inherit: bool, signal_mask: SigSet) -> io::Result<Self> {
-        let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-        let mut fixed = ipc::receive_fds(&socket)?;
-        let argv = ipc::receive_argv(&socket)?;
-        drop(socket);
-        let holds = fixed.split_off(fixed.len().saturating_sub(hold_files));
-        let [stdin, stdout, liveness_reader, liveness_writer] =
-            <[OwnedFd; 4]>::try_from(fixed).map_err(|_| rustix::io::Errno::BADF)?;
-        for hold in holds.iter().filter(|_| inherit) {
+    /// Forks both processes. The command will start with `signal_mask`.
+    pub(super) fn start(assignment: Assignment, signal_mask: SigSet) -> io::Result<Self> {
+        let Assignment {
+            settings,
+            argv,
+            environment,
+            stdin,
+            stdout,
+            liveness_reader,
+            liveness_writer,
+            holds,
+        } = assignment;
+        for hold in holds.iter().filter(|_| settings.inherit_holds) {
             fcntl_setfd(hold, FdFlags::empty())?;
         }
+        let marker = monitor::marker(&environment);
         let launcher = Launcher::fork(Program {
             argv,
+            environment,
             stdin,
             stdout,
             signal_mask,
@@ -54,7 +58,7 @@ impl Forks {
         let forked = fork(c"hold-monitor", Some(group)).inspect_err(|_| kill_and_reap(group))?;
         let Some(monitor) = forked else {
             drop((launcher, liveness_writer));
-            std::process::exit(monitor::main(liveness_reader).is_err().into());
+            std::process::exit(monitor::main(liveness_reader, marker).is_err().into());
         };
         let started = Started {
             group,

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use clap::Parser;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpgid, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
+use super::assignment::{Assignment, Settings};
 use super::drain::Drain;
 use super::ipc::{Receiver, Sender};
 use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
@@ -30,43 +30,17 @@ const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
 /// The longest sleep between clock checks. Timers do not advance during system suspend.
 const CLOCK_POLL_INTERVAL_MS: u64 = 500;
 
-/// The arguments that `run` passes to the supervisor.
-#[derive(Debug, Parser)]
-struct Args {
-    /// When the lease expires, in milliseconds since boot.
-    #[arg(long)]
-    deadline: u64,
-
-    /// Milliseconds between TERM and KILL.
-    #[arg(long)]
-    grace: u64,
-
-    /// The process group of `run`, if there is a terminal.
-    #[arg(long)]
-    terminal_of: Option<i32>,
-
-    /// Whether the command gets the terminal's foreground at once.
-    #[arg(long)]
-    foreground: bool,
-
-    /// The number of hold files.
-    #[arg(long)]
-    hold_files: usize,
-
-    /// Whether the command inherits the hold files.
-    #[arg(long)]
-    inherit: bool,
-}
-
 /// Runs the supervisor until the command has exited.
 pub(super) fn main() -> io::Result<()> {
-    let args = Args::try_parse_from(std::env::args_os().skip(1))
-        .map_err(|error| io::Error::other(error.kind().to_string()))?;
     platform().adopt_orphans(true)?;
     let terminating: Vec<_> = terminating().collect();
+    let Some(assignment) = Assignment::receive(&socket()?)? else {
+        return Ok(());
+    };
+    let settings = assignment.settings;
     // The forks inherit the mask, so the monitor cannot miss a signal while it starts.
     let signal_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let forks = Forks::start(args.hold_files, args.inherit, signal_mask);
+    let forks = Forks::start(assignment, signal_mask);
     // A service manager may signal every process, but the supervisor must outlive the command.
     let signalled = Arc::new(AtomicBool::new(false));
     for number in terminating {
@@ -78,23 +52,28 @@ pub(super) fn main() -> io::Result<()> {
     runtime.block_on(async {
         let _caught = catch(&[SignalKind::user_defined1(), SignalKind::user_defined2()])?;
         signal_mask.thread_set_mask()?;
-        supervise(args, forks, signalled).await
+        supervise(settings, forks, signalled).await
     })
 }
 
+/// Returns the socket to `run`.
+fn socket() -> io::Result<StdStream> {
+    Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
+}
+
 async fn supervise(
-    args: Args,
+    settings: Settings,
     forks: io::Result<Forks>,
     signalled: Arc<AtomicBool>,
 ) -> io::Result<()> {
     let mut children = signal(SignalKind::child())?;
-    let socket = StdStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let (instructions, reports) = ipc::split(socket)?;
-    let owner = args.terminal_of.and_then(Pid::from_raw);
+    let (instructions, reports) = ipc::split(socket()?)?;
     // If the terminal has hung up in the meantime, run without job control.
-    let terminal = owner.and_then(|owner| Terminal::new(owner).ok());
+    let terminal = settings
+        .terminal_of
+        .and_then(|owner| Terminal::new(owner).ok());
 
-    if clock::now().saturating_add(args.grace) >= args.deadline {
+    if clock::now().saturating_add(settings.grace) >= settings.deadline {
         if let Ok(forks) = forks {
             forks.cancel();
         }
@@ -115,8 +94,8 @@ async fn supervise(
         descendants: Descendants::new(Some(started.group), Some(started.monitor)),
         terminal,
         reports,
-        deadline: args.deadline,
-        grace: args.grace,
+        deadline: settings.deadline,
+        grace: settings.grace,
         signalled,
         forwarded: SignalSet::default(),
         stopped: false,
@@ -124,7 +103,7 @@ async fn supervise(
         drain: None,
         termination: None,
     };
-    if args.foreground {
+    if settings.foreground {
         supervisor.handle(Instruction::Continue { foreground: true });
     }
     let mut instructions = Some(instructions);

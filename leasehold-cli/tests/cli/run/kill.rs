@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::shutdown::{Job, PLAIN};
-use crate::support::{alive, children, eventually, kill, stopped};
+use crate::support::{Fixture, Process, alive, children, eventually, kill, reaped, stopped};
 
 /// Returns the pids of the supervisor and its children, except the command.
 fn internal_processes(job: &Job) -> Vec<String> {
@@ -65,6 +65,39 @@ fn killing_only_the_supervisor_leaves_workers_their_grace_period() {
     kill("KILL", &job.fixture.wait_for_file("supervisor"));
     job.finish_under_lock();
     assert_eq!(run.wait().code, 70);
+}
+
+#[test]
+fn a_supervisor_that_is_killed_during_the_wait_is_replaced() {
+    let fixture = Fixture::redis();
+    assert_eq!(fixture.exec(&["acquire", "job", "--lease", "1h"]).code, 0);
+    let mut run = fixture.run(&[], "exit 7");
+    let supervisor = waiting_supervisor(&mut run);
+    kill("KILL", &supervisor);
+    eventually("its exit", || !alive(&supervisor));
+    fixture.exec(&["unlock", "job", "--force"]);
+    assert_eq!(run.wait().code, 7);
+}
+
+#[test]
+fn a_wait_that_ends_without_the_lock_leaves_no_process() {
+    let fixture = Fixture::redis();
+    assert_eq!(fixture.exec(&["acquire", "job", "--lease", "1h"]).code, 0);
+    for signal in ["TERM", "KILL"] {
+        let mut run = fixture.run(&[], "true");
+        let supervisor = waiting_supervisor(&mut run);
+        run.signal(signal);
+        assert_eq!(run.wait().stderr, "");
+        assert!(signal == "KILL" || reaped(&supervisor));
+        eventually("the supervisor's exit", || !alive(&supervisor));
+    }
+}
+
+fn waiting_supervisor(run: &mut Process) -> String {
+    run.wait_for_signal_handlers();
+    let pid = run.pid();
+    eventually("the supervisor", || !children(&pid).is_empty());
+    children(&pid).remove(0)
 }
 
 #[test]
