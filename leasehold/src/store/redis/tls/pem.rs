@@ -82,26 +82,61 @@ pub(super) fn identity(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey> {
     Ok(identity)
 }
 
+/// Removes what editors and configuration files add to PEM: indents, quotation marks, no-break
+/// spaces and byte order marks. PEM is ASCII, so dropping the NUL bytes also converts UTF-16.
+fn normalize(pem: &[u8]) -> String {
+    let ascii = pem.iter().filter(|byte| byte.is_ascii() && **byte != 0);
+    let text: String = ascii.map(|byte| char::from(*byte)).collect();
+    // `cat` joins two lines if the first file has no final line break.
+    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+    let is_padding = |c: char| c.is_whitespace() || c == '"' || c == '\'';
+    let lines = text.split(['\r', '\n']);
+    let lines = lines.map(|line| line.trim_matches(is_padding));
+    let lines = lines.filter(|line| !line.is_empty());
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Returns the likely cause or fix if `text` has no PEM section. `tool` is an openssl subcommand.
+fn advice(text: &str, tool: &str) -> String {
+    if text.is_empty() {
+        "it is empty".to_owned()
+    } else if text.starts_with("LS0tLS1CRUdJT") {
+        "it is PEM encoded in base64; decode it with: base64 -d".to_owned()
+    } else if text.contains("-----BEGIN") {
+        "check that it is the right file and has kept its line breaks".to_owned()
+    } else {
+        format!("convert a DER file with: openssl {tool} -inform der -in FILE")
+    }
+}
+
 fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
-    let text = String::from_utf8_lossy(pem);
+    let text = normalize(pem);
     let markers = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
     // Omit the parser's error, which might quote the key.
-    PrivateKeyDer::from_pem_slice(pem).map_err(|_| {
-        Error::config(if markers.iter().any(|marker| text.contains(marker)) {
-            "the client private key is encrypted; decrypt it with: openssl pkey -in KEY -out NEW"
-        } else {
-            "the client private key is not in PEM format: no complete PRIVATE KEY section was found"
-        })
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+        if markers.iter().any(|marker| text.contains(marker)) {
+            return Error::config(
+                "the client private key is encrypted; decrypt it with: openssl pkey -in KEY -out \
+                 NEW",
+            );
+        }
+        Error::config(format!(
+            "the client private key is not in PEM format: no complete PRIVATE KEY section was \
+             found; {}",
+            advice(&text, "pkey")
+        ))
     })
 }
 
 fn certificates(pem: &[u8], role: &str) -> Result<Vec<CertificateDer<'static>>> {
-    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let text = normalize(pem);
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match parsed {
         Ok(parsed) if !parsed.is_empty() => Ok(parsed),
         Ok(_) => Err(Error::config(format!(
             "the {role} certificate is not in PEM format: no BEGIN CERTIFICATE section was found; \
-             convert a DER file with: openssl x509 -inform der -in FILE"
+             {}",
+            advice(&text, "x509")
         ))),
         // Omit the parser's error, which prints the offending line as a list of bytes.
         Err(_) => Err(Error::config(format!(
