@@ -10,9 +10,14 @@ pub(super) const SERVER_PORT: u16 = 6379;
 pub(super) const SENTINEL_PORT: u16 = 26379;
 /// The port on which several providers and clients use TLS.
 pub(super) const TLS_PORT: u16 = 6380;
+/// Bounds the connections that one URL can cause. Redis recommends at most 1000 cluster nodes.
+const MAX_HOSTS: usize = 1000;
 
 /// Parses a comma-separated list.
 pub(super) fn hosts(list: &str, default_port: u16) -> Result<Vec<Host>> {
+    if list.split(',').nth(MAX_HOSTS).is_some() {
+        return Err(invalid(format!("it lists more than {MAX_HOSTS} hosts")));
+    }
     let parse = |(text, position): (&str, usize)| {
         host(text, default_port).map_err(|reason| invalid(format!("host {position} {reason}")))
     };

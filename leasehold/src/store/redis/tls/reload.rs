@@ -1,9 +1,10 @@
 //! Certificates and keys that are read again for every connection.
 
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use tokio::sync::oneshot;
 
@@ -14,6 +15,8 @@ use crate::telemetry;
 
 /// How long a connection waits for the files before it uses their previous contents.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
+/// The size limit of a file. A bundle of all public CA certificates has about 250 KiB.
+const MAX_FILE_MIB: u64 = 4;
 
 /// Where PEM data comes from.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,7 +45,7 @@ impl<const N: usize> Input<N> {
             input.contents[index] = match (source, same) {
                 (_, Some(same)) => input.contents[same].clone(),
                 (Source::Pem(pem), None) => pem.clone(),
-                (Source::File(path), None) => fs::read(path).map_err(unreadable)?,
+                (Source::File(path), None) => read_file(path).map_err(unreadable)?,
             };
             if let Source::File(path) = source
                 && path.is_file()
@@ -61,10 +64,22 @@ impl<const N: usize> Input<N> {
             if !fs::metadata(file)?.is_file() {
                 return Err(io::Error::other("it is no longer a regular file"));
             }
-            *content = fs::read(file)?;
+            *content = read_file(file)?;
         }
         Ok(contents)
     }
+}
+
+/// Reads a file up to the size limit, because a file such as `/dev/zero` never ends.
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut file = File::open(path)?.take((MAX_FILE_MIB << 20) + 1);
+    let mut contents = Vec::new();
+    file.read_to_end(&mut contents)?;
+    if file.limit() == 0 {
+        let reason = format!("it is larger than {MAX_FILE_MIB} MiB");
+        return Err(io::Error::other(reason));
+    }
+    Ok(contents)
 }
 
 type Parse<T, const N: usize> = fn(&[Vec<u8>; N]) -> Result<T>;
