@@ -1,14 +1,22 @@
 //! Writes to stdout and stderr, and formats values for display.
 
+#[path = "input.rs"]
+pub(crate) mod input;
+
+use std::borrow::Cow;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use leasehold::{HoldId, Token};
 use serde_json::{Value, json};
 
-/// Prints one escaped line on stderr, prefixed with the program name. Ignores write errors.
+/// The most characters of a name or value that a message shows.
+const MAX_SHOWN: usize = 256;
+
+/// Prints one escaped line on stderr, prefixed with the program name. Abbreviates long quoted
+/// values. Ignores write errors.
 pub(crate) fn print_stderr(line: &str) {
-    let _ = writeln!(io::stderr(), "leasehold: {}", escaped(line));
+    let _ = writeln!(io::stderr(), "leasehold: {}", escaped(&shortened(line)));
 }
 
 /// Prints one line on stdout and flushes it.
@@ -38,17 +46,77 @@ pub(crate) fn escaped(text: &str) -> String {
     result
 }
 
-/// Quotes each name and joins them with `separator`.
+/// Formats `value` as JSON that is safe to show in a terminal. serde_json escapes only C0 controls.
+pub(crate) fn json_text(value: &Value) -> String {
+    let mut result = String::new();
+    for c in value.to_string().chars() {
+        // These occur only inside strings, and each is one UTF-16 code unit.
+        if c.is_control() || is_invisible(c) {
+            result.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            result.push(c);
+        }
+    }
+    result
+}
+
+/// Quotes and abbreviates each name, and joins them with `separator`.
 pub(crate) fn quoted(names: &[String], separator: &str) -> String {
-    let names: Vec<_> = names.iter().map(|name| format!("{name:?}")).collect();
-    names.join(separator)
+    let quote = |name: &String| format!("{:?}", abbreviated(name));
+    Vec::from_iter(names.iter().map(quote)).join(separator)
+}
+
+/// Replaces the middle of a long name or value with the number of omitted characters.
+pub(crate) fn abbreviated(text: &str) -> Cow<'_, str> {
+    const KEPT: usize = 40;
+    let length = text.chars().count();
+    if length <= MAX_SHOWN {
+        return text.into();
+    }
+    let head: String = text.chars().take(KEPT).collect();
+    let tail: String = text.chars().skip(length - KEPT).collect();
+    format!("{head}[{} characters omitted]{tail}", length - 2 * KEPT).into()
+}
+
+/// Abbreviates each quoted value in `message`.
+pub(crate) fn shortened(message: &str) -> String {
+    let parts = split_quoted(message).flat_map(|(text, value)| {
+        let is_closed = value.ends_with('"');
+        let value = if is_closed {
+            abbreviated(value)
+        } else {
+            value.into()
+        };
+        [text.into(), value]
+    });
+    parts.collect()
+}
+
+/// Splits a message into pairs of its own text and the quoted value that follows it.
+pub(crate) fn split_quoted(mut message: &str) -> impl Iterator<Item = (&str, &str)> {
+    std::iter::from_fn(move || {
+        if message.is_empty() {
+            return None;
+        }
+        let (text, rest) = message.split_at(message.find('"').unwrap_or(message.len()));
+        let mut escaped = false;
+        let closing = rest.bytes().enumerate().skip(1).find(|&(_, byte)| {
+            let closes = byte == b'"' && !escaped;
+            escaped = byte == b'\\' && !escaped;
+            closes
+        });
+        let (quoted, rest) = rest.split_at(closing.map_or(rest.len(), |(at, _)| at + 1));
+        message = rest;
+        Some((text, quoted))
+    })
 }
 
 /// Returns `true` for bidirectional controls and zero-width characters, which can disguise a name.
-fn is_invisible(c: char) -> bool {
+pub(crate) fn is_invisible(c: char) -> bool {
     matches!(
         c,
-        '\u{200B}'..='\u{200F}'
+        '\u{061C}'
+            | '\u{200B}'..='\u{200F}'
             | '\u{2028}'..='\u{202E}'
             | '\u{2060}'..='\u{2069}'
             | '\u{FEFF}'

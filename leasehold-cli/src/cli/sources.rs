@@ -11,6 +11,7 @@ use clap::{ArgMatches, Command};
 use leasehold::Error;
 
 use super::redact::redacted;
+use crate::output::split_quoted;
 
 /// How library messages name a setting, and the option that the CLI names instead.
 const SETTINGS: &[(&str, &str)] = &[
@@ -124,23 +125,4 @@ impl Sources {
             Some(sources.join(" and "))
         }
     }
-}
-
-/// Splits a message into pairs of the library's own text and the quoted value that follows it.
-fn split_quoted(mut message: &str) -> impl Iterator<Item = (&str, &str)> {
-    std::iter::from_fn(move || {
-        if message.is_empty() {
-            return None;
-        }
-        let (text, rest) = message.split_at(message.find('"').unwrap_or(message.len()));
-        let mut escaped = false;
-        let closing = rest.bytes().enumerate().skip(1).find(|&(_, byte)| {
-            let closes = byte == b'"' && !escaped;
-            escaped = byte == b'\\' && !escaped;
-            closes
-        });
-        let (quoted, rest) = rest.split_at(closing.map_or(rest.len(), |(at, _)| at + 1));
-        message = rest;
-        Some((text, quoted))
-    })
 }

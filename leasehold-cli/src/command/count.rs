@@ -13,7 +13,7 @@ use super::progress;
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{print_line, print_stderr};
+use crate::output::{json_text, print_line, print_stderr};
 
 /// The result of an operation.
 enum Outcome {
@@ -36,7 +36,7 @@ pub(super) async fn count(
         Outcome::Done => {}
         // The number is a string because many JSON parsers round large integers.
         Outcome::Value(number) if task.json => {
-            print_line(&json!({ "name": task.name, "number": number }).to_string())?;
+            print_line(&json_text(&json!({ "name": task.name, "number": number })))?;
         }
         Outcome::Value(number) => print_line(&number)?,
         Outcome::Busy(reason) => {
