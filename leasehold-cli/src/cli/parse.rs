@@ -9,16 +9,24 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, Error, FromArgMatches};
 use leasehold::StoreUrl;
 
-use super::redact::may_contain_password;
+use super::redact::{may_contain_password, redacted};
 use super::sources::Sources;
-use super::values::duration;
+use super::values::{duration, with_cleaning};
 use super::{Cli, Global};
+use crate::output::input::{clean, warn_if_unclean};
+use crate::output::{abbreviated, escaped, print_stderr};
+
+/// Programs that run another command, and so belong after the `--` of `run`.
+const WRAPPERS: &[&str] = &[
+    "chronic", "doas", "env", "exec", "ionice", "nice", "nohup", "runuser", "setsid", "su", "sudo",
+    "time", "timeout", "xargs",
+];
 
 impl Cli {
     /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
     pub(crate) fn try_parse() -> Result<Self, Error> {
         let args = &Vec::from_iter(std::env::args_os());
-        let mut command = Self::command();
+        let mut command = with_cleaning(Self::command());
         let matches = command
             .try_get_matches_from_mut(args)
             .map_err(|error| redact(name_variable(error, args)))?;
@@ -28,21 +36,46 @@ impl Cli {
         if let Some(run) = matches.subcommand_matches("run") {
             reject_split_values(args, run)?;
         }
+        if let Some((_, subcommand)) = matches.subcommand() {
+            warn_of_names(subcommand);
+        }
         Ok(cli)
     }
 }
 
+/// Warns of lock names that are valid, but probably not what the user meant.
+fn warn_of_names(matches: &ArgMatches) {
+    let values = |id| matches.try_get_many::<String>(id).ok().flatten();
+    let names = ["name", "names"].into_iter().filter_map(values).flatten();
+    for (position, name) in names.enumerate() {
+        warn_if_unclean(name, || format!("the name {:?}", redacted(name)));
+        if position > 0 && WRAPPERS.contains(&name.as_str()) {
+            print_stderr(&format!(
+                "warning: {name:?} is used as a lock name; put it after -- to run it, or before \
+                 the other names to silence this warning"
+            ));
+        }
+    }
+}
+
+/// Removes secrets and control characters from the values that `error` quotes.
 fn redact(mut error: Error) -> Error {
     for kind in [
         ContextKind::InvalidArg,
         ContextKind::InvalidValue,
         ContextKind::InvalidSubcommand,
     ] {
-        if error
-            .get(kind)
-            .is_some_and(|value| may_contain_password(&value.to_string()))
-        {
-            error.insert(kind, ContextValue::String("<URL>".to_owned()));
+        let Some(ContextValue::String(value)) = error.get(kind) else {
+            continue;
+        };
+        let is_url = may_contain_password(value);
+        let shown = escaped(&abbreviated(redacted(value)));
+        // Clap's tips repeat the value.
+        if shown != *value {
+            error.remove(ContextKind::Suggested);
+        }
+        error.insert(kind, ContextValue::String(shown));
+        if is_url {
             let tip = "to select a store, use --url <URL>".into();
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
         }
@@ -69,14 +102,18 @@ fn name_variable(mut error: Error, args: &[OsString]) -> Error {
             continue;
         }
         // The variable is the cause if the error changes without it.
-        let without = Cli::command().mut_arg(arg.get_id(), |arg| arg.env(None));
+        let without = with_cleaning(Cli::command()).mut_arg(arg.get_id(), |arg| arg.env(None));
         if without
             .try_get_matches_from(args)
             .is_err_and(|other| subject(&other) == subject(&error))
         {
             continue;
         }
+        let is_blank = std::env::var(variable).is_ok_and(|value| clean(&value).is_empty());
         let variable = variable.display().to_string();
+        if is_blank && !is_missing {
+            return usage(&format!("{variable} is empty; set a value or unset it"));
+        }
         if is_missing {
             let tip = format!("{variable} is set in the environment").into();
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
@@ -91,7 +128,7 @@ fn name_variable(mut error: Error, args: &[OsString]) -> Error {
 /// Checks the global options before the subcommand. Clap discards them if the same option follows
 /// the subcommand, and does not detect conflicts between the two positions.
 fn keep_leading_options(args: &[OsString], global: &mut Global) -> Result<(), Error> {
-    let leading = Global::augment_args(clap::Command::new("leasehold"))
+    let leading = with_cleaning(Global::augment_args(clap::Command::new("leasehold")))
         .allow_external_subcommands(true)
         .ignore_errors(true)
         .try_get_matches_from(args)?;

@@ -1,18 +1,79 @@
 //! Parsers for option values.
 
+use std::ffi::OsStr;
+use std::path::PathBuf;
 use std::time::Duration;
+
+use clap::builder::{
+    BoolishValueParser, NonEmptyStringValueParser, OsStringValueParser, PossibleValue,
+    TypedValueParser,
+};
+use clap::{Arg, Command, Error, value_parser};
+
+use crate::output::input::{clean, clean_path, is_padding, is_quote};
+use crate::output::shortened;
+
+/// Makes the options of `command` and its subcommands accept padded and quoted values.
+///
+/// The prefix and the lock names are left alone, because they select the key.
+pub(super) fn with_cleaning(command: Command) -> Command {
+    let command = command.mut_args(|arg| match arg.get_id().as_str() {
+        "url_file" | "cacert" | "cert" | "key" => {
+            arg.value_parser(OsStringValueParser::new().try_map(|name| file(name.into())))
+        }
+        "tls_server_name" | "hold" => arg.value_parser(Cleaned(NonEmptyStringValueParser::new())),
+        "insecure" | "sharded_pubsub" => arg.value_parser(Cleaned(BoolishValueParser::new())),
+        "replicas" => arg.value_parser(Cleaned(value_parser!(u32))),
+        _ => arg,
+    });
+    command.mut_subcommands(with_cleaning)
+}
+
+/// Cleans a value before another parser reads it.
+#[derive(Clone)]
+struct Cleaned<P>(P);
+
+impl<P: TypedValueParser> TypedValueParser for Cleaned<P> {
+    type Value = P::Value;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<P::Value, Error> {
+        let value = value.to_str().map_or(value, |text| OsStr::new(clean(text)));
+        self.0.parse_ref(command, arg, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        self.0.possible_values()
+    }
+}
+
+fn file(path: PathBuf) -> Result<PathBuf, &'static str> {
+    let path = Some(clean_path(path)).filter(|path| !path.as_os_str().is_empty());
+    path.ok_or("expected a file name")
+}
 
 /// Parses `FROM=TO`.
 pub(super) fn address_mapping(text: &str) -> Result<(String, String), &'static str> {
     let (from, to) = text
         .split_once('=')
         .ok_or("expected ANNOUNCED=REACHABLE, as in 172.18.0.2=localhost")?;
-    Ok((from.to_owned(), to.to_owned()))
+    // Clap has split a quoted list at its commas, so the quotation marks are not in pairs.
+    let trim = |text: &str| {
+        text.trim_matches(|c| is_padding(c) || is_quote(c))
+            .to_owned()
+    };
+    Ok((trim(from), trim(to)))
 }
 
 /// Parses a duration with units, or a number of seconds as flock(1) does.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    let text = clean(text);
     let with_hint = |error: String| {
+        let error = shortened(&error);
         format!("{error}; expected a duration such as 10s or 1m30s, or a number of seconds")
     };
     if !text.contains(|each: char| !each.is_ascii_digit() && each != '.') {
@@ -33,5 +94,6 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     if pairs.any(|(left, right)| left.ends_with(is_digit) && right.starts_with(is_digit)) {
         return Err(with_hint("a number has no unit".to_owned()));
     }
-    humantime::parse_duration(text).map_err(|error| with_hint(error.to_string()))
+    humantime::parse_duration(&text.to_ascii_lowercase())
+        .map_err(|error| with_hint(error.to_string()))
 }
