@@ -7,13 +7,15 @@ use std::time::Duration;
 use leasehold::{Error, StoreUrl};
 
 use super::tls::TlsOptions;
-use super::url_file::{self, lines};
-use crate::cli::{Global, Sources};
+use super::url_file;
+use crate::cli::{Global, Sources, redacted};
 use crate::error::UsageError;
+use crate::output::input::{clean_path, warn_if_unclean};
 
 const DIR_VARIABLE: &str = "LEASEHOLD_DIR";
 const URL_VARIABLE: &str = "LEASEHOLD_URL";
 const URL_FILE_VARIABLE: &str = "LEASEHOLD_URL_FILE";
+const MAX_ADDRESS_MAPPINGS: usize = 4096;
 
 /// The store's URLs and connection options.
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub(crate) struct StoreConfig {
     pub(crate) parsed: Vec<StoreUrl>,
     /// The absolute form of `LEASEHOLD_DIR`.
     directory: Option<PathBuf>,
+    /// Whether `REDIS_URL` is set, which users may expect the command to read.
+    has_redis_url: bool,
     /// The file that supplied the URLs, if it can be read again.
     pub(crate) url_file: Option<PathBuf>,
     pub(crate) prefix: String,
@@ -50,34 +54,7 @@ impl StoreConfig {
     ) -> Result<Self, UsageError> {
         let mut tls = TlsOptions::new(&global);
         let has_url_flag = !global.url.is_empty() || global.url_file.is_some();
-        let file_from_env = || variable(URL_FILE_VARIABLE).map(PathBuf::from);
-        let file_option = if global.url_file.is_some() {
-            "--url-file"
-        } else {
-            URL_FILE_VARIABLE
-        };
-        let (urls, file, source) = match (global.url, global.url_file.or_else(file_from_env)) {
-            (urls, None) if urls.is_empty() => {
-                let urls = variable(URL_VARIABLE)
-                    .map(OsString::into_string)
-                    .transpose();
-                let urls = urls.map_err(|_| format!("{URL_VARIABLE} is not valid UTF-8"))?;
-                (
-                    urls.as_deref().map(lines).unwrap_or_default(),
-                    None,
-                    URL_VARIABLE.to_owned(),
-                )
-            }
-            (urls, Some(file)) if urls.is_empty() => {
-                let source = format!("{file_option} {file:?}");
-                (
-                    url_file::read(&file, file_option)?,
-                    rereadable_path(&file),
-                    source,
-                )
-            }
-            (urls, _) => (urls, None, "--url".to_owned()),
-        };
+        let (urls, file, source) = select_urls(&global, &variable)?;
         let parsed = parse_usable(&urls).map_err(|error| format!("{source}: {error}"))?;
         // An enclosing `run --insecure` marks its URLs, so that other servers are still verified.
         let inherited = variable(URL_VARIABLE).filter(|_| !has_url_flag && file.is_some());
@@ -93,9 +70,19 @@ impl StoreConfig {
             sources.insert("url", source.clone());
         }
         let is_default_directory = |url: &StoreUrl| url.without_passwords() == "local:";
-        if variable(DIR_VARIABLE).is_some() && parsed.iter().all(is_default_directory) {
+        let directory = variable(DIR_VARIABLE).map(PathBuf::from);
+        if let Some(directory) = directory.as_ref().map(|path| path.to_string_lossy())
+            && !directory.is_empty()
+            && parsed.iter().all(is_default_directory)
+        {
             sources.insert("dir", DIR_VARIABLE.to_owned());
+            warn_of_value(DIR_VARIABLE, &directory);
         }
+        for directory in urls.iter().filter_map(|url| url.strip_prefix("local:")) {
+            warn_of_value(&format!("{source}: the directory"), directory);
+        }
+        let prefix = global.prefix.unwrap_or_default();
+        warn_of_value(&sources.of("prefix"), &prefix);
         match urls.as_slice() {
             [_, _, ..] if !distributed => Err(format!(
                 "{source}: a local: URL cannot be combined with other URLs"
@@ -105,12 +92,17 @@ impl StoreConfig {
                  or LEASEHOLD_URL_FILE)"
                     .into(),
             ),
+            _ if global.map_address.len() > MAX_ADDRESS_MAPPINGS => Err(format!(
+                "{} has more than {MAX_ADDRESS_MAPPINGS} mappings",
+                sources.of("map-address")
+            )),
             _ => Ok(Self {
                 urls,
                 parsed,
-                directory: variable(DIR_VARIABLE).map(PathBuf::from).map(absolute),
+                directory: directory.map(absolute),
+                has_redis_url: variable("REDIS_URL").is_some(),
                 url_file: file,
-                prefix: global.prefix.unwrap_or_default(),
+                prefix,
                 tls,
                 address_map: global.map_address,
                 sharded: global.sharded_pubsub,
@@ -119,6 +111,20 @@ impl StoreConfig {
                 sources,
             }),
         }
+    }
+
+    /// Returns the notice that no URL is configured, so the local store in `directory` is used.
+    pub(crate) fn local_store_notice(&self, directory: &Path) -> String {
+        let ignored = if self.has_redis_url {
+            " (REDIS_URL is not read)"
+        } else {
+            ""
+        };
+        format!(
+            "using the local store in {}, which is not shared with other hosts or users; set \
+             --url or {URL_VARIABLE} to use Redis{ignored}, or --url local: to silence this notice",
+            directory.display()
+        )
     }
 
     /// Returns the variables that make a nested `leasehold` use the same store. `None` unsets one.
@@ -166,6 +172,39 @@ impl StoreConfig {
     }
 }
 
+/// Returns the URLs, their file if it can be read again, and how messages name their source.
+fn select_urls(
+    global: &Global,
+    variable: impl Fn(&str) -> Option<OsString>,
+) -> Result<(Vec<String>, Option<PathBuf>, String), UsageError> {
+    if !global.url.is_empty() {
+        let urls = url_file::clean_all(&global.url).map_err(|error| format!("--url: {error}"))?;
+        return Ok((urls, None, "--url".to_owned()));
+    }
+    let from_env = || {
+        Some((
+            clean_path(variable(URL_FILE_VARIABLE)?.into()),
+            URL_FILE_VARIABLE,
+        ))
+    };
+    let from_flag = global.url_file.clone().map(|file| (file, "--url-file"));
+    if let Some((file, option)) = from_flag.or_else(from_env) {
+        let urls = url_file::read(&file, option)?;
+        return Ok((urls, rereadable_path(&file), format!("{option} {file:?}")));
+    }
+    let urls = match variable(URL_VARIABLE).map(OsString::into_string) {
+        None => Ok(vec![]),
+        Some(Ok(text)) => url_file::split(&text),
+        Some(Err(_)) => Err("it is not valid UTF-8".to_owned()),
+    };
+    let urls = urls.map_err(|error| format!("{URL_VARIABLE}: {error}"))?;
+    Ok((urls, None, URL_VARIABLE.to_owned()))
+}
+
+fn warn_of_value(source: &str, value: &str) {
+    warn_if_unclean(value, || format!("{source} {:?}", redacted(value)));
+}
+
 /// Returns the value of `LEASEHOLD_URL` for a nested command: no passwords, one URL per line.
 fn exported(urls: &[StoreUrl], is_insecure: bool) -> OsString {
     const FRAGMENT: &str = "#insecure";
@@ -210,10 +249,6 @@ fn rereadable_path(file: &Path) -> Option<PathBuf> {
 
 /// Parses the URLs, and rejects those that the command cannot use.
 fn parse_usable(urls: &[String]) -> Result<Vec<StoreUrl>, UsageError> {
-    // An accidentally empty variable must not select the local store.
-    if urls.iter().any(String::is_empty) {
-        return Err("the URL is empty".into());
-    }
     let parsed = parse(urls)?;
     if parsed.iter().any(StoreUrl::is_memory) {
         return Err(

@@ -7,7 +7,11 @@ use std::sync::OnceLock;
 
 use leasehold::{ClientBuilder, Error};
 
-use crate::cli::{Global, Sources};
+use crate::cli::{Global, Sources, redacted};
+use crate::output::input;
+
+/// The library's size limit for a PEM file.
+const MAX_FILE_MIB: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct TlsOptions {
@@ -86,13 +90,17 @@ impl TlsOptions {
 struct PemFile {
     path: PathBuf,
     option: &'static str,
+    /// Whether the option's value looks like a certificate, a key or a URL.
+    is_contents: bool,
     /// A pipe can be read only once, but each URL and each retry needs a builder.
     contents: OnceLock<Vec<u8>>,
 }
 
 impl PemFile {
     fn new(path: &Path, option: &'static str) -> Self {
+        let name = path.to_string_lossy();
         Self {
+            is_contents: redacted(&name) != name,
             path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
             option,
             contents: OnceLock::new(),
@@ -103,8 +111,13 @@ impl PemFile {
         if let Some(contents) = self.contents.get() {
             return Ok(contents);
         }
-        let contents = std::fs::read(&self.path).map_err(|error| {
-            Error::Config(format!("cannot read {}: {error}", sources.of(self.option)))
+        let contents = input::read(&self.path, MAX_FILE_MIB).map_err(|error| {
+            let source = sources.of(self.option);
+            Error::Config(if self.is_contents {
+                format!("{source} must be the name of a file, not its contents or a URL")
+            } else {
+                format!("cannot read {source}: {error}")
+            })
         })?;
         Ok(self.contents.get_or_init(|| contents))
     }
