@@ -8,7 +8,7 @@ use leasehold_test::{DURABLE, Group, Server, TestCa, eventually};
 use crate::support::{Fixture, Process};
 
 /// Replaces the URL file atomically.
-fn write_urls(fixture: &Fixture, urls: &str) {
+fn write_urls(fixture: &Fixture, urls: impl AsRef<[u8]>) {
     let new = fixture.file("new");
     fs::write(&new, urls).unwrap();
     fs::set_permissions(&new, fs::Permissions::from_mode(0o600)).unwrap();
@@ -66,7 +66,7 @@ async fn run_holds_a_lock_through_three_password_rotations() {
     for password in ["s3cret1", "s3cret/2", "s3cret3"] {
         set_password(&server, "app", password).await;
         let credentials = format!("app:{}", password.replace('/', "%2F"));
-        write_urls(&fixture, &url(&server, &credentials));
+        write_urls(&fixture, url(&server, &credentials));
         reconnect(&server).await;
     }
     let stderr = finish(&fixture, run);
@@ -75,13 +75,34 @@ async fn run_holds_a_lock_through_three_password_rotations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reloaded_url_file_is_read_like_the_first() {
+    let (fixture, server) = (Fixture::local(), Server::start().await);
+    set_password(&server, "app", "s3cret0").await;
+    write_urls(&fixture, url(&server, "app:s3cret0"));
+    let run = hold(&fixture, &["--url-file=url"]);
+    set_password(&server, "app", "s3cret1").await;
+    let text = format!("\u{feff}# rotated\r\n {} \r\n", url(&server, "app:s3cret1"));
+    let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes);
+    write_urls(&fixture, Vec::from_iter(utf16));
+    reconnect(&server).await;
+    write_urls(
+        &fixture,
+        url(&server, "app:s3cret2") + &"\n".repeat(1 << 20),
+    );
+    reconnect(&server).await;
+    let stderr = finish(&fixture, run);
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
+    assert!(stderr.contains("larger than 1 MiB"), "{stderr}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_url_file_may_gain_and_lose_its_credentials() {
     for (before, after, user) in [("", "app:s3cret", "app"), ("app:s3cret", "", "default")] {
         let (fixture, server) = (Fixture::local(), Server::start().await);
         set_password(&server, "app", "s3cret").await;
-        write_urls(&fixture, &url(&server, before).replace("/@", "/"));
+        write_urls(&fixture, url(&server, before).replace("/@", "/"));
         let run = hold(&fixture, &["--url-file=url"]);
-        write_urls(&fixture, &url(&server, after).replace("/@", "/"));
+        write_urls(&fixture, url(&server, after).replace("/@", "/"));
         reconnect(&server).await;
         let clients: String = server.query(&["CLIENT", "LIST"]).await;
         let is_run = |line: &&str| line.contains("name=leasehold");
@@ -99,7 +120,7 @@ async fn a_password_for_another_server_is_never_sent() {
         Server::start().await,
     );
     set_password(&server, "app", "s3cret0").await;
-    write_urls(&fixture, &url(&server, "app:s3cret0"));
+    write_urls(&fixture, url(&server, "app:s3cret0"));
     let run = hold(&fixture, &["--url-file=url"]);
     let elsewhere = url(&other, "app:s3cret1");
     for contents in [elsewhere.as_str(), "", "redis://app:s3cret"] {
@@ -131,11 +152,11 @@ async fn each_server_of_a_red_lock_gets_its_own_password() {
         }
         urls
     };
-    write_urls(&fixture, &rotate(0).await.concat());
+    write_urls(&fixture, rotate(0).await.concat());
     let run = hold(&fixture, &["--url-file=url"]);
     let mut urls = rotate(1).await;
     urls.rotate_left(1);
-    write_urls(&fixture, &urls.concat());
+    write_urls(&fixture, urls.concat());
     for server in &servers {
         // `run` starts once a majority has the lock, so the last server may have none.
         let kill = ["CLIENT", "KILL", "USER", "app"];
