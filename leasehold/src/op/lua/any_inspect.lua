@@ -6,7 +6,8 @@
 -- reply    an array: TTL in ms (-2 no key, -1 no TTL); the string value, or nil; the number of
 --          expired permits still in the set; the number of held permits; those that expire first,
 --          each with its remaining ms; the field `mode`, or nil; the number of fields; fields and
---          values; the queue length; the first waiters; the lock's key, for error messages
+--          values, if the hash can be a lock; the queue length; the first waiters; the lock's key,
+--          for error messages. Strings of the lock's key are truncated to 1025 bytes.
 local lock, queue, permit_set = KEYS[1], KEYS[2], KEYS[3]
 local limit = ARGV[1]
 
@@ -19,10 +20,17 @@ local mode, size, fields = false, 0, {}
 if not failure then
     mode = redis.call('hget', lock, 'mode')
     size = redis.call('hlen', lock)
-    if size <= tonumber(limit) then
-        fields = redis.call('hgetall', lock)
-    else
-        fields = redis.call('hscan', lock, 0, 'count', limit)[2]
+    -- A listing inspects a thousand hashes at once, so an application's data is not returned.
+    if size == 1 or mode == 'read' or mode == 'write' then
+        if size <= tonumber(limit) then
+            fields = redis.call('hgetall', lock)
+        else
+            fields = redis.call('hscan', lock, 0, 'count', limit)[2]
+        end
+    end
+    mode = mode and string.sub(mode, 1, 1025)
+    for i = 1, #fields do
+        fields[i] = string.sub(fields[i], 1, 1025)
     end
 else
     -- A longer string is neither a hold ID nor a number.
