@@ -30,7 +30,7 @@ pub use error::{Answer, Error, Refusal, Result};
 pub use lock::{
     Counter, FairMutex, FloatCounter, Holder, Latch, Lease, Member, MultiGuard, MultiHold,
     MultiLock, Mutex, MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard,
-    RwLock, Semaphore, Status, WriteGuard,
+    RwLock, Scan, Semaphore, Status, WriteGuard,
 };
 pub use lock::{Election, Job, JobOutcome, LeaderGuard, LeaderObserver, Leadership};
 pub use lock::{WorkOutcome, fair, guard};

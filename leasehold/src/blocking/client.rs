@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::driver::{Driver, RuntimeThread};
 use super::{
     Counter, Election, FairMutex, FloatCounter, Job, Latch, MultiLock, Mutex, PermitSemaphore,
-    RwLock, Semaphore,
+    RwLock, Scan, Semaphore,
 };
 use crate::client::CloseReport;
 use crate::error::Result;
@@ -289,10 +289,16 @@ impl Client {
     /// # Panics
     ///
     /// Panics if called from an async context.
-    #[doc(alias = "scan")]
     #[track_caller]
     pub fn list(&self, pattern: &str) -> Result<Vec<Status>> {
         self.driver.call(self.driver.client.list(pattern))
+    }
+
+    /// Starts a scan that returns the locks of [`list`](Self::list) one page at a time.
+    ///
+    /// See the async [`scan`](crate::Client::scan).
+    pub fn scan(&self, pattern: &str) -> Scan {
+        Scan::new(self.driver.client.scan(pattern), &self.driver)
     }
 
     /// Checks that the store can serve requests now, as for a readiness probe.

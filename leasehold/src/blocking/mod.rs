@@ -18,6 +18,7 @@ mod mutex;
 mod permit_semaphore;
 mod red_lock;
 mod rw_lock;
+mod scan;
 mod semaphore;
 #[cfg(feature = "tls")]
 mod tls;
@@ -38,4 +39,5 @@ pub use mutex::{FairMutex, Mutex};
 pub use permit_semaphore::PermitSemaphore;
 pub use red_lock::{RedLock, RedLockGuard};
 pub use rw_lock::RwLock;
+pub use scan::Scan;
 pub use semaphore::Semaphore;

@@ -2,9 +2,11 @@
 
 use super::Client;
 use crate::engine::admin;
-use crate::error::{Error, Result};
-use crate::lock::{Status, add_client_details};
-use crate::model::{Examined, LockKind};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::lock::{Scan, Status, add_client_details};
+use crate::model::Examined;
 
 impl Client {
     /// Returns the status of the lock named `name`, of any kind, or `None` if it does not exist.
@@ -53,25 +55,46 @@ impl Client {
     /// [plain format](crate::Wire::Plain) are omitted, because they are indistinguishable from
     /// other string keys.
     ///
-    /// On Redis this scans the whole keyspace, so use it for administration only.
+    /// On Redis this scans the whole keyspace, so use it for administration only. The
+    /// [call timeout](crate::ClientBuilder::call_timeout) applies to each page of the scan, not to
+    /// the whole call. To process the locks as they are found, use [`scan`](Self::scan).
     ///
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`], [`Error::Timeout`] or [`Error::Refused`] if a request fails.
-    #[doc(alias = "scan")]
     pub async fn list(&self, pattern: &str) -> Result<Vec<Status>> {
-        let engine = self.engine();
-        let mut found = Vec::new();
-        for name in admin::names(engine, pattern).await? {
-            match Status::read(engine, &name).await {
-                Ok(status) => found.extend(status.filter(is_listed)),
-                // The key belongs to an application, or is not a valid lock name.
-                Err(Error::Protocol(_) | Error::Config(_)) => {}
-                Err(other) => return Err(other),
-            }
+        let (mut scan, mut found) = (self.scan(pattern), Vec::new());
+        while let Some(page) = scan.next_page().await? {
+            found.extend(page);
         }
-        add_client_details(engine, &mut found).await?;
+        found.sort_unstable_by(|one, two| one.name.cmp(&two.name));
+        found.dedup_by(|one, two| one.name == two.name);
         Ok(found)
+    }
+
+    /// Starts a scan that returns the locks of [`list`](Self::list) one page at a time.
+    ///
+    /// Use this to show progress, to limit the load on the store, or to avoid keeping all locks in
+    /// memory. The pages are not sorted, and may repeat a name.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// let client = leasehold::Client::memory();
+    /// let _guard = client.mutex("lock:orders:42").lock().await?;
+    /// let mut scan = client.scan("lock:orders:*");
+    /// while let Some(page) = scan.next_page().await? {
+    ///     for status in page {
+    ///         println!("{} has {} waiters", status.name, status.waiting);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn scan(&self, pattern: &str) -> Scan {
+        Scan::new(self.engine(), pattern)
     }
 
     /// Checks that the store can serve requests now, as for a readiness probe.
@@ -162,8 +185,8 @@ impl Client {
     /// # Errors
     ///
     /// Returns [`Error::Protocol`], and leaves the key unchanged, if the key is not
-    /// [recognized](Self::status) as a lock or is a [`Number`](LockKind::Number), which has no
-    /// recorded holders. As with [`Mutex::force_unlock`](crate::Mutex::force_unlock), the client
+    /// [recognized](Self::status) as a lock or is a [`Number`](crate::LockKind::Number), which has
+    /// no recorded holders. As with [`Mutex::force_unlock`](crate::Mutex::force_unlock), the client
     /// does not retry after [`Error::Timeout`].
     ///
     /// # Cancel safety
@@ -175,13 +198,5 @@ impl Client {
     pub async fn force_unlock(&self, name: &str) -> Result<bool> {
         let engine = self.engine();
         admin::force_unlock_any(engine, &engine.name(name)?).await
-    }
-}
-
-/// Returns `true` if this kind of lock can be distinguished from application keys.
-fn is_listed(status: &Status) -> bool {
-    match status.kind {
-        LockKind::Number | LockKind::Plain => false,
-        LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,
     }
 }

@@ -1,5 +1,8 @@
 //! Operations on locks that this client need not hold: inspect, list, diagnose and force-unlock.
 
+mod records;
+mod scan;
+
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -8,10 +11,12 @@ use super::kind::Kind;
 use super::live_check;
 use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{ClientId, Examined, LockKind, Name};
-use crate::op::record::{ReadRecord, Record};
+use crate::model::{Examined, LockKind, Name};
 use crate::op::{any, permit};
-use crate::store::{Outcome, RequestOptions, Store, glob};
+use crate::store::Store;
+
+pub(crate) use records::Records;
+pub(crate) use scan::Scanner;
 
 /// Reads a lock whose kind is not known.
 pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
@@ -25,38 +30,6 @@ pub(crate) async fn mutex_holder(
 ) -> Result<Option<MutexHolder>> {
     let submit = |store: &Store, options| dispatch::inspect_mutex(store, kind, name, options);
     engine.shared.execute(submit).await
-}
-
-/// Reads a client's record, without retries. It is empty if it is missing or cannot be read.
-pub(crate) async fn client_record(engine: &Engine, client: ClientId) -> Result<Record> {
-    let shared = &engine.shared;
-    let read = pin!(async {
-        let options = RequestOptions::new(shared.call_deadline());
-        match shared.store.submit(ReadRecord::of(client), options).await {
-            Outcome::Done(record) => Ok(record),
-            Outcome::NotExecuted(_) | Outcome::Unknown(_) => Ok(Record::default()),
-        }
-    });
-    shared.shutdown.while_open(read).await
-}
-
-/// Returns the sorted names, without the prefix, that match `pattern` and may be locks.
-pub(crate) async fn names(engine: &Engine, pattern: &str) -> Result<Vec<String>> {
-    let (shared, prefix) = (&engine.shared, engine.prefix()?);
-    let prefixed = format!("{prefix}{pattern}");
-    let scan = pin!(shared.store.scan_keys(&prefixed, shared.call_deadline()));
-    let keys = shared.shutdown.while_open(scan).await?;
-    // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
-    let mut names: Vec<_> = keys
-        .iter()
-        .filter(|key| !ClientId::is_record(key))
-        .filter_map(|key| key.strip_prefix(prefix))
-        .filter(|name| glob(pattern, name))
-        .map(str::to_owned)
-        .collect();
-    names.sort();
-    names.dedup();
-    Ok(names)
 }
 
 /// Runs the store's checks and, on Redis, the live check.

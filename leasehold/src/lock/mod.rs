@@ -20,6 +20,7 @@ mod outcome;
 mod permit_semaphore;
 mod red_lock;
 mod rw_lock;
+mod scan;
 mod semaphore;
 #[cfg(feature = "serde")]
 mod serialize;
@@ -44,6 +45,7 @@ pub use outcome::WorkOutcome;
 pub use permit_semaphore::PermitSemaphore;
 pub use red_lock::{RedLock, RedLockGuard};
 pub use rw_lock::RwLock;
+pub use scan::Scan;
 pub use semaphore::Semaphore;
 pub(crate) use status::add_client_details;
 pub use status::{Holder, Status};

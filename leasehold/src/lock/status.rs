@@ -1,11 +1,10 @@
 //! Status snapshots of locks, semaphores, latches and counters, and of their holders.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::time::{Duration, SystemTime};
 
 use super::options::LockOptions;
-use crate::engine::{Engine, MutexHolder, admin};
+use crate::engine::admin::{self, Records};
+use crate::engine::{Engine, MutexHolder};
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, LockKind};
 use crate::op::record::Record;
@@ -49,7 +48,7 @@ impl Status {
     /// Reads the status of a lock of any kind, without client details.
     pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<Self>> {
         let state = admin::inspect(engine, &engine.name(name)?).await?;
-        Ok(state.map(|state| Self::from_any(name, state)))
+        Ok(state.map(|state| Self::from_any(name.to_owned(), state)))
     }
 
     /// Reads the status of a handle's lock, with client details. Fails unless it is one of `kinds`.
@@ -93,7 +92,7 @@ impl Status {
         })
     }
 
-    fn from_any(name: &str, state: any::Inspected) -> Self {
+    pub(super) fn from_any(name: String, state: any::Inspected) -> Self {
         let waiter = |hold: HoldId| Holder::new(hold, 0);
         let holder = |entry: any::HolderEntry| Holder {
             exclusive: entry.exclusive,
@@ -101,7 +100,7 @@ impl Status {
             ..Holder::new(entry.id, entry.count)
         };
         Self {
-            name: name.to_owned(),
+            name,
             kind: state.kind,
             holders: state.holds.into_iter().map(holder).collect(),
             holding: state.holder_count,
@@ -109,6 +108,15 @@ impl Status {
             waiters: state.waiters.into_iter().map(waiter).collect(),
             waiting: state.waiter_count,
             number: state.number,
+        }
+    }
+
+    /// Copies the client details of the holders and waiters from `records`.
+    pub(super) fn set_clients(&mut self, records: &Records) {
+        for holder in self.holders.iter_mut().chain(&mut self.waiters) {
+            if let Some(record) = records.get(&holder.hold) {
+                holder.set_client(record);
+            }
         }
     }
 
@@ -190,17 +198,14 @@ impl Holder {
 
 /// Fills in the client details of all holders and waiters, reading each client's record once.
 pub(crate) async fn add_client_details(engine: &Engine, statuses: &mut [Status]) -> Result<()> {
-    let mut records: HashMap<ClientId, Record> = HashMap::new();
+    let clients = (statuses.iter())
+        .flat_map(|status| status.holders.iter().chain(&status.waiters))
+        .filter_map(|holder| ClientId::of(&holder.hold))
+        .collect();
+    let mut records = Records::default();
+    records.load(engine, clients).await?;
     for status in statuses {
-        for holder in status.holders.iter_mut().chain(&mut status.waiters) {
-            let Some(client) = ClientId::of(&holder.hold) else {
-                continue;
-            };
-            holder.set_client(match records.entry(client) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => entry.insert(admin::client_record(engine, client).await?),
-            });
-        }
+        status.set_clients(&records);
     }
     Ok(())
 }

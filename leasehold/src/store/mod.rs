@@ -18,6 +18,7 @@ pub(crate) mod local;
 pub(crate) mod memory;
 pub(crate) mod redis;
 mod request;
+mod scan;
 pub(crate) mod url;
 
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub(crate) use event::{Event, EventHandler};
 pub(crate) use glob::glob;
 pub(crate) use local::HoldFile;
 pub(crate) use request::{InFlight, Outcome, RequestOptions, Response};
+pub(crate) use scan::{Cursor, KeyPage, PAGE_SIZE};
 
 /// A back end. It is an enum so that no type parameter reaches the public API.
 #[derive(Debug)]
@@ -206,16 +208,17 @@ impl Store {
         }
     }
 
-    /// Returns the keys that match the [`glob`] `pattern` and may be locks.
+    /// Returns the page at `cursor` of the keys that match the [`glob`] `pattern` and may be locks.
     pub(crate) async fn scan_keys(
         &self,
         pattern: &str,
+        cursor: &Cursor,
         deadline: Timestamp,
-    ) -> Result<Vec<String>> {
+    ) -> Result<KeyPage> {
         match self {
-            Self::Memory(store) => Ok(store.scan_keys(pattern)),
-            Self::Local(store) => store.scan_keys(pattern).await,
-            Self::Redis(store) => store.get()?.scan_keys(pattern, deadline).await,
+            Self::Memory(store) => Ok(KeyPage::only(store.scan_keys(pattern))),
+            Self::Local(store) => store.scan_keys(pattern, cursor).await,
+            Self::Redis(store) => store.get()?.scan_keys(pattern, cursor, deadline).await,
         }
     }
 

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{EventHandler, InFlight, Outcome, SharedClientInfo};
+use super::{Cursor, EventHandler, InFlight, KeyPage, Outcome, SharedClientInfo};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::Operation;
@@ -63,7 +63,7 @@ impl LocalStore {
         match *self {}
     }
 
-    pub(crate) async fn scan_keys(&self, _: &str) -> Result<Vec<String>> {
+    pub(crate) async fn scan_keys(&self, _: &str, _: &Cursor) -> Result<KeyPage> {
         match *self {}
     }
 

@@ -39,7 +39,7 @@ use self::results::RequestResults;
 use self::shared::{FILE_LOCK_TIMEOUT, Shared};
 use self::sweep::Sweeper;
 use self::tracking::Tracker;
-use super::{Clock, EventHandler, InFlight, Outcome, SharedClientInfo};
+use super::{Clock, Cursor, EventHandler, InFlight, KeyPage, Outcome, PAGE_SIZE, SharedClientInfo};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp};
 use crate::op::{Keyspace, Operation};
@@ -202,15 +202,19 @@ impl LocalStore {
         (high << 32) | u64::from(crc32fast::hash(file.as_bytes()))
     }
 
-    /// Returns the keys that match the glob `pattern`, skipping unreadable files.
-    pub(crate) async fn scan_keys(&self, pattern: &str) -> Result<Vec<String>> {
+    /// Returns the keys that match the glob `pattern` in the files at `cursor`, skipping unreadable
+    /// files.
+    pub(crate) async fn scan_keys(&self, pattern: &str, cursor: &Cursor) -> Result<KeyPage> {
         let deadline = Clock::Boot.now().after(FILE_LOCK_TIMEOUT);
-        let mut found = vec![];
         self.shared.restore_directory()?;
-        let mut files = self.shared.lock_files()?;
-        files.sort();
-        for path in files {
-            let locked = match LockedFile::lock(&path, false, deadline).await {
+        let (files, start) = match cursor {
+            Cursor::Files(files, start) => (Arc::clone(files), *start),
+            Cursor::Start | Cursor::Masters(_) => (self.shared.lock_files()?.into(), 0),
+        };
+        let end = files.len().min(start + PAGE_SIZE);
+        let (mut found, mut scanned) = (vec![], 0);
+        for path in &files[start..end] {
+            let locked = match LockedFile::lock(path, false, deadline).await {
                 Ok(Some(locked)) => locked,
                 Ok(None) => continue,
                 Err(Error::Protocol(why)) => {
@@ -230,8 +234,13 @@ impl LocalStore {
             self.shared.holds.reclaim(&mut state, now)?;
             let names = state.names().filter(|name| super::glob(pattern, name));
             found.extend(names.map(str::to_owned));
+            scanned += state.names().count();
         }
-        Ok(found)
+        Ok(KeyPage {
+            names: found,
+            scanned,
+            next: (end < files.len()).then_some(Cursor::Files(files, end)),
+        })
     }
 
     /// Registers a hold before it is requested. Its file is created when it is granted.

@@ -52,7 +52,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
 use super::url::{StoreUrl, Target};
-use super::{EventHandler, Outcome, RequestOptions};
+use super::{Cursor, EventHandler, KeyPage, Outcome, RequestOptions};
 use crate::error::Result;
 use crate::model::{Examined, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
@@ -176,10 +176,11 @@ impl RedisStore {
     pub(super) async fn scan_keys(
         &self,
         pattern: &str,
+        cursor: &Cursor,
         deadline: Timestamp,
-    ) -> Result<Vec<String>> {
+    ) -> Result<KeyPage> {
         let topology = self.main.wait(&RequestOptions::new(deadline)).await?;
-        scan::names(&topology, pattern, deadline).await
+        scan::page(&topology, pattern, cursor, deadline).await
     }
 
     pub(super) fn slot(&self, name: &Name) -> u64 {

@@ -1,56 +1,87 @@
 //! Finds the keys of locks with `SCAN`.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures_util::future::try_join;
 use redis::Value;
 
+use super::session::Session;
 use super::topology::Topology;
 use super::{error, reply};
 use crate::error::{Error, Result};
 use crate::model::{Name, Timestamp};
-use crate::store::{RequestOptions, glob};
+use crate::store::RequestOptions;
+use crate::store::scan::{Cursor, KeyPage, MasterCursors, PAGE_SIZE};
 
-/// The `COUNT` of each `SCAN`.
-const PAGE_SIZE: u32 = 500;
+/// The cursor with which a `SCAN` starts and ends.
+const START: &str = "0";
 
-/// Returns the names that match `pattern` and may be locks. A name can appear twice.
-pub(super) async fn names(
+/// Scans the next page of the first master whose scan is not complete.
+///
+/// A `SCAN` cursor is valid only for the server process that returned it. Cursors are therefore
+/// kept by connection, so that a master is scanned from the start after a restart or a failover.
+pub(super) async fn page(
     topology: &Topology,
     pattern: &str,
+    cursor: &Cursor,
     deadline: Timestamp,
-) -> Result<Vec<String>> {
+) -> Result<KeyPage> {
     if !pattern.contains(['*', '?']) {
-        return Ok(vec![pattern.to_owned()]);
+        return Ok(KeyPage::only(vec![pattern.to_owned()]));
     }
-    let mut names = scan(topology, "hash", pattern, deadline).await?;
-    // A permit semaphore's own key is a plain number. Only its set of permits identifies it.
-    let permit_sets = scan(topology, "zset", "*:timeout", deadline).await?;
-    let semaphores = permit_sets.iter().flat_map(|key| Name::of_permits(key));
-    names.extend(semaphores.filter(|name| glob(pattern, name)));
-    Ok(names)
+    let mut masters = match cursor {
+        Cursor::Masters(masters) => masters.clone(),
+        Cursor::Start | Cursor::Files(..) => HashMap::new(),
+    };
+    let sessions = topology.sessions(&RequestOptions::new(deadline)).await?;
+    let Some(session) = first_incomplete(&sessions, &masters) else {
+        return Ok(KeyPage::only(vec![]));
+    };
+    let id = session.connection.id;
+    let start = || [START; 2].map(|cursor| Some(cursor.to_owned()));
+    let [hashes, sets] = masters.remove(&id).unwrap_or_else(start);
+    // A permit semaphore's own key is a plain number. Only its set of permits identifies it. Two
+    // filtered scans in one round trip cost less than inspecting every key of an unfiltered one.
+    let ((hashes, mut names), (sets, permit_sets)) = try_join(
+        scan(session, hashes, "hash", pattern, deadline),
+        scan(session, sets, "zset", "*:timeout", deadline),
+    )
+    .await?;
+    names.extend(permit_sets.iter().flat_map(|key| Name::of_permits(key)));
+    let scanned = hashes.as_ref().map_or(names.len(), |_| PAGE_SIZE);
+    masters.insert(id, [hashes, sets]);
+    let has_more = first_incomplete(&sessions, &masters).is_some();
+    Ok(KeyPage {
+        names,
+        scanned,
+        next: has_more.then_some(Cursor::Masters(masters)),
+    })
 }
 
-/// Returns the keys of type `key_type` that match `pattern`, from every master.
+fn first_incomplete<'a>(
+    sessions: &'a [Arc<Session>],
+    masters: &HashMap<u64, MasterCursors>,
+) -> Option<&'a Arc<Session>> {
+    (sessions.iter()).find(|session| masters.get(&session.connection.id) != Some(&[None, None]))
+}
+
+/// Returns the next cursor, and the keys at `cursor` that have `key_type` and may match `pattern`.
 async fn scan(
-    topology: &Topology,
+    session: &Session,
+    cursor: Option<String>,
     key_type: &str,
     pattern: &str,
     deadline: Timestamp,
-) -> Result<Vec<String>> {
-    let mut found = vec![];
-    for session in topology.sessions(&RequestOptions::new(deadline)).await? {
-        let mut cursor = "0".to_owned();
-        loop {
-            let mut scan = redis::cmd("SCAN");
-            scan.arg(&cursor).arg("MATCH").arg(server_pattern(pattern));
-            scan.arg("TYPE").arg(key_type).arg("COUNT").arg(PAGE_SIZE);
-            let keys;
-            (cursor, keys) = parse_page(session.connection.send(scan, deadline).await?)?;
-            found.extend(keys.into_iter().filter(|key| glob(pattern, key)));
-            if cursor == "0" {
-                break;
-            }
-        }
-    }
-    Ok(found)
+) -> Result<(Option<String>, Vec<String>)> {
+    let Some(cursor) = cursor else {
+        return Ok((None, vec![]));
+    };
+    let mut scan = redis::cmd("SCAN");
+    scan.arg(cursor).arg("MATCH").arg(server_pattern(pattern));
+    scan.arg("TYPE").arg(key_type).arg("COUNT").arg(PAGE_SIZE);
+    let (next, keys) = parse_page(session.connection.send(scan, deadline).await?)?;
+    Ok(((next != START).then_some(next), keys))
 }
 
 /// Returns a Redis pattern that matches at least what `pattern` does. In Redis, `?` matches one

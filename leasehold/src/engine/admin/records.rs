@@ -1,0 +1,54 @@
+//! Reads and caches the records of other clients.
+
+use std::collections::{HashMap, HashSet};
+use std::pin::pin;
+
+use futures_util::future::join_all;
+
+use crate::engine::state::Engine;
+use crate::error::Result;
+use crate::model::{ClientId, HoldId};
+use crate::op::record::{ReadRecord, Record};
+use crate::store::{Outcome, PAGE_SIZE, RequestOptions};
+
+/// A larger cache drops the records that the next call does not need.
+const MAX_CACHED: usize = 10_000;
+
+/// The client records that have been read so far.
+#[derive(Debug, Default)]
+pub(crate) struct Records(HashMap<ClientId, Record>);
+
+impl Records {
+    /// Returns the record of the client of `hold`, if it has been [loaded](Self::load).
+    pub(crate) fn get(&self, hold: &HoldId) -> Option<&Record> {
+        self.0.get(&ClientId::of(hold)?)
+    }
+
+    /// Reads the records of those `clients` that are not cached, pipelined and without retries.
+    pub(crate) async fn load(&mut self, engine: &Engine, clients: HashSet<ClientId>) -> Result<()> {
+        if self.0.len() > MAX_CACHED {
+            self.0.retain(|client, _| clients.contains(client));
+        }
+        let is_missing = |client: &ClientId| !self.0.contains_key(client);
+        let missing: Vec<_> = clients.into_iter().filter(is_missing).collect();
+        for clients in missing.chunks(PAGE_SIZE) {
+            let reads = join_all(clients.iter().map(|client| read(engine, *client)));
+            let reads = pin!(async { Ok(reads.await) });
+            let records = engine.shared.shutdown.while_open(reads).await?;
+            self.0.extend(records.into_iter().flatten());
+        }
+        Ok(())
+    }
+}
+
+/// Reads a record, which is empty if it is missing or the store rejects the request. Returns `None`
+/// after a transient failure, so that the failure is not cached.
+async fn read(engine: &Engine, client: ClientId) -> Option<(ClientId, Record)> {
+    let shared = &engine.shared;
+    let options = RequestOptions::new(shared.call_deadline());
+    match shared.store.submit(ReadRecord::of(client), options).await {
+        Outcome::Done(record) => Some((client, record)),
+        Outcome::NotExecuted(error) if !error.is_retryable() => Some((client, Record::default())),
+        Outcome::NotExecuted(_) | Outcome::Unknown(_) => None,
+    }
+}

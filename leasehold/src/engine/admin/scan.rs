@@ -1,0 +1,153 @@
+//! Finds and inspects the held locks, one page at a time.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::future::{try_join, try_join_all};
+
+use super::records::Records;
+use crate::engine::retry::retry;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{ClientId, LockKind};
+use crate::op::any::{Inspect, Inspected};
+use crate::store::{Cursor, KeyPage, Outcome, PAGE_SIZE, glob};
+use crate::sync::task;
+
+/// A held lock, and its name without the prefix.
+type Found = (String, Inspected);
+
+/// The state of a scan. It advances only after a step has succeeded, so a failed or canceled call
+/// skips no lock.
+#[derive(Debug)]
+pub(crate) struct Scanner {
+    engine: Arc<Engine>,
+    pattern: String,
+    /// `None` once the store has returned its last page of keys.
+    cursor: Option<Cursor>,
+    /// The names that the store has returned and that are not inspected yet.
+    pending: Vec<String>,
+    keys_scanned: u64,
+    records: Records,
+}
+
+impl Scanner {
+    pub(crate) fn new(engine: &Arc<Engine>, pattern: &str) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            pattern: pattern.to_owned(),
+            cursor: Some(Cursor::Start),
+            pending: vec![],
+            keys_scanned: 0,
+            records: Records::default(),
+        }
+    }
+
+    pub(crate) fn keys_scanned(&self) -> u64 {
+        self.keys_scanned
+    }
+
+    /// Returns the client records, which include those for the last page.
+    pub(crate) fn records(&self) -> &Records {
+        &self.records
+    }
+
+    /// Returns the next page of locks, or `None` if the scan is complete.
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Found>>> {
+        if self.pending.is_empty() && self.cursor.is_none() {
+            return Ok(None);
+        }
+        // The memory and local stores can serve a whole scan without yielding.
+        task::yield_now().await;
+        if self.pending.is_empty() {
+            let keys = next_keys(&self.engine, &self.pattern, self.cursor.as_ref()).await?;
+            self.advance(keys);
+        }
+        let remaining = self.pending.len().saturating_sub(PAGE_SIZE);
+        let names = &self.pending[remaining..];
+        // The keys of the next page share a round trip with the inspection of this one.
+        let needs_keys = !names.is_empty() && remaining < PAGE_SIZE;
+        let cursor = self.cursor.as_ref().filter(|_| needs_keys);
+        let (locks, keys) = try_join(
+            inspect_all(&self.engine, names, &mut self.records),
+            next_keys(&self.engine, &self.pattern, cursor),
+        )
+        .await?;
+        self.pending.truncate(remaining);
+        self.advance(keys);
+        Ok(Some(locks))
+    }
+
+    fn advance(&mut self, keys: Option<KeyPage>) {
+        if let Some(keys) = keys {
+            self.pending.extend(keys.names);
+            self.keys_scanned += keys.scanned as u64;
+            self.cursor = keys.next;
+        }
+    }
+}
+
+/// Returns the page at `cursor`, if there is a cursor. Its names match and have no prefix.
+async fn next_keys(
+    engine: &Engine,
+    pattern: &str,
+    cursor: Option<&Cursor>,
+) -> Result<Option<KeyPage>> {
+    let Some(cursor) = cursor else {
+        return Ok(None);
+    };
+    let (shared, prefix) = (&engine.shared, engine.prefix()?);
+    let (prefixed, deadline) = (&format!("{prefix}{pattern}"), shared.call_deadline());
+    let retry_until = match cursor {
+        // A proxy without `SCAN` may close the connection, which also fails other requests.
+        Cursor::Start => shared.clock.now(),
+        Cursor::Files(..) | Cursor::Masters(_) => deadline,
+    };
+    let attempt = move || async move {
+        Outcome::from(shared.store.scan_keys(prefixed, cursor, deadline).await)
+    };
+    let scan = pin!(retry(shared.clock, retry_until, attempt));
+    let mut page = shared.shutdown.while_open(scan).await?;
+    // Match again without the prefix: the store treats a `*` in the prefix as a wildcard.
+    page.names = (page.names.iter())
+        .filter(|key| !ClientId::is_record(key))
+        .filter_map(|key| key.strip_prefix(prefix))
+        .filter(|name| glob(pattern, name))
+        .map(str::to_owned)
+        .collect();
+    Ok(Some(page))
+}
+
+/// Inspects `names` in one pipeline, and loads the records of the locks' holders and waiters.
+async fn inspect_all(
+    engine: &Engine,
+    names: &[String],
+    records: &mut Records,
+) -> Result<Vec<Found>> {
+    let locks = try_join_all(names.iter().map(|name| inspect(engine, name))).await?;
+    let locks: Vec<_> = locks.into_iter().flatten().collect();
+    let clients = (locks.iter())
+        .flat_map(|(_, lock)| lock.holds.iter().map(|hold| &hold.id).chain(&lock.waiters))
+        .filter_map(ClientId::of)
+        .collect();
+    records.load(engine, clients).await?;
+    Ok(locks)
+}
+
+async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {
+    let lock = async { engine.execute(Inspect::new(&engine.name(name)?)).await };
+    match lock.await {
+        Ok(lock) => Ok(lock.filter(is_listed).map(|lock| (name.to_owned(), lock))),
+        // The key belongs to an application, or is not a valid lock name.
+        Err(Error::Protocol(_) | Error::Config(_)) => Ok(None),
+        Err(other) => Err(other),
+    }
+}
+
+/// Returns `true` if this kind of lock can be distinguished from application keys.
+fn is_listed(lock: &Inspected) -> bool {
+    match lock.kind {
+        LockKind::Number | LockKind::Plain => false,
+        LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,
+    }
+}

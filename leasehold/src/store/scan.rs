@@ -1,0 +1,43 @@
+//! The types that describe a scan of a store's keys.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The approximate number of keys or files that a store visits for one page.
+pub(crate) const PAGE_SIZE: usize = 1000;
+
+/// The position of a scan.
+#[derive(Debug)]
+pub(crate) enum Cursor {
+    Start,
+    /// The lock files of the local store at the start, and how many of them have been read.
+    Files(Arc<[PathBuf]>, usize),
+    /// The `SCAN` cursors of each Redis master that the scan has reached, by connection ID.
+    Masters(HashMap<u64, MasterCursors>),
+}
+
+/// A `SCAN` cursor for hashes and one for sorted sets. Each is `None` once its scan is complete.
+pub(crate) type MasterCursors = [Option<String>; 2];
+
+/// The result of one step of a scan.
+#[derive(Debug)]
+pub(crate) struct KeyPage {
+    /// The names that may be locks. Some may not match the pattern.
+    pub(crate) names: Vec<String>,
+    /// An estimate of the number of keys visited.
+    pub(crate) scanned: usize,
+    /// `None` if the scan is complete.
+    pub(crate) next: Option<Cursor>,
+}
+
+impl KeyPage {
+    /// Creates the page of a scan that needs only one.
+    pub(super) fn only(names: Vec<String>) -> Self {
+        Self {
+            scanned: names.len(),
+            names,
+            next: None,
+        }
+    }
+}
