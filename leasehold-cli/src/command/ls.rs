@@ -1,21 +1,111 @@
 //! `leasehold ls`.
 
-use leasehold::Client;
-use serde_json::Value;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::io::{self, IsTerminal};
+use std::time::Duration;
 
+use leasehold::{Client, Error, Scan, Status};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::status_line::StatusLine;
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::{output, view};
 
+/// How long a page is retried, which is enough for most failovers.
+const MAX_OUTAGE: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// The approximate size of each write to stdout.
+const WRITE_SIZE: usize = 64 * 1024;
+
+/// The formatted locks by name. They need less memory than their statuses.
+type Rows = BTreeMap<String, Box<str>>;
+
 pub(super) async fn ls(client: &Client, pattern: &str, json: bool) -> Result<Exit, CommandError> {
-    let found = client.list(pattern).await?;
+    let format = if json { json_row } else { view::text };
+    let progress = watch::Sender::new("scanning".to_owned());
+    let rows = tokio::select! {
+        rows = collect(client.scan(pattern), format, &progress) => rows?,
+        never = show_progress(&progress) => match never {},
+    };
     if json {
-        let rows: Vec<Value> = found.iter().map(view::json).collect();
-        output::print_line(&Value::from(rows).to_string())?;
-    } else {
-        for status in &found {
-            output::print_line(&view::text(status))?;
-        }
+        print_joined(&rows, "[", ",", "]\n")?;
+    } else if !rows.is_empty() {
+        print_joined(&rows, "", "\n", "\n")?;
     }
     Ok(Exit::Success)
+}
+
+fn json_row(status: &Status) -> String {
+    view::json(status).to_string()
+}
+
+async fn collect(
+    mut scan: Scan,
+    format: fn(&Status) -> String,
+    progress: &watch::Sender<String>,
+) -> Result<Rows, Error> {
+    let mut rows = Rows::new();
+    while let Some(page) = next_page(&mut scan, progress).await? {
+        for status in page {
+            // Copy the row, because shrinking its buffer would fragment the heap.
+            let row = format(&status).as_str().into();
+            rows.insert(status.name, row);
+        }
+        let (keys, locks) = (scan.keys_scanned(), rows.len());
+        progress.send_replace(format!("scanned about {keys} keys, found {locks} locks"));
+    }
+    Ok(rows)
+}
+
+/// Returns the next page. Retries it during an outage, unless the scan has no progress to lose.
+async fn next_page(
+    scan: &mut Scan,
+    progress: &watch::Sender<String>,
+) -> Result<Option<Vec<Status>>, Error> {
+    let deadline = Instant::now() + MAX_OUTAGE;
+    loop {
+        let error = match scan.next_page().await {
+            Err(error) if error.is_retryable() && scan.keys_scanned() > 0 => error,
+            result => return result,
+        };
+        if Instant::now() >= deadline {
+            return Err(error);
+        }
+        progress.send_replace(output::escaped(&format!("retrying: {error}")));
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Shows `progress` until dropped, if stderr is a terminal.
+async fn show_progress(progress: &watch::Sender<String>) -> Infallible {
+    if !io::stderr().is_terminal() {
+        return pending().await;
+    }
+    sleep(PROGRESS_INTERVAL).await;
+    let line = StatusLine;
+    loop {
+        line.show(&progress.borrow());
+        sleep(PROGRESS_INTERVAL).await;
+    }
+}
+
+fn print_joined(rows: &Rows, start: &str, separator: &str, end: &str) -> io::Result<()> {
+    let mut buffer = start.to_owned();
+    for (index, row) in rows.values().enumerate() {
+        if index > 0 {
+            buffer += separator;
+        }
+        buffer += row;
+        if buffer.len() >= WRITE_SIZE {
+            output::print(buffer.as_bytes())?;
+            buffer.clear();
+        }
+    }
+    buffer += end;
+    output::print(buffer.as_bytes())
 }
