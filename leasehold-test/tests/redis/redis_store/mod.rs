@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod refusals;
+mod scan;
 
 use std::time::Duration;
 
