@@ -155,7 +155,6 @@ pub(crate) fn figure(number: f64) -> String {
 }
 
 /// Divides each value in `above` by the value from the same round in `below`.
-#[cfg(feature = "rivals")]
 pub(crate) fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
     let pairs = above.iter().zip(below);
     pairs.map(|(above, below)| above / below).collect()

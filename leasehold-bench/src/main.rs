@@ -71,6 +71,15 @@ enum What {
     },
     /// Renew 100,000 holds for three TTLs.
     Renewals,
+    /// Compare `leasehold ls` with `redis-cli --scan`, and `leasehold run` with flock.
+    Command {
+        /// Replace the "Command line" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+        /// The `leasehold` binary to measure.
+        #[arg(long, default_value = "target/release/leasehold")]
+        cli: PathBuf,
+    },
     /// Run waiters, stores, hand-over, queue and readers.
     All {
         /// Replace the "Single server" section of this Markdown file with the results.
@@ -164,6 +173,7 @@ async fn measure(
     let (page, section) = match &what {
         #[cfg(feature = "rivals")]
         What::Targets { page } => (page, "Targets"),
+        What::Command { page, .. } => (page, "Command line"),
         What::All { page } => (page, "Single server"),
         What::Beside { page, .. } => (page, "Other libraries"),
         #[cfg(feature = "masters")]
@@ -198,6 +208,7 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
             targets::scaling::measure(run, report, filter.as_deref().unwrap_or("")).await
         }
         What::Renewals => targets::renewals::measure(run, report).await,
+        What::Command { cli, .. } => targets::command::measure(run, report, cli).await,
         What::All { .. } => {
             // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
             waiters::measure(run, report).await?;

@@ -1,4 +1,4 @@
-//! Resource usage and limits of this process.
+//! Resource usage and limits of processes.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
@@ -13,11 +13,21 @@ pub(crate) fn cpu_time() -> f64 {
 
 /// Returns the resident set size (RSS) in bytes.
 pub(crate) fn rss() -> Result<f64, BoxError> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    memory("self", "VmRSS:")
+}
+
+/// Returns the peak RSS of another running process in bytes.
+pub(crate) fn peak_rss(pid: u32) -> Result<f64, BoxError> {
+    memory(&pid.to_string(), "VmHWM:")
+}
+
+fn memory(process: &str, label: &str) -> Result<f64, BoxError> {
+    let path = format!("/proc/{process}/status");
+    let status = std::fs::read_to_string(&path)?;
+    let line = status.lines().find_map(|line| line.strip_prefix(label));
     let kib = line.and_then(|line| line.trim().strip_suffix("kB"));
-    let kib: f64 = kib.ok_or("no VmRSS in /proc/self/status")?.trim().parse()?;
-    Ok(kib * 1024.0)
+    let kib = kib.ok_or_else(|| format!("no {label:?} in {path}"))?;
+    Ok(kib.trim().parse::<f64>()? * 1024.0)
 }
 
 /// Raises the soft limit on file descriptors to the hard limit.

@@ -1,5 +1,6 @@
 //! The scenarios that have performance targets.
 
+pub(crate) mod command;
 pub(crate) mod contention;
 pub(crate) mod permits;
 mod proxy;
@@ -14,7 +15,7 @@ use crate::{
     run::{BoxError, Run},
 };
 
-/// Runs every scenario that has a target.
+/// Runs every scenario of the library that has a target.
 #[cfg(feature = "rivals")]
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
