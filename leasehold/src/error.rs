@@ -82,17 +82,21 @@ pub enum Answer {
     /// The lock has another holder on this server.
     #[error("the lock is already held")]
     Busy,
-    /// The server granted the lock, but the grant does not count toward the quorum.
+    /// The lock has no other holder on this server, but a grant does not count toward the quorum.
     ///
     /// The server started recently, so it may have lost a lock that is still held. Its grants count
     /// again after the given duration.
     #[doc(alias = "restarted", alias = "quarantine")]
-    #[error("started recently and may have lost locks; counts toward the quorum in {0:.1?}")]
+    #[error(
+        "started recently and may have lost locks; counts toward the quorum in {0:.1?}, when its \
+         uptime reaches `longest_lease`"
+    )]
     Forgetful(std::time::Duration),
     /// The server was unreachable or rejected the request.
     #[error("{0}")]
     Failed(Error),
-    /// The server did not reply within the per-node timeout.
+    /// The server did not reply in time: within the per-node timeout, or within one second if the
+    /// other servers had already made a quorum impossible.
     #[doc(alias = "TimedOut")]
     #[error("timed out")]
     Silent,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::distinct;
@@ -32,6 +33,8 @@ const SPLIT_VOTE_BACKOFF: Backoff =
 /// The delay after a round in which too many servers were unreachable or quarantined.
 const NO_QUORUM_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(50), Duration::from_millis(500), 2);
+/// The least time that a round without a quorum waits for the remaining votes.
+const MIN_FINISH_TIME: Duration = Duration::from_millis(100);
 
 /// Acquires the lock on a majority of `nodes`, or returns `None` if it stays busy. A round waits up
 /// to `node_timeout` for the votes. Dropping the future releases every grant.
@@ -48,6 +51,7 @@ pub(crate) async fn acquire(
         failing_since: None,
         failed_rounds: 0,
         avoided: None,
+        unresponsive: vec![],
     };
     acquisition.run().await
 }
@@ -61,6 +65,8 @@ struct QuorumAcquisition<'a> {
     failed_rounds: u32,
     /// The server at which the last wait failed.
     avoided: Option<usize>,
+    /// The servers that timed out in the last round without a quorum.
+    unresponsive: Vec<usize>,
 }
 
 impl QuorumAcquisition<'_> {
@@ -74,7 +80,14 @@ impl QuorumAcquisition<'_> {
         }
         loop {
             let has_waited = first_grant.is_some();
-            let round = self.run_round(first_grant.take()).await;
+            let started = self.nodes.clock.now();
+            let mut round = self.run_round(first_grant.take()).await;
+            if round.grants() < self.nodes.quorum()
+                && let Err(Error::NoQuorum(_)) =
+                    round.busy_nodes(was_busy && self.timer.is_expired())
+            {
+                Box::pin(self.finish_round(&mut round, started)).await;
+            }
             let (voted, deadline) = (round.replied_ok(), self.round_deadline());
             if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
                 self.roll_back(round).await;
@@ -146,6 +159,25 @@ impl QuorumAcquisition<'_> {
             }
         }
         round
+    }
+
+    /// Collects the remaining votes of a round without a quorum, so that the error does not report
+    /// a healthy or unreachable server as timed out. An unresponsive server delays only one round.
+    async fn finish_round(&mut self, round: &mut Round, started: Timestamp) {
+        let soon = self.nodes.clock.now().after(MIN_FINISH_TIME);
+        let timeout = started.after(self.node_timeout.min(MIN_REQUEST_TIME));
+        let mut votes = vec![];
+        for (slot, node) in round.0.iter_mut().zip(&self.nodes.all) {
+            let deadline = if self.unresponsive.contains(&node.index) {
+                soon
+            } else {
+                soon.max(timeout)
+            };
+            votes.push(node.finish_vote(slot, deadline));
+        }
+        join_all(votes).await;
+        let is_pending = |index: &usize| round.0[*index].vote().is_none();
+        self.unresponsive = (0..self.nodes.len()).filter(is_pending).collect();
     }
 
     /// Completes a round that has a majority of grants. Returns the fencing token, if there is one.

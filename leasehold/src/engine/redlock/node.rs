@@ -1,5 +1,6 @@
 //! The servers of a RedLock, and their votes.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -140,6 +141,45 @@ impl Node {
             trace.finish(&result);
             node.classify(result).await
         })
+    }
+
+    /// Waits until `deadline` for a pending vote, or for the reason why the server is unreachable.
+    pub(super) async fn finish_vote(&self, slot: &mut RoundSlot, deadline: Timestamp) {
+        let RoundSlot::Pending(vote) = slot else {
+            return;
+        };
+        match self.await_reply(deadline, vote).await {
+            Ok(vote) => *slot = RoundSlot::Voted(vote),
+            Err(Answer::Silent) => {}
+            Err(answer) => *slot = RoundSlot::Voted(Vote { answer, hold: None }),
+        }
+    }
+
+    /// Waits for `reply` until `deadline`, or until an attempt to connect has failed. A request
+    /// alone would wait for a connection, and so hide the cause behind a timeout.
+    pub(super) async fn await_reply<T>(
+        &self,
+        deadline: Timestamp,
+        reply: impl Future<Output = T>,
+    ) -> Result<T, Answer> {
+        let shared = &self.engine.shared;
+        let connect_error = async {
+            if !shared.store.is_connected()
+                && let Err(error) = shared.store.check_health(shared.call_deadline()).await
+            {
+                return error;
+            }
+            pending().await
+        };
+        let result = async {
+            tokio::select! {
+                biased;
+                reply = reply => Ok(reply),
+                error = connect_error => Err(Answer::Failed(error)),
+            }
+        };
+        let result = shared.clock.timeout_at(deadline, result).await;
+        result.unwrap_or(Err(Answer::Silent))
     }
 
     /// Waits for the lock on this server, like a mutex.
