@@ -207,6 +207,64 @@ async fn is_locked_does_not_count_an_unreachable_server_as_free() {
 }
 
 #[tokio::test]
+async fn no_quorum_reports_the_result_of_every_server() {
+    let mut servers = servers(5, &[]).await;
+    let clients = clients(&servers).await;
+    let lock = RedLock::new(&clients, "x").longest_lease(LONG);
+    servers[3].kill();
+    servers[4].pause();
+    eventually("the connection is refused", async || {
+        let health = clients[3].check_health().await;
+        health.is_err_and(|error| error.to_string().contains("refused"))
+    })
+    .await;
+    for wait in [Duration::ZERO, WAIT] {
+        let error = lock.try_lock_for(wait).await.unwrap_err().to_string();
+        let lines: Vec<_> = error.lines().skip(1).collect();
+        for line in &lines[..3] {
+            assert!(line.contains("`longest_lease`"), "{error}");
+        }
+        assert!(lines[3].contains("refused"), "{error}");
+        // Later, the client may give up on the connection and report that instead.
+        if wait.is_zero() {
+            assert!(lines[4].ends_with("timed out"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn status_by_server_tells_own_holds_from_those_of_others() {
+    let mut servers = servers(4, &DURABLE).await;
+    servers.push(Server::start().await);
+    let (others, clients) = (clients(&servers[..1]).await, clients(&servers).await);
+    let other = others[0].mutex("x").lock().await.unwrap();
+    let _own = clients[1].mutex("x").lock().await.unwrap();
+    servers[3].kill();
+    let lock = RedLock::new(&clients, "x").answer_timeout(WAIT);
+    eventually("the closed connection is noticed", async || {
+        clients[3].check_health().await.is_err()
+    })
+    .await;
+    // Spawning shows that the future is `Send`.
+    let handle = lock.clone().longest_lease(LONG);
+    let replies = tokio::spawn(async move { handle.status_by_server().await });
+    let replies = replies.await.unwrap().unwrap();
+    let [
+        (Answer::Busy, Some(status)),
+        (Answer::Given, Some(_)),
+        (Answer::Free, None),
+        (Answer::Failed(_), None),
+        (Answer::Forgetful(_), None),
+    ] = replies.as_slice()
+    else {
+        panic!("{replies:?}");
+    };
+    assert_eq!(&status.holders[0].hold, other.hold_id());
+    let address = format!("127.0.0.1:{}", servers[0].port());
+    assert_eq!(lock.addresses()[0], address);
+}
+
+#[tokio::test]
 async fn two_clients_of_one_server_are_refused() {
     let servers = servers(2, &DURABLE).await;
     let mut clients = clients(&servers).await;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::try_with::try_with;
 use super::{Client, Interrupt, Lease};
-use crate::error::{Error, Result};
-use crate::lock::{LockOptions, Scoped, WorkOutcome, setters};
+use crate::error::{Answer, Error, Result};
+use crate::lock::{LockOptions, Scoped, Status, WorkOutcome, setters};
 use crate::model::{Token, Wire};
 
 /// A lock that is held on a majority of independent servers and tolerates failure of the rest.
@@ -125,6 +125,14 @@ impl RedLock {
         self.inner.name()
     }
 
+    /// Returns the address of each server, in the order of the clients.
+    ///
+    /// See the async [`RedLock::addresses`](crate::RedLock::addresses).
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        self.inner.addresses()
+    }
+
     /// Acquires the lock, waiting until a majority of the servers grant it.
     ///
     /// # Errors
@@ -225,6 +233,20 @@ impl RedLock {
     #[track_caller]
     pub fn is_locked(&self) -> Result<bool> {
         self.call(self.inner.is_locked())
+    }
+
+    /// Returns the state of the lock on each server, in the order of the clients.
+    ///
+    /// # Errors
+    ///
+    /// See the async [`RedLock::status_by_server`](crate::RedLock::status_by_server).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn status_by_server(&self) -> Result<Vec<(Answer, Option<Status>)>> {
+        self.call(self.inner.status_by_server())
     }
 
     /// Force-unlocks the lock on every server, regardless of who holds it.

@@ -9,11 +9,12 @@ use super::mutex::Mutex;
 use super::options::{LockOptions, WAIT_ENDED};
 use super::outcome::WorkOutcome;
 use super::setters::setters;
+use super::status::Status;
 use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
-use crate::error::{Error, Result};
-use crate::model::{HoldId, Token, Ttl, Wire, majority};
+use crate::error::{Answer, Error, Result};
+use crate::model::{ClientId, HoldId, Token, Ttl, Wire, majority};
 
 const MAX_SERVERS: usize = 9;
 const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -206,6 +207,16 @@ impl RedLock {
         &self.name
     }
 
+    /// Returns the address of each server, such as `cache:6379`, in the order of the clients.
+    ///
+    /// Use them to name the servers of an [`Error::NoQuorum`]. They contain no credentials, and
+    /// their format may change between releases.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let address = |member: &Mutex| redlock::address(&member.options.engine);
+        self.members.iter().map(address).collect()
+    }
+
     /// Acquires the lock, waiting until a majority of the servers grant it.
     ///
     /// # Errors
@@ -299,6 +310,43 @@ impl RedLock {
         let replies = self.query(|member| async move { member.is_locked().await });
         let free = replies.await?.iter().filter(|held| !**held).count();
         Ok(free < majority(self.members.len()))
+    }
+
+    /// Returns the state of the lock on each server, in the order of the clients.
+    ///
+    /// | [`Answer`] | Meaning |
+    /// |---|---|
+    /// | `Free` | Nobody holds the lock on the server |
+    /// | `Given` | This handle's client holds it there |
+    /// | `Forgetful` | One of the above, but the server [does not count yet](Self#restarts) |
+    /// | `Busy` | Another client holds it there |
+    /// | `Failed` | The server is unreachable or rejected the request |
+    /// | `Silent` | No reply arrived within the [per-node timeout](Self::answer_timeout) |
+    ///
+    /// The [`Status`] describes the holder, if the server reported one.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if the name, a setting or the number of servers is invalid, or if
+    /// two clients use the same server and database.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn status_by_server(&self) -> Result<Vec<(Answer, Option<Status>)>> {
+        let nodes = self.nodes()?;
+        let timeout = self.node_timeout(nodes.term().ttl())?;
+        let reads = self.members.iter().map(Mutex::status).collect();
+        let mut replies = redlock::inspect(nodes, timeout, reads).await?;
+        for ((answer, status), member) in replies.iter_mut().zip(&self.members) {
+            let own_id = Some(member.options.engine.id());
+            match status.as_ref().and_then(|status| status.holders.first()) {
+                Some(holder) if ClientId::of(&holder.hold) != own_id => *answer = Answer::Busy,
+                None if matches!(answer, Answer::Given) => *answer = Answer::Free,
+                _ => {}
+            }
+        }
+        Ok(replies)
     }
 
     /// Force-unlocks the lock on every server, regardless of who holds it.

@@ -5,14 +5,18 @@
 //! acquire the lock on the remaining servers.
 
 mod acquire;
+mod address;
 mod distinct;
 mod fan_out;
+mod inspect;
 mod maintain;
 mod node;
 mod release;
 
 pub(crate) use acquire::acquire;
+pub(crate) use address::address;
 pub(crate) use fan_out::query;
+pub(crate) use inspect::inspect;
 pub(crate) use maintain::QuorumHold;
 pub(crate) use node::{Node, Nodes};
 pub(crate) use release::{extend, release};

@@ -224,7 +224,7 @@ impl Node {
 
     /// Checks whether the server is quarantined. This follows the grant, so that a restart just
     /// before the grant is not missed.
-    async fn classify_grant(&self) -> Answer {
+    pub(super) async fn classify_grant(&self) -> Answer {
         let shared = &self.engine.shared;
         let (store, name) = (&shared.store, &self.request.name);
         let epoch = match store.cached_epoch() {
