@@ -1,16 +1,19 @@
 //! `leasehold doctor`.
 
-use leasehold::{Error, Examined, Finding, Severity, StoreUrl};
+use leasehold::{Examined, Finding, Severity};
 use serde_json::{Value, json};
 
 use super::client::{builder, connect};
+use super::red_lock;
 use crate::config::StoreConfig;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{escaped, print_line, print_stderr};
+use crate::output::{escaped, print_line};
 
 pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, CommandError> {
-    check_red_lock(&store.parsed)?;
+    if store.urls.len() > 1 {
+        red_lock::check_servers(store).await?;
+    }
     let mut reports = vec![];
     for url in &store.urls {
         reports.extend(builder(store, "")?.examine(url).await?);
@@ -39,29 +42,6 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
         Some(worst) if worst >= Severity::Warning => Exit::Warnings,
         _ => Exit::Success,
     })
-}
-
-/// Checks whether several URLs make a RedLock that tolerates the failure of a server.
-fn check_red_lock(urls: &[StoreUrl]) -> Result<(), Error> {
-    for (second, url) in urls.iter().enumerate() {
-        let earlier = urls[..second].iter().enumerate();
-        for (first, other) in earlier.filter(|(_, other)| other.shares_server_with(url)) {
-            let pair = format!("URLs {} and {}", first + 1, second + 1);
-            if url.database() == other.database() {
-                let message = format!("{pair} are the same server; list each server once");
-                return Err(Error::Config(message));
-            }
-            print_stderr(&format!(
-                "warning: {pair} are databases of one server and fail together"
-            ));
-        }
-    }
-    if urls.len() == 2 {
-        print_stderr(
-            "warning: a RedLock on two servers needs both; use three to tolerate a failure",
-        );
-    }
-    Ok(())
 }
 
 /// Formats a report as a heading followed by the observation, impact and fix of each finding.

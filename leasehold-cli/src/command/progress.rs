@@ -5,29 +5,98 @@ use std::future::pending;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use leasehold::{Client, Holder};
-use tokio::time::sleep;
+use leasehold::{Client, Holder, RedLock};
+use tokio::time::{Instant, sleep};
 
 use super::client::lock_status;
-use super::locks::AnyLock;
+use super::locks::{AnyLock, OUTAGE_TIMEOUT};
+use super::red_lock::snapshot::Snapshot;
 use super::status_line::StatusLine;
+use crate::cli::Sources;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
-use crate::output::{escaped, print_stderr};
-use crate::view;
+use crate::output::{escaped, format_duration, print_stderr};
+use crate::{error, view};
+
+/// The time until the first update, and between updates.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many updates in a row may find a RedLock free before the wait is announced. A contended lock
+/// is also free between two holders.
+const MAX_FREE_UPDATES: u32 = 5;
 
 /// Warns of a deadlock, then shows progress until dropped.
 pub(super) async fn of_acquisition(
     clients: &[Client],
-    _: &AnyLock,
+    lock: &AnyLock,
     spec: &LockSpec,
     wait_limit: WaitLimit,
 ) -> Infallible {
+    if let AnyLock::RedLock(lock) = lock {
+        error::name_servers(lock);
+    }
     let (client, locks) = (&clients[0], spec.refs());
     let is_shared = matches!(spec.kind, Kind::Read | Kind::Permit(_));
     if wait_limit == WaitLimit::Unbounded && !is_shared {
         warn_of_deadlock(client, &locks).await;
     }
-    show_progress(client, &locks).await
+    match lock {
+        AnyLock::RedLock(lock) => of_red_lock(lock, wait_limit).await,
+        _ => show_progress(client, &locks).await,
+    }
+}
+
+/// Shows the servers that delay a RedLock until dropped, if stderr is a terminal.
+///
+/// A wait for anything but a busy lock looks like a hang, so it is announced once in any case.
+pub(super) async fn of_red_lock(lock: &RedLock, wait_limit: WaitLimit) -> Infallible {
+    let (start, is_terminal) = (Instant::now(), io::stderr().is_terminal());
+    let (mut announced, mut free_updates) = (false, 0);
+    let mut status_line = None;
+    while wait_limit != WaitLimit::NoWait && (is_terminal || !announced) {
+        sleep(UPDATE_INTERVAL).await;
+        // The caller gets the same error, and reports it.
+        let Ok(snapshot) = Snapshot::read(lock).await else {
+            break;
+        };
+        free_updates = if snapshot.is_free() {
+            free_updates + 1
+        } else {
+            0
+        };
+        if !announced && (snapshot.is_delayed_by_servers() || free_updates >= MAX_FREE_UPDATES) {
+            drop(status_line.take());
+            announce(lock.name(), &snapshot, wait_limit, start.elapsed());
+            announced = true;
+        }
+        if is_terminal {
+            let text = format!("waiting for {}: {}", lock.name(), snapshot.summary());
+            status_line
+                .get_or_insert_with(|| StatusLine)
+                .show(&escaped(&text));
+        }
+    }
+    pending().await
+}
+
+fn announce(name: &str, snapshot: &Snapshot, wait_limit: WaitLimit, elapsed: Duration) {
+    let limit = match wait_limit {
+        WaitLimit::Timeout(wait) => {
+            format!(
+                " for up to {}",
+                format_duration(wait.saturating_sub(elapsed))
+            )
+        }
+        _ if snapshot.has_majority_of_replies() => String::new(),
+        _ => format!(" for up to {}", format_duration(OUTAGE_TIMEOUT)),
+    };
+    let cause = if snapshot.is_free() {
+        "it is free on a majority of the servers, but they have not granted it".to_owned()
+    } else {
+        snapshot.counts()
+    };
+    print_stderr(&format!("waiting for lock {name:?}{limit}: {cause}"));
+    for server in &snapshot.servers {
+        print_stderr(&format!("  {}", server.line(&Sources::default())));
+    }
 }
 
 /// Warns if an enclosing `leasehold run` holds one of `locks`.
@@ -57,14 +126,14 @@ pub(super) async fn show_progress(client: &Client, locks: &[LockRef]) -> Infalli
     if !io::stderr().is_terminal() {
         return pending().await;
     }
-    sleep(Duration::from_secs(1)).await;
+    sleep(UPDATE_INTERVAL).await;
     let progress = StatusLine;
     loop {
         progress.show(&format!(
             "waiting for {}",
             describe_first_held(client, locks).await
         ));
-        sleep(Duration::from_secs(1)).await;
+        sleep(UPDATE_INTERVAL).await;
     }
 }
 

@@ -1,11 +1,151 @@
 //! Requests to the independent servers of a RedLock.
 
-use super::client::connect;
-use crate::config::{Request, StoreConfig};
-use crate::error::CommandError;
-use crate::exit::Exit;
+pub(super) mod snapshot;
 
-pub(super) async fn execute(store: &StoreConfig, _: Request) -> Result<Exit, CommandError> {
-    connect(store, "").await?;
-    Ok(Exit::Usage)
+use std::time::Duration;
+
+use leasehold::{Answer, Client, Error, RedLock, Wire};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::session::connect_all;
+use super::{hints, unlock, wait};
+use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
+use crate::error::{self, CommandError};
+use crate::exit::Exit;
+use crate::output::{escaped, print_line, print_stderr};
+
+use snapshot::Snapshot;
+
+/// How long a server may take to connect and reply, if the subcommand does not retry.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for the clients to close. They hold no lock.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
+/// The name that `doctor` reads. It never creates the key.
+const PROBE_NAME: &str = "leasehold:doctor";
+
+pub(super) async fn execute(store: &StoreConfig, request: Request) -> Result<Exit, CommandError> {
+    let (clients, _) = connect_all(store, "", WaitLimit::NoWait).await?;
+    let open = |lock: &LockRef| red_lock(&clients, store, &lock.name, lock.plain);
+    let result = match &request {
+        Request::Status { lock, json } => status(store, open(lock), *json).await,
+        Request::Unlock { lock } => force_unlock(store, open(lock), lock).await,
+        Request::Wait(task) if !task.semaphore => {
+            wait::wait_for_red_lock(&open(&task.lock), task).await
+        }
+        _ => Err(unsupported(store).into()),
+    };
+    let result = add_hints(&clients, &request, result).await;
+    close(clients).await;
+    result
+}
+
+fn unsupported(store: &StoreConfig) -> Error {
+    Error::Config(format!(
+        "{} supplies {} URLs, but only the subcommands run, status, wait, unlock and doctor \
+         support more than one",
+        store.sources.of("url"),
+        store.urls.len()
+    ))
+}
+
+async fn status(store: &StoreConfig, lock: RedLock, json: bool) -> Result<Exit, CommandError> {
+    let lock = lock.answer_timeout(REPLY_TIMEOUT);
+    let snapshot = Snapshot::read(&lock).await?;
+    let exit = if snapshot.is_free() {
+        Exit::Free
+    } else if snapshot.held().is_some() {
+        Exit::Success
+    } else if snapshot.no_quorum().is_retryable() {
+        Exit::Unavailable
+    } else {
+        return Err(snapshot.no_quorum().into());
+    };
+    if json {
+        print_line(&snapshot.json(lock.name(), &store.sources).to_string())?;
+    } else {
+        let mut text = format!("{}: {}", escaped(lock.name()), snapshot.verdict());
+        for server in &snapshot.servers {
+            text += &format!("\n  {}", escaped(&server.line(&store.sources)));
+        }
+        print_line(&text)?;
+    }
+    Ok(exit)
+}
+
+async fn force_unlock(
+    store: &StoreConfig,
+    lock: RedLock,
+    target: &LockRef,
+) -> Result<Exit, CommandError> {
+    // Read first, so that a repeated server or a missing majority leaves the lock unchanged. This
+    // also connects to every server, which `force_unlock` would not wait for.
+    let lock = lock.answer_timeout(REPLY_TIMEOUT);
+    let snapshot = Snapshot::read(&lock).await?;
+    if !snapshot.has_majority_of_replies() {
+        return Err(snapshot.no_quorum().into());
+    }
+    let was_held = lock.force_unlock().await?;
+    for server in snapshot.servers.iter().filter(|s| !s.has_replied()) {
+        let line = server.line(&store.sources);
+        print_stderr(&format!("warning: the key may remain on {line}"));
+    }
+    unlock::print_outcome(target, was_held)
+}
+
+/// Checks for `doctor` whether the servers make a RedLock that tolerates the failure of one.
+pub(super) async fn check_servers(store: &StoreConfig) -> Result<(), Error> {
+    let (clients, _) = connect_all(store, "", WaitLimit::NoWait).await?;
+    let lock = red_lock(&clients, store, PROBE_NAME, false).answer_timeout(REPLY_TIMEOUT);
+    let snapshot = Snapshot::read(&lock).await;
+    close(clients).await;
+    for server in snapshot?.servers {
+        if let Answer::Forgetful(_) = server.answer {
+            print_stderr(&format!("warning: {}", server.line(&store.sources)));
+        }
+    }
+    if store.urls.len() == 2 {
+        print_stderr(
+            "warning: a RedLock on two servers needs both; use three to tolerate a failure",
+        );
+    }
+    Ok(())
+}
+
+fn red_lock(clients: &[Client], store: &StoreConfig, name: &str, plain: bool) -> RedLock {
+    let wire = if plain { Wire::Plain } else { Wire::Redisson };
+    let lock = RedLock::new(clients, name).wire(wire);
+    error::name_servers(&lock);
+    match store.longest_lease {
+        Some(longest_lease) => lock.longest_lease(longest_lease),
+        None => lock,
+    }
+}
+
+/// Adds the hints of a single server, such as `--plain`, to each server's error.
+async fn add_hints(
+    clients: &[Client],
+    request: &Request,
+    result: Result<Exit, CommandError>,
+) -> Result<Exit, CommandError> {
+    let Err(CommandError::Library(Error::NoQuorum(answers))) = &result else {
+        return result;
+    };
+    let (names, expected) = hints::expected_by(request);
+    let mut answers = answers.to_vec();
+    for (answer, client) in answers.iter_mut().zip(clients) {
+        if let Answer::Failed(error) = answer
+            && let Err(CommandError::Library(hinted)) =
+                hints::add_hints::<()>(client, &names, expected, Err(error.clone().into())).await
+        {
+            *error = hinted;
+        }
+    }
+    Err(Error::NoQuorum(answers.into()).into())
+}
+
+/// Closes the clients concurrently, because some servers may be unresponsive.
+async fn close(clients: Vec<Client>) {
+    let closing: JoinSet<_> = clients.into_iter().map(Client::close).collect();
+    let _ = timeout(CLOSE_TIMEOUT, closing.join_all()).await;
 }

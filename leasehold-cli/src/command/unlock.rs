@@ -14,6 +14,10 @@ pub(super) async fn unlock(client: &Client, lock: &LockRef) -> Result<Exit, Comm
     } else {
         client.force_unlock(&lock.name).await?
     };
+    print_outcome(lock, was_held)
+}
+
+pub(super) fn print_outcome(lock: &LockRef, was_held: bool) -> Result<Exit, CommandError> {
     let outcome = if was_held {
         "was held; it is free now"
     } else {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, LockKind, Status};
+use leasehold::{Client, Error, LockKind, RedLock, Status};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::client::lock_status;
 use super::locks::OUTAGE_TIMEOUT;
 use super::progress;
+use super::red_lock::snapshot::Snapshot;
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -24,28 +25,60 @@ pub(super) async fn wait(
     task: Wait,
     wait_limit: WaitLimit,
 ) -> Result<Exit, CommandError> {
+    let mut semaphore = task.semaphore;
+    let is_free = async |deadline: Option<Instant>| {
+        let status = poll(client, &task.lock, deadline).await?;
+        check_free(&task, &mut semaphore, status)
+    };
     let free = tokio::select! {
-        free = poll_until_free(client, &task, wait_limit) => free?,
+        free = poll_until_free(wait_limit, is_free) => free?,
         never = progress::show_progress(client, std::slice::from_ref(&task.lock)) => match never {},
     };
+    Ok(finish(&task, free))
+}
+
+/// Waits until the lock is free on a majority of the servers that count toward the quorum.
+pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exit, CommandError> {
+    let mut outage = None;
+    // The per-node timeout limits each poll.
+    let is_free = async |_: Option<Instant>| {
+        let snapshot = Snapshot::read(lock).await?;
+        if !snapshot.has_majority_of_replies() {
+            return Err(snapshot.no_quorum());
+        }
+        // A server that started recently is reachable, so it does not end an unlimited wait.
+        outage = (!snapshot.is_busy()).then(|| snapshot.no_quorum());
+        Ok(snapshot.is_free())
+    };
+    let free = tokio::select! {
+        free = poll_until_free(task.wait_limit, is_free) => free?,
+        never = progress::of_red_lock(lock, task.wait_limit) => match never {},
+    };
+    match outage {
+        Some(error) if !free => Err(error.into()),
+        _ => Ok(finish(task, free)),
+    }
+}
+
+/// Returns the exit status, and reports a wait that has expired.
+fn finish(task: &Wait, free: bool) -> Exit {
     if free {
-        return Ok(Exit::Success);
+        return Exit::Success;
     }
     print_stderr(&if task.semaphore {
         format!("semaphore {:?} has no available permits", task.lock.name)
     } else {
         format!("lock {:?} is still held", task.lock.name)
     });
-    Ok(task.busy)
+    task.busy
 }
 
-/// Polls until the lock is free. Returns `false` if the wait limit expires first.
+/// Calls `is_free` with the deadline until it returns `true`. Returns `false` if the wait limit
+/// expires first.
 async fn poll_until_free(
-    client: &Client,
-    task: &Wait,
     wait_limit: WaitLimit,
+    mut is_free: impl AsyncFnMut(Option<Instant>) -> Result<bool, Error>,
 ) -> Result<bool, Error> {
-    let mut semaphore = task.semaphore;
     let mut last_reply = Instant::now();
     let deadline = match wait_limit {
         WaitLimit::Timeout(timeout) => last_reply.checked_add(timeout),
@@ -54,8 +87,7 @@ async fn poll_until_free(
     let mut interval = MIN_POLL_INTERVAL;
     loop {
         let is_final = deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        let status = poll(client, &task.lock, deadline).await;
-        match status.and_then(|status| check_free(task, &mut semaphore, status)) {
+        match is_free(deadline).await {
             Ok(true) => return Ok(true),
             Ok(false) if is_final => return Ok(false),
             Ok(false) => last_reply = Instant::now(),

@@ -1,0 +1,187 @@
+//! The state of a RedLock on each of its servers, and what the replies prove.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use leasehold::{Answer, Error, RedLock, Status};
+use serde_json::{Value, json};
+
+use crate::cli::Sources;
+use crate::output::{format_duration, millis};
+use crate::view;
+
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) servers: Vec<Server>,
+}
+
+/// One server's reply.
+#[derive(Debug)]
+pub(crate) struct Server {
+    pub(crate) address: String,
+    pub(crate) answer: Answer,
+    /// The lock on this server, if another client holds it.
+    held: Option<Status>,
+}
+
+impl Snapshot {
+    pub(crate) async fn read(lock: &RedLock) -> Result<Self, Error> {
+        let replies = lock.status_by_server().await?;
+        let server = |(address, (answer, status)): (String, (Answer, Option<Status>))| Server {
+            address,
+            held: status.filter(|_| matches!(answer, Answer::Busy)),
+            // A waiting `run` holds a minority of the servers during each attempt.
+            answer: match answer {
+                Answer::Given => Answer::Free,
+                other => other,
+            },
+        };
+        let servers = lock.addresses().into_iter().zip(replies).map(server);
+        Ok(Self {
+            servers: servers.collect(),
+        })
+    }
+
+    fn quorum(&self) -> usize {
+        self.servers.len() / 2 + 1
+    }
+
+    fn count(&self, condition: fn(&Server) -> bool) -> usize {
+        self.servers.iter().filter(|s| condition(s)).count()
+    }
+
+    /// Returns `true` if a majority proves that the lock is free. A server that started recently
+    /// proves nothing, because it may have lost the key of a holder that is still working.
+    pub(crate) fn is_free(&self) -> bool {
+        self.count(Server::is_free) >= self.quorum()
+    }
+
+    /// If a majority has the lock, returns it from the server whose expiry would end that majority.
+    pub(crate) fn held(&self) -> Option<&Status> {
+        let mut held: Vec<_> = self.servers.iter().flat_map(|s| &s.held).collect();
+        held.sort_by_key(|status| Reverse(status.remaining.unwrap_or(Duration::MAX)));
+        held.get(self.quorum() - 1).copied()
+    }
+
+    /// Returns `true` if an acquisition would report a busy lock instead of an outage.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.is_free() && self.count(Server::is_definite) >= self.quorum()
+    }
+
+    /// Returns `true` if the result depends on servers that failed or do not count yet.
+    pub(crate) fn is_delayed_by_servers(&self) -> bool {
+        !self.is_free() && self.held().is_none() && !self.servers.iter().all(Server::is_definite)
+    }
+
+    pub(crate) fn has_majority_of_replies(&self) -> bool {
+        self.count(Server::has_replied) >= self.quorum()
+    }
+
+    pub(crate) fn no_quorum(&self) -> Error {
+        Error::NoQuorum(self.servers.iter().map(|s| s.answer.clone()).collect())
+    }
+
+    /// Formats the number of servers on which the lock is known to be free or held.
+    pub(crate) fn counts(&self) -> String {
+        format!(
+            "free on {} and held on {} of {} servers; a quorum is {}",
+            self.count(Server::is_free),
+            self.count(Server::is_held),
+            self.servers.len(),
+            self.quorum()
+        )
+    }
+
+    /// Formats the holder, or else the servers that are not free, for the status line.
+    pub(crate) fn summary(&self) -> String {
+        if let Some(status) = self.held() {
+            return view::summary(status);
+        }
+        let delaying: Vec<_> = self.servers.iter().filter_map(Server::summary).collect();
+        if delaying.is_empty() {
+            return "free".to_owned();
+        }
+        delaying.join("; ")
+    }
+
+    /// Formats the verdict of `status`.
+    pub(crate) fn verdict(&self) -> String {
+        let total = self.servers.len();
+        if self.is_free() {
+            format!("free on {} of {total} servers", self.count(Server::is_free))
+        } else if self.held().is_some() {
+            format!("held on {} of {total} servers", self.count(Server::is_held))
+        } else {
+            format!("unknown ({})", self.counts())
+        }
+    }
+
+    /// Returns the JSON for `status`. `held` is `null` if the replies prove neither state.
+    pub(crate) fn json(&self, name: &str, sources: &Sources) -> Value {
+        let mut value = match self.held() {
+            Some(status) => view::json(status),
+            None => json!({ "name": name, "held": self.is_free().then_some(false) }),
+        };
+        value["servers"] = self.servers.iter().map(|s| s.json(sources)).collect();
+        value
+    }
+}
+
+impl Server {
+    fn is_free(&self) -> bool {
+        matches!(self.answer, Answer::Free)
+    }
+
+    fn is_held(&self) -> bool {
+        self.held.is_some()
+    }
+
+    fn is_definite(&self) -> bool {
+        self.is_free() || self.is_held()
+    }
+
+    pub(crate) fn has_replied(&self) -> bool {
+        !matches!(self.answer, Answer::Failed(_) | Answer::Silent)
+    }
+
+    /// Formats the address and the state. The result is not escaped.
+    pub(crate) fn line(&self, sources: &Sources) -> String {
+        let state = match &self.held {
+            Some(status) => view::summary(status),
+            None if self.is_free() => "free".to_owned(),
+            None => sources.translate(&self.answer.to_string()),
+        };
+        format!("{}: {state}", self.address)
+    }
+
+    /// Formats a short form of [`line`](Self::line), unless the lock is free on this server.
+    fn summary(&self) -> Option<String> {
+        let state = match (&self.answer, &self.held) {
+            (Answer::Free, _) => return None,
+            (_, Some(status)) => view::summary(status),
+            (Answer::Forgetful(remaining), _) => {
+                format!("restarted, counts in {}", format_duration(*remaining))
+            }
+            (Answer::Failed(_), _) => "unavailable".to_owned(),
+            (other, _) => other.to_string(),
+        };
+        Some(format!("{} {state}", self.address))
+    }
+
+    fn json(&self, sources: &Sources) -> Value {
+        let (state, counts_in) = match self.answer {
+            Answer::Free => ("free", None),
+            Answer::Busy => ("held", None),
+            Answer::Forgetful(remaining) => ("recently_started", Some(millis(remaining))),
+            _ => ("unavailable", None),
+        };
+        let error = (!self.has_replied()).then(|| sources.translate(&self.answer.to_string()));
+        json!({
+            "address": self.address,
+            "state": state,
+            "status": self.held.as_ref().map(view::json),
+            "counts_in_ms": counts_in,
+            "error": error,
+        })
+    }
+}
