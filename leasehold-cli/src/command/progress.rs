@@ -79,6 +79,8 @@ pub(super) async fn of_red_lock(lock: &RedLock, wait_limit: WaitLimit) -> Infall
 
 fn announce(name: &str, snapshot: &Snapshot, wait_limit: WaitLimit, elapsed: Duration) {
     let limit = match wait_limit {
+        // The error follows.
+        WaitLimit::Timeout(wait) if wait <= elapsed => return,
         WaitLimit::Timeout(wait) => {
             format!(
                 " for up to {}",
