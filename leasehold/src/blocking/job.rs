@@ -82,13 +82,28 @@ impl Job {
     /// panic propagates.
     #[track_caller]
     pub fn try_run<T>(&self, work: impl FnOnce(Period, Lease) -> T) -> Result<JobOutcome<T>> {
-        match self.driver.call(self.inner.try_claim())? {
+        match self.driver.call(self.inner.claim_now())? {
             Ok((period, guard)) => {
                 let guard = MutexGuard::new(guard, &self.driver);
                 JobOutcome::of_work(guard.run(|lease| work(period, lease)))
             }
             Err(skipped) => Ok(skipped),
         }
+    }
+
+    /// Claims the current period like [`try_run`](Self::try_run), but leaves the run to the caller.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`try_claim`](crate::Job::try_claim).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
+        let claim = self.driver.call(self.inner.try_claim())?;
+        Ok(claim.map(|(period, guard)| (period, MutexGuard::new(guard, &self.driver))))
     }
 
     /// Blocks until this caller claims a period, and then runs `work` once.

@@ -1,6 +1,7 @@
 //! The guard of an elected leader, for the blocking API.
 
 use std::fmt;
+use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -112,6 +113,16 @@ impl LeaderGuard {
     #[must_use]
     pub fn hold_id(&self) -> &HoldId {
         self.inner.hold_id()
+    }
+
+    /// Returns the file whose OS lock keeps this leader elected, or `None` if the store is not
+    /// local.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`hold_file`](crate::LeaderGuard::hold_file).
+    pub fn hold_file(&self) -> Result<Option<File>> {
+        self.inner.hold_file()
     }
 }
 

@@ -141,12 +141,29 @@ impl Job {
         &self,
         work: impl AsyncFnOnce(Period, Lease) -> T,
     ) -> Result<JobOutcome<T>> {
-        match self.try_claim().await? {
+        match self.claim_now().await? {
             Ok((period, guard)) => {
                 JobOutcome::of_work(guard.run(async |lease| work(period, lease).await).await)
             }
             Err(skipped) => Ok(skipped),
         }
+    }
+
+    /// Claims the current period like [`try_run`](Self::try_run), but leaves the run to the caller.
+    ///
+    /// Returns the period and the guard of the job's mutex, or else [`JobOutcome::AlreadyClaimed`]
+    /// or [`JobOutcome::Busy`]. Use this for work that dropping a future cannot stop, such as a
+    /// child process. Keep the guard until the work has ended, and watch its [`Lease`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`try_run`](Self::try_run).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future releases the mutex. A claim is not undone.
+    pub async fn try_claim(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<Infallible>>> {
+        self.claim_now().await
     }
 
     /// Waits until this caller claims a period, and then runs `work` once.
@@ -195,7 +212,7 @@ impl Job {
     }
 
     /// Claims the current period, or returns the reason why it must be skipped.
-    pub(crate) async fn try_claim<T>(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<T>>> {
+    pub(crate) async fn claim_now<T>(&self) -> Result<Result<(Period, MutexGuard), JobOutcome<T>>> {
         let job = self.validate()?;
         Ok(match job.try_claim().await? {
             Claim::Granted(period, hold) => Ok((period, MutexGuard::new(hold))),

@@ -1,6 +1,7 @@
 //! The guard of an elected leader.
 
 use std::fmt;
+use std::fs::File;
 
 use super::leadership::Leadership;
 use super::lease::Lease;
@@ -104,6 +105,19 @@ impl LeaderGuard {
     #[must_use]
     pub fn hold_id(&self) -> &HoldId {
         self.owned.hold().id()
+    }
+
+    /// Returns the file whose OS lock keeps this leader elected, or `None` if the store is not
+    /// local.
+    ///
+    /// If this process dies, the leadership lasts until every process that inherited the file
+    /// descriptor has closed it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Unavailable`] if the file descriptor cannot be duplicated.
+    pub fn hold_file(&self) -> Result<Option<File>> {
+        self.owned.hold_file()
     }
 }
 
