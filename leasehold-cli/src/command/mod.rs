@@ -4,6 +4,7 @@ mod acquire;
 mod client;
 mod count;
 mod doctor;
+mod execution;
 mod hints;
 mod locks;
 mod ls;
