@@ -12,15 +12,16 @@ use crate::signals::is_init;
 /// The exit code section of `--help`.
 pub(crate) const TABLE: &str = "\
 Exit codes:
-  0..255  run: the exit code of CMD
-  128+N   run, acquire: signal N killed CMD, or interrupted the wait for the
-          lock. leasehold re-raises SIGINT and SIGQUIT, so shell loops stop
-  141     Except for run: stdout is a broken pipe
-  126     run: CMD could not be executed
-  127     run: CMD was not found
+  0..255  run, elect: the exit code of CMD
+  128+N   Signal N killed CMD, or interrupted a wait. leasehold re-raises
+          SIGINT and SIGQUIT, so shell loops stop
+  141     Except for run and elect: stdout is a broken pipe
+  126     run, elect: CMD could not be executed
+  127     run, elect: CMD was not found
   0       Success. status: the lock is held, or the key is a semaphore, latch
           or counter. doctor: no warnings or errors
-  1       status: the lock is free. doctor: warnings, but no errors
+  1       status: the lock is free. leader: there is no leader. doctor:
+          warnings, but no errors
   64      Invalid option, name, URL or combination of options
   65      The key has the wrong type or format, or a number would overflow
           (the key is not modified); or the server is too old or is not Redis
@@ -28,10 +29,12 @@ Exit codes:
           memory; a retry may succeed
   70      Internal or operating system error (such as a failed fork or a full
           disk), or the supervisor of CMD was killed
-  75      Busy: the lock or permit was not available in time, or the latch is
-          still closed or already set. Use -E to choose another code
+  75      Busy: the lock or permit was not available in time, --once-per
+          skipped the run, or the latch is still closed or already set. Use
+          -E to choose another code
   76      run: the lock was lost or about to expire; overrides the exit code
-          of CMD. renew, release: the hold ID does not hold the lock
+          of CMD. elect: the same, if it does not campaign again. renew,
+          release: the hold ID does not hold the lock
   77      Authentication failed, or an ACL permission is missing
   78      Server configuration error: TLS failed (certificate, host name),
           scripting is disabled, or doctor found an error";
@@ -53,7 +56,7 @@ pub(crate) fn rows() -> Vec<(String, String)> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success,
-    /// `status` found the lock free.
+    /// `status` found the lock free, or `leader` found no leader.
     Free,
     /// The worst finding of `doctor` is a warning.
     Warnings,

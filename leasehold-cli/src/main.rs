@@ -17,7 +17,7 @@ mod view;
 
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::{Cli, Command};
 use crate::exit::Exit;
@@ -44,14 +44,34 @@ fn report_parse_error(error: clap::Error) -> Exit {
     }
 }
 
-/// Suggests `--` if `run` was called without it. Unlike flock(1), `run` accepts several lock names,
-/// so it needs the separator.
+/// Adds a hint for the habits of flock(1) users.
 fn with_hint(mut error: clap::Error) -> clap::Error {
-    let usage = error.get(ContextKind::Usage).map(ToString::to_string);
-    let in_run = usage.is_some_and(|usage| usage.contains(cli::RUN_USAGE));
-    if in_run && !std::env::args_os().any(|arg| arg == "--") {
-        let hint = "put '--' before the command: leasehold run NAME -- CMD".into();
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint]));
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (subcommand, usage) = (
+        context(ContextKind::InvalidSubcommand),
+        context(ContextKind::Usage),
+    );
+    if ["lock", "flock"].contains(&subcommand.as_str()) {
+        // Clap would suggest `unlock`.
+        let similar = ContextValue::Strings(vec!["run".to_owned(), "acquire".to_owned()]);
+        error.insert(ContextKind::SuggestedSubcommand, similar);
+    }
+    let args = Vec::from_iter(std::env::args_os());
+    if error.kind() == ErrorKind::ArgumentConflict || args.iter().any(|arg| arg == "--") {
+        return error;
+    }
+    let mut hints = vec![];
+    if usage.contains(cli::ELECT_USAGE) {
+        hints.push("put '--' before the command: leasehold elect NAME -- CMD".into());
+    } else if usage.contains(cli::RUN_USAGE) {
+        hints.push("put '--' before the command: leasehold run NAME -- CMD".into());
+        let last = args.last().and_then(|arg| arg.to_str());
+        if last.is_some_and(|arg| arg.parse::<u32>().is_ok()) {
+            hints.push("instead of locking a file descriptor, use `acquire` and `release`".into());
+        }
+    }
+    if !hints.is_empty() {
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(hints));
     }
     error
 }

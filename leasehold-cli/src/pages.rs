@@ -84,7 +84,9 @@ fn subcommand_page(command: clap::Command) -> io::Result<Vec<u8>> {
     let source = concat!("leasehold ", env!("CARGO_PKG_VERSION"));
     let examples = command.get_after_long_help().map(ToString::to_string);
     // clap_mangen would reflow the examples into one paragraph.
-    let command = command.after_long_help(None::<&str>);
+    let command = command
+        .after_long_help(None::<&str>)
+        .after_help(None::<&str>);
     Man::new(command).source(source).render(&mut page)?;
     if let Some(examples) = examples {
         let mut section = Roff::new();

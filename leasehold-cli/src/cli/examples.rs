@@ -1,11 +1,29 @@
-//! The examples at the end of each subcommand's `--help` and man page.
+//! The examples at the end of each subcommand's help and man page.
+
+use clap::Command;
+
+/// Appends the first example of `--help` to `-h`.
+pub(super) fn add_to_short_help(command: Command) -> Command {
+    let examples = command.get_after_long_help().map(ToString::to_string);
+    command.after_help(first(&examples.unwrap_or_default()))
+}
+
+/// Returns a section with the first command line in `examples`.
+pub(super) fn first(examples: &str) -> String {
+    let mut lines = examples.lines().skip(1);
+    let line = lines.find(|line| !line.trim_start().starts_with('#'));
+    format!("Example:\n{}", line.unwrap_or_default())
+}
 
 pub(super) const RUN: &str = "Examples:
   # Run a backup on one host at a time
   leasehold run --url redis://localhost lock:backup -- ./backup.sh
 
-  # In cron, skip the job if another host has started it
-  leasehold run -n -E 0 --min-hold 30s lock:report -- ./report.sh
+  # In cron, skip the job silently while its previous run is in progress
+  leasehold run -q -n -E 0 lock:sync -- ./sync.sh
+
+  # In cron on several hosts, run the job once per hour
+  leasehold run -q -E 0 --once-per 1h lock:report -- ./report.sh
 
   # Run at most three conversions at a time, waiting up to 5 minutes
   leasehold run --permits 3 --wait 5m lock:convert -- ./convert.sh
@@ -50,6 +68,20 @@ pub(super) const UNLOCK: &str = "Examples:
   # Remove a lock that a crashed script left behind
   leasehold unlock lock:backup --force";
 
+pub(super) const ELECT: &str = "Examples:
+  # Run a scheduler on one host, while the others stand by
+  leasehold elect lock:scheduler -- ./scheduler
+
+  # Publish an address, and fail over within 10 seconds
+  leasehold elect --value 10.0.0.7:8080 --ttl 10s lock:api -- ./server";
+
+pub(super) const LEADER: &str = "Examples:
+  # Show the current leader
+  leasehold leader lock:scheduler
+
+  # Print each change as JSON
+  leasehold leader lock:scheduler --watch --json";
+
 pub(super) const DOCTOR: &str = "Examples:
   # Check a master and its replicas
   leasehold doctor --url redis://localhost";
@@ -82,8 +114,11 @@ pub(super) const COUNTER: &str = "Examples:
   leasehold counter counter:credit add -0.5 --float";
 
 pub(super) const COMPLETIONS: &str = "Examples:
-  # Install completions for bash
-  leasehold completions bash > ~/.local/share/bash-completion/completions/leasehold";
+  # Load completions into the current bash
+  source <(leasehold completions bash)
+
+  # Install them for fish
+  leasehold completions fish > ~/.config/fish/completions/leasehold.fish";
 
 pub(super) const MAN: &str = "Examples:
   # Read the man page of `run`

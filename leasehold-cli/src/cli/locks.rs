@@ -15,20 +15,41 @@ pub(crate) struct Run {
     ///
     /// Several locks are acquired together, all or none. They must be of the same kind, and their
     /// order does not matter.
-    #[arg(required = true, value_name = "NAME")]
+    #[arg(required = true, value_name = "NAME", hide_short_help = true)]
     pub(crate) names: Vec<String>,
 
     /// Command and arguments to run, after --
-    #[arg(last = true, required = true, value_name = "CMD")]
+    #[arg(
+        last = true,
+        required_unless_present_any = ["script", "unlock", "no_fork"],
+        value_name = "CMD",
+        hide_short_help = true
+    )]
     pub(crate) command: Vec<OsString>,
 
     #[command(flatten)]
     pub(crate) wait_args: WaitArgs,
 
+    #[command(flatten)]
+    pub(crate) flock: FlockArgs,
+
+    /// Run at most once per PERIOD, on any host
+    ///
+    /// Exits as busy, without waiting, if the current period is already claimed or an earlier run
+    /// is in progress. Periods are aligned to the Unix epoch on the store's clock, so 1h starts on
+    /// the hour and 1d at midnight UTC. The period stays claimed if CMD fails or is interrupted.
+    #[arg(
+        long,
+        value_name = "PERIOD",
+        value_parser = duration,
+        conflicts_with_all = ["wait", "lease", "min_hold", "kind", "permits", "plain", "shared"]
+    )]
+    pub(crate) once_per: Option<Duration>,
+
     /// Use a fixed lease instead of renewing
     ///
     /// CMD is terminated before the lease expires.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) lease: Option<Duration>,
 
     /// TTL of the lock [default: 30s]
@@ -40,14 +61,15 @@ pub(crate) struct Run {
     /// Hold the lock for at least TIME
     ///
     /// Applies even if CMD exits sooner, so that a cron job runs only once on hosts whose clocks
-    /// differ. A termination signal releases the lock early.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    /// differ. That needs -n: otherwise the other hosts wait, and then run the job too. A
+    /// termination signal releases the lock early.
+    #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) min_hold: Option<Duration>,
 
     /// Time between SIGTERM and SIGKILL for CMD
     ///
     /// Must be less than half of --ttl or --lease. Defaults to a third of it, up to 5s.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration, hide_short_help = true)]
     pub(crate) grace: Option<Duration>,
 
     #[command(flatten)]
@@ -55,6 +77,64 @@ pub(crate) struct Run {
 
     #[command(flatten)]
     pub(crate) lock_args: LockArgs,
+}
+
+/// The options of flock(1), apart from those that limit the wait.
+#[derive(Debug, Args)]
+pub(crate) struct FlockArgs {
+    /// Share the lock with other -s holders
+    ///
+    /// Acquires a read lock. Unlike --kind read, it also waits for a mutex with the same name.
+    #[arg(
+        short,
+        long,
+        overrides_with = "exclusive",
+        conflicts_with_all = ["kind", "permits", "plain", "fenced"]
+    )]
+    pub(crate) shared: bool,
+
+    /// Acquire an exclusive lock (the default)
+    ///
+    /// Acquires a mutex or, if the name is in use as a read-write lock, its write lock. Of -s and
+    /// -x, the last one applies.
+    #[arg(
+        short = 'x',
+        visible_short_alias = 'e',
+        long,
+        conflicts_with_all = ["kind", "permits"],
+        hide_short_help = true
+    )]
+    pub(crate) exclusive: bool,
+
+    /// Run STRING with $SHELL instead of -- CMD
+    ///
+    /// Uses /bin/sh if SHELL is unset or empty. Takes one lock name.
+    #[arg(
+        short = 'c',
+        long = "command",
+        value_name = "STRING",
+        conflicts_with = "command"
+    )]
+    pub(crate) script: Option<OsString>,
+
+    /// Do not let CMD inherit the lock
+    ///
+    /// The lock is then released when CMD exits, even if its background processes keep running.
+    /// This affects only the local store: a lock on a server is never inherited.
+    #[arg(short = 'o', long, hide_short_help = true)]
+    pub(crate) close: bool,
+
+    /// Report the time to acquire the lock, and the command, on stderr
+    #[arg(long, conflicts_with = "quiet", hide_short_help = true)]
+    pub(crate) verbose: bool,
+
+    /// Parsed only to explain that it is not supported.
+    #[arg(short, long, hide = true)]
+    pub(crate) unlock: bool,
+
+    /// Parsed only to explain that it is not supported.
+    #[arg(short = 'F', long, hide = true)]
+    pub(crate) no_fork: bool,
 }
 
 #[derive(Debug, Args)]
@@ -91,24 +171,36 @@ pub(crate) struct WaitArgs {
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later.
-    #[arg(short, long, value_name = "TIME", value_parser = duration)]
+    ///
+    /// As in flock(1), --timeout is an alias.
+    #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
 
     /// Fail immediately instead of waiting
-    #[arg(short, long, conflicts_with = "wait")]
+    ///
+    /// As in flock(1), --nonblock, --nonblocking and --nb are aliases.
+    #[arg(short, long, aliases = ["nonblock", "nonblocking", "nb"], conflicts_with = "wait")]
     pub(crate) no_wait: bool,
 
     /// Exit code if busy [default: 75]
     #[arg(short = 'E', long, value_name = "CODE")]
     pub(crate) conflict_exit_code: Option<u8>,
+
+    /// Print nothing if busy
+    ///
+    /// Also hides the notice about the local store. Errors, warnings and a lost lock are still
+    /// reported.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Label {
     /// Short description of the holder
     ///
-    /// Shown by `status` and `ls`, and to waiters. For `run`, defaults to the file name of CMD.
-    #[arg(long, value_name = "TEXT")]
+    /// Shown by `status` and `ls`, and to waiters. For `run` and `elect`, defaults to the file
+    /// name of CMD.
+    #[arg(long, value_name = "TEXT", hide_short_help = true)]
     pub(crate) label: Option<String>,
 }
 
@@ -118,7 +210,8 @@ pub(crate) struct LockArgs {
     /// Kind: mutex, fair, read, write or semaphore
     ///
     /// Defaults to mutex, or to semaphore with --permits. A fair mutex serves waiters in FIFO
-    /// order. `read` and `write` are the shared and exclusive modes of a read-write lock.
+    /// order. `read` and `write` are the shared and exclusive modes of a read-write lock. If the
+    /// name is in use as another kind, leasehold exits with 65.
     #[arg(long, value_enum, hide_possible_values = true)]
     pub(crate) kind: Option<Kind>,
 
@@ -136,7 +229,7 @@ pub(crate) struct LockArgs {
     /// The token is greater than every earlier token of the lock. `run` passes it to CMD in
     /// LEASEHOLD_TOKEN; `acquire` prints it on a second line. Not available with --kind read or
     /// --permits.
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(crate) fenced: bool,
 }
 
@@ -147,7 +240,7 @@ pub(crate) struct Format {
     ///
     /// This is the format of redsync, node-redlock, redis-py and many other libraries. All clients
     /// of a lock must use the same format. `ls` does not list plain locks.
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(crate) plain: bool,
 }
 

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod compat;
 mod counts;
+mod election;
 mod examples;
 mod locks;
 mod parse;
@@ -18,16 +19,38 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, SemaphoreAction};
-pub(crate) use locks::{Acquire, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
+pub(crate) use election::{ELECT_USAGE, Elect, Leader};
+pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
 use values::{address_mapping, duration};
 
+/// The top-level help. It groups the subcommands, because one line for each would not fit a screen.
+const HELP_TEMPLATE: &str = "\
+{about}
+
+Usage: {usage}
+
+Commands:
+  run                        Run a command while holding a lock
+  acquire, renew, release    Hold a lock across several commands
+  status, ls, top            Show one lock, all locks, or a live view
+  wait                       Wait until a lock is free, without acquiring it
+  unlock                     Force-unlock a lock, regardless of its holder
+  elect, leader              Run a command on one elected host; show the leader
+  semaphore, latch, counter  Manage a semaphore, countdown latch or counter
+  doctor                     Check that the servers are configured safely
+  help, man, completions     Print a command's help, a man page or completions
+
+Options:
+{options}{after-help}";
+
 /// Distributed locks on Redis or Valkey: flock(1) across hosts
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, after_long_help = crate::exit::TABLE)]
-#[command(after_help = "See `leasehold <COMMAND> --help` for all options and for examples.")]
+#[command(help_template = HELP_TEMPLATE, after_help = examples::first(examples::RUN))]
+#[command(mut_subcommands(examples::add_to_short_help))]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -48,7 +71,8 @@ pub(crate) struct Global {
     /// Cluster: redis-cluster://host,host. For TLS, replace redis with rediss.
     ///
     /// Repeat --url for independent servers: `run` then acquires the lock on a majority of them
-    /// (RedLock). Put every --url on the same side of the subcommand.
+    /// (RedLock), and `status`, `wait`, `unlock` and `doctor` use all of them. Put every --url on
+    /// the same side of the subcommand.
     ///
     /// The default is the local store, local:[/directory], which is not shared with other hosts or
     /// users. It keeps its files in LEASEHOLD_DIR or a per-user directory. It is never used as a
@@ -81,7 +105,8 @@ pub(crate) struct Global {
         global = true,
         value_name = "TEXT",
         env = "LEASEHOLD_PREFIX",
-        hide_env_values = true
+        hide_env_values = true,
+        hide_short_help = true
     )]
     pub(crate) prefix: Option<String>,
 
@@ -233,6 +258,9 @@ pub(crate) enum Command {
     /// until they exit, as with flock(1); on a server they do not. If CMD exits after SIGTERM,
     /// SIGINT, SIGHUP or SIGQUIT, or is killed by a signal, leasehold renews the lock until all
     /// descendants have exited, and sends SIGTERM to those that the signal missed.
+    ///
+    /// The options of flock(1) work, except for -u, -F and the file descriptor form. Unlike flock,
+    /// `run` needs -- before CMD, and exits with 75 instead of 1 if the lock is busy.
     #[command(after_long_help = examples::RUN, override_usage = RUN_USAGE)]
     Run(Run),
 
@@ -258,7 +286,7 @@ pub(crate) enum Command {
     /// Show the holders and waiters of a lock
     ///
     /// Exits with 0 if the lock is held and with 1 if it is free. An existing semaphore, latch or
-    /// counter counts as held.
+    /// counter counts as held. For a RedLock, repeat --url for each server.
     #[command(after_long_help = examples::STATUS)]
     Status(Status),
 
@@ -273,13 +301,36 @@ pub(crate) enum Command {
     ///
     /// Polls the lock, backing off to one poll every 250ms. Another client may acquire the lock
     /// before this command exits; use `run` to do work under the lock. For a semaphore or a latch,
-    /// use `leasehold semaphore NAME wait` or `leasehold latch NAME wait`.
+    /// use `leasehold semaphore NAME wait` or `leasehold latch NAME wait`. For a RedLock, repeat
+    /// --url for each server.
     #[command(after_long_help = examples::WAIT)]
     Wait(Wait),
 
     /// Force-unlock a lock, regardless of its holder
+    ///
+    /// For a RedLock, repeat --url for each server.
     #[command(after_long_help = examples::UNLOCK)]
     Unlock(Unlock),
+
+    /// Run a command while this process is the elected leader
+    ///
+    /// Waits until it is elected, and then supervises CMD as `run` does. CMD receives the same
+    /// variables, with the term in LEASEHOLD_TOKEN. The term is a fencing token.
+    ///
+    /// If the leadership is lost, leasehold terminates CMD and its descendants, campaigns again,
+    /// and restarts CMD in the next term that it wins. It keeps campaigning through an outage, but
+    /// exits with 69 if it cannot connect at startup.
+    ///
+    /// When CMD exits by itself or after a termination signal, leasehold resigns and exits with
+    /// CMD's exit code.
+    #[command(after_long_help = examples::ELECT, override_usage = ELECT_USAGE)]
+    Elect(Elect),
+
+    /// Show the leader of an election
+    ///
+    /// Exits with 1 if there is none. A leader that has crashed is shown until its lease expires.
+    #[command(after_long_help = examples::LEADER)]
+    Leader(Leader),
 
     /// Check that the servers are configured safely for locks
     ///
@@ -308,6 +359,20 @@ pub(crate) enum Command {
     /// Print a man page in roff format
     #[command(after_long_help = examples::MAN)]
     Man(Man),
+}
+
+impl Command {
+    /// Returns `true` if the subcommand has `--quiet`.
+    pub(crate) fn is_quiet(&self) -> bool {
+        match self {
+            Self::Run(Run { wait_args, .. })
+            | Self::Acquire(Acquire { wait_args, .. })
+            | Self::Semaphore(Semaphore { wait_args, .. })
+            | Self::Latch(Latch { wait_args, .. }) => wait_args.quiet,
+            Self::Wait(wait) => wait.quiet,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -369,12 +434,20 @@ pub(crate) struct Wait {
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
     /// and after 30s if the server becomes unreachable later.
-    #[arg(short, long, value_name = "TIME", value_parser = duration)]
+    ///
+    /// As in flock(1), --timeout is an alias.
+    #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
 
     /// Exit code if still held [default: 75]
     #[arg(short = 'E', long, value_name = "CODE")]
     pub(crate) conflict_exit_code: Option<u8>,
+
+    /// Print nothing if still held
+    ///
+    /// Also hides the notice about the local store. Errors and warnings are still reported.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
 
     #[command(flatten)]
     pub(crate) format: Format,

@@ -5,7 +5,7 @@ use leasehold::{Client, Error};
 use super::client::dry_run_client;
 use super::hints::{self, Expected};
 use super::locks::AnyLock;
-use super::session::{Acquisition, Cleanup, connect_within};
+use super::session::{Acquisition, Cleanup, busy_message, connect_within};
 use crate::config::{Acquire, LeaseMode, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -57,7 +57,11 @@ async fn acquire_and_print(
         wait_limit: task.wait_limit,
         busy: task.busy,
     };
-    let guard = match acquisition.run(signals, cleanup).await? {
+    let attempt = async {
+        let guard = acquisition.locks.acquire(task.wait_limit).await?;
+        Ok(guard.ok_or_else(|| busy_message(&task.locks)))
+    };
+    let guard = match acquisition.run(attempt, signals, cleanup).await? {
         Ok(guard) => guard,
         Err(exit) => return Ok(exit),
     };

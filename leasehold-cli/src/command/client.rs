@@ -2,9 +2,9 @@
 
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
 
+use super::notice;
 use super::rotation::follow_url_file;
 use crate::config::{LockRef, StoreConfig};
-use crate::output;
 
 /// Returns a builder with the connection options applied. Reads the TLS files.
 pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {
@@ -27,16 +27,17 @@ pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
     let [_, others @ ..] = store.urls.as_slice() else {
         let client = builder.connect("local:").await?;
         let directory = client.directory().unwrap_or_else(|| "".as_ref());
-        output::print_stderr(&format!(
+        notice::print(&format!(
             "using the local store in {}, which is not shared with other hosts or users; set \
-             --url or LEASEHOLD_URL to use Redis",
+             --url or LEASEHOLD_URL to use Redis, or --url local: to hide this notice",
             directory.display()
         ));
         return Ok(client);
     };
     if !others.is_empty() {
         return Err(Error::Config(format!(
-            "{} supplies {} URLs, but only `run` and `doctor` support more than one",
+            "{} supplies {} URLs, but only `run`, `status`, `wait`, `unlock` and `doctor` support \
+             more than one",
             store.sources.of("url"),
             store.urls.len()
         )));

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt;
+use std::future::pending;
 use std::io;
 use std::time::Duration;
 
@@ -26,6 +27,13 @@ const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// signals.
 const SUSPEND_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The result of [`execute`].
+pub(super) struct Finished {
+    pub(super) exit: Exit,
+    /// Whether only a lost lock ended the command, and none of its processes remain.
+    pub(super) may_restart: bool,
+}
+
 /// Supervises the command until it has exited, and releases `guard`.
 pub(super) async fn execute(
     task: &Run,
@@ -33,7 +41,7 @@ pub(super) async fn execute(
     guard: AnyGuard,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
-) -> Result<Exit, CommandError> {
+) -> Result<Finished, CommandError> {
     let min_hold = sleep(task.min_hold);
     let execution = Execution {
         task,
@@ -42,15 +50,21 @@ pub(super) async fn execute(
         signals,
         lost: false,
         signalled: false,
+        has_survivors: false,
     };
     let outcome = execution.supervise().await?;
-    // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
-    tokio::spawn(reap_orphans());
     cleanup.signalled = outcome.signalled;
     let lease = guard.lease();
     if !outcome.lost && !outcome.signalled {
+        // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
+        // This must end with the wait, or it would reap the supervisor of a later term.
+        let reap = async {
+            reap_orphans().await;
+            pending::<()>().await;
+        };
         tokio::select! {
             () = min_hold => {}
+            () = reap => {}
             () = lease.lost() => {}
             _ = signals.interrupted() => cleanup.signalled = true,
         }
@@ -76,7 +90,9 @@ pub(super) async fn execute(
         // script aborts.
         let _ = kill_current_process_group(signal);
     }
-    Ok(exit)
+    let interrupted = cleanup.signalled || outcome.keyboard_signal.is_some();
+    let may_restart = outcome.lost && !interrupted && !outcome.has_survivors;
+    Ok(Finished { exit, may_restart })
 }
 
 /// Reports a failed release. Returns the command's `exit`, unless the release shows that the lock
@@ -107,6 +123,8 @@ struct Execution<'a> {
     lost: bool,
     /// Whether this process has received a terminating signal.
     signalled: bool,
+    /// Whether some of the command's processes could not be killed.
+    has_survivors: bool,
 }
 
 /// How the command ended.
@@ -114,6 +132,7 @@ struct Outcome {
     exit: Exit,
     lost: bool,
     signalled: bool,
+    has_survivors: bool,
     /// The signal of Ctrl-C or Ctrl-\, if that killed the command.
     keyboard_signal: Option<Signal>,
 }
@@ -127,7 +146,7 @@ impl Execution<'_> {
             lease: &lease,
             grace: self.task.grace,
             hold_files: self.guard.hold_files()?,
-            inherit_hold_files: true,
+            inherit_hold_files: self.task.inherit,
             environment: self.environment(),
         })?;
         let mut lease_poll = interval(LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10));
@@ -139,7 +158,7 @@ impl Execution<'_> {
                     Some(Report::Draining(pid)) => self.report_drain(pid),
                     Some(Report::Stopped(signal)) => self.on_stop(signal, &mut supervisor).await,
                     Some(Report::Expiring) => self.on_lock_lost(),
-                    Some(Report::Survivors(count)) => report_survivors(count),
+                    Some(Report::Survivors(count)) => self.on_survivors(count),
                     report => break report,
                 },
                 caught = self.signals.next() => drop(supervisor.send(match caught {
@@ -168,7 +187,7 @@ impl Execution<'_> {
                 print_stderr("the supervisor was killed; terminating the command");
                 let survivors = supervisor.terminate_orphans(self.task.grace, &lease).await;
                 if survivors > 0 {
-                    report_survivors(survivors);
+                    self.on_survivors(survivors);
                 }
                 Exit::Internal
             }
@@ -177,6 +196,7 @@ impl Execution<'_> {
             exit,
             lost: self.lost,
             signalled: self.signalled,
+            has_survivors: self.has_survivors,
             keyboard_signal,
         })
     }
@@ -251,6 +271,13 @@ impl Execution<'_> {
         ));
     }
 
+    fn on_survivors(&mut self, count: impl fmt::Display) {
+        self.has_survivors = true;
+        print_stderr(&format!(
+            "cannot kill {count} of the command's processes; they may outlive the lease"
+        ));
+    }
+
     /// Records that the lock is lost or about to expire, and reports that once.
     fn on_lock_lost(&mut self) {
         if !std::mem::replace(&mut self.lost, true) {
@@ -294,12 +321,6 @@ impl Execution<'_> {
             supervisor.send(resume(by_terminal || terminal::starts_in_foreground()));
         }
     }
-}
-
-fn report_survivors(count: impl fmt::Display) {
-    print_stderr(&format!(
-        "cannot kill {count} of the command's processes; they may outlive the lease"
-    ));
 }
 
 /// Returns the instruction to resume the command. It gets the terminal if `wants_terminal` is set

@@ -10,6 +10,8 @@ use crate::error::CommandError;
 pub(super) enum Expected {
     /// The lock that `run` or `acquire` requests.
     Lock(Kind),
+    /// The mutex of a job or an election, whose kind no option can change.
+    Mutex,
     /// A lock whose kind the command detects.
     AnyLock,
     /// A lock that is queried with `--plain`.
@@ -59,6 +61,7 @@ async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String>
     };
     match expected {
         Expected::AnyLock => None,
+        Expected::Mutex if matches!(status.kind, LockKind::Mutex | LockKind::Fair) => None,
         Expected::Lock(requested) if is_compatible(requested, status.kind) => None,
         Expected::Lock(Kind::Mutex(Wire::Plain)) => {
             Some(format!("{found}; omit --plain and use {options}"))
@@ -67,7 +70,7 @@ async fn hint(client: &Client, name: &str, expected: Expected) -> Option<String>
         Expected::PlainLock if status.kind != LockKind::Plain => {
             Some(format!("{found}; omit --plain"))
         }
-        Expected::PlainLock | Expected::Number => Some(found),
+        Expected::Mutex | Expected::PlainLock | Expected::Number => Some(found),
     }
 }
 

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::time::Duration;
 
 use leasehold::{
-    Client, Error, HoldId, Lease, LockKind, Member, MultiGuard, MultiLock, MutexGuard, Permit,
-    PermitSemaphore, ReadGuard, RedLock, RedLockGuard, Token, Wire, WriteGuard,
+    Client, Error, HoldId, LeaderGuard, Lease, LockKind, Member, MultiGuard, MultiLock, MutexGuard,
+    Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard, Token, Wire, WriteGuard,
 };
 use tokio::time::{Instant, sleep};
 
@@ -34,6 +34,7 @@ pub(super) enum AnyGuard {
     Permit(Permit),
     Multi(MultiGuard),
     RedLock(RedLockGuard),
+    Leader(LeaderGuard),
 }
 
 /// Calls the acquire method that matches the wait limit.
@@ -43,20 +44,6 @@ macro_rules! acquire_within {
             WaitLimit::Unbounded => $lock.$unbounded().await.map(Some),
             WaitLimit::NoWait => $lock.$no_wait().await,
             WaitLimit::Timeout(wait) => $lock.$timeout(wait).await,
-        }
-    };
-}
-
-/// Evaluates the same expression for whichever guard this is.
-macro_rules! with_guard {
-    ($any:expr, $guard:ident => $body:expr) => {
-        match $any {
-            AnyGuard::Mutex($guard) => $body,
-            AnyGuard::Read($guard) => $body,
-            AnyGuard::Write($guard) => $body,
-            AnyGuard::Permit($guard) => $body,
-            AnyGuard::Multi($guard) => $body,
-            AnyGuard::RedLock($guard) => $body,
         }
     };
 }
@@ -88,6 +75,10 @@ impl AnyLock {
                 Member::Write(if fenced { lock.fenced() } else { lock })
             })),
         };
+        Self::multi(locks, lease)
+    }
+
+    pub(super) fn multi(locks: MultiLock, lease: LeaseMode) -> Self {
         Self::Multi(match lease {
             LeaseMode::Fixed(lease) => locks.fixed_lease(lease),
             LeaseMode::Renewed(ttl) => locks.ttl(ttl),
@@ -132,12 +123,7 @@ impl AnyLock {
             Self::Permit(semaphore, permits) => {
                 let start = Instant::now();
                 ensure_permits_with_retry(semaphore, *permits, wait_limit).await?;
-                let wait_limit = match wait_limit {
-                    WaitLimit::Timeout(wait) => {
-                        WaitLimit::Timeout(wait.saturating_sub(start.elapsed()))
-                    }
-                    other => other,
-                };
+                let wait_limit = wait_limit.after(start.elapsed());
                 let guard =
                     acquire_within!(semaphore, wait_limit, acquire, try_acquire, try_acquire_for)?;
                 Ok(guard.map(AnyGuard::Permit))
@@ -186,7 +172,15 @@ async fn ensure_permits(semaphore: &PermitSemaphore, permits: u32) -> Result<(),
 
 impl AnyGuard {
     pub(super) fn lease(&self) -> Lease {
-        with_guard!(self, guard => guard.lease())
+        match self {
+            Self::Mutex(guard) => guard.lease(),
+            Self::Read(guard) => guard.lease(),
+            Self::Write(guard) => guard.lease(),
+            Self::Permit(guard) => guard.lease(),
+            Self::Multi(guard) => guard.lease(),
+            Self::RedLock(guard) => guard.lease(),
+            Self::Leader(guard) => guard.lease(),
+        }
     }
 
     /// Returns each hold ID with its fencing token, sorted by lock name.
@@ -196,6 +190,7 @@ impl AnyGuard {
             Self::Read(guard) => vec![(guard.hold_id().clone(), None)],
             Self::Write(guard) => vec![(guard.hold_id().clone(), guard.token())],
             Self::Permit(guard) => vec![(guard.hold_id().clone(), None)],
+            Self::Leader(guard) => vec![(guard.hold_id().clone(), Some(guard.term()))],
             Self::Multi(guard) => {
                 let holds = guard.holds().iter();
                 holds.map(|hold| (hold.hold.clone(), hold.token)).collect()
@@ -226,6 +221,7 @@ impl AnyGuard {
             Self::Read(guard) => guard.hold_file().map(Vec::from_iter),
             Self::Write(guard) => guard.hold_file().map(Vec::from_iter),
             Self::Permit(guard) => guard.hold_file().map(Vec::from_iter),
+            Self::Leader(guard) => guard.hold_file().map(Vec::from_iter),
             Self::Multi(guard) => guard.hold_files(),
             Self::RedLock(_) => Ok(vec![]),
         }
@@ -239,7 +235,7 @@ impl AnyGuard {
             Self::Write(guard) => guard.hand_over().await,
             Self::Permit(guard) => guard.hand_over().await,
             Self::Multi(guard) => guard.hand_over().await,
-            Self::RedLock(guard) => guard.release().await.map(|()| false),
+            Self::RedLock(_) | Self::Leader(_) => self.release().await.map(|()| false),
         }
     }
 
@@ -251,17 +247,25 @@ impl AnyGuard {
             Self::Write(guard) => guard.extend(lease).await,
             Self::Permit(guard) => guard.extend(lease).await,
             Self::RedLock(guard) => guard.extend(lease).await,
-            Self::Multi(_) => Err(Error::Config(
-                "cannot renew several locks at once".to_owned(),
+            Self::Multi(_) | Self::Leader(_) => Err(Error::Config(
+                "only a single lock can be renewed".to_owned(),
             )),
         }
     }
 
     pub(super) async fn release(self) -> Result<(), Error> {
-        with_guard!(self, guard => guard.release().await)
+        match self {
+            Self::Mutex(guard) => guard.release().await,
+            Self::Read(guard) => guard.release().await,
+            Self::Write(guard) => guard.release().await,
+            Self::Permit(guard) => guard.release().await,
+            Self::Multi(guard) => guard.release().await,
+            Self::RedLock(guard) => guard.release().await,
+            Self::Leader(guard) => guard.resign().await,
+        }
     }
 
-    /// Drops the guard without releasing the lock.
+    /// Drops the guard without releasing the lock. A leader cannot do that, and resigns.
     pub(super) fn forget(self) {
         match self {
             Self::Mutex(guard) => drop(guard.forget()),
@@ -270,6 +274,7 @@ impl AnyGuard {
             Self::Permit(guard) => drop(guard.forget()),
             Self::Multi(guard) => drop(guard.forget()),
             Self::RedLock(guard) => guard.forget(),
+            Self::Leader(guard) => drop(guard),
         }
     }
 }

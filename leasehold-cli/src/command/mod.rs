@@ -4,10 +4,15 @@ mod acquire;
 mod client;
 mod count;
 mod doctor;
+mod elect;
 mod execution;
+mod flock;
 mod hints;
+mod leader;
 mod locks;
 mod ls;
+mod notice;
+mod once_per;
 mod progress;
 mod red_lock;
 mod release;
@@ -41,6 +46,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 pub(crate) fn run(config: Config) -> Exit {
     let sources = config.store.sources.clone();
     warnings::install(sources.clone());
+    notice::set_quiet(config.quiet);
     // Connections must stay served while the main thread is blocked on a slow terminal.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -68,6 +74,7 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
     let request = match config.task {
         Task::Run(task) => return run::run(&config.store, task).await,
         Task::Acquire(task) => return acquire::acquire(&config.store, task).await,
+        Task::Leader(args) => return leader::leader(&config.store, args).await,
         Task::Doctor { json } => return doctor::doctor(&config.store, json).await,
         Task::Top(args) => return top::top(&config.store, args).await,
         Task::Request(request) => request,

@@ -1,19 +1,21 @@
-//! `leasehold run`.
+//! `leasehold run` and `leasehold elect`, which differ in how they acquire the lock.
 
 use std::time::Duration;
 
 use leasehold::{Client, Error};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::client::dry_run_client;
 use super::execution::execute;
 use super::hints::{self, Expected};
-use super::locks::AnyLock;
-use super::session::{Acquisition, Cleanup, connect_all};
-use crate::config::{Run, StoreConfig, WaitLimit};
+use super::locks::{AnyGuard, AnyLock};
+use super::session::{Acquisition, Attempt, Cleanup, busy_message, connect_all};
+use super::{elect, flock, once_per};
+use crate::config::{Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::output::{print_stderr, quoted};
 use crate::signals::Signals;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
@@ -29,7 +31,10 @@ pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, Comm
     };
     let mut cleanup = Cleanup::new();
     let exit = run_under_lock(&clients, store, &task, &mut signals, &mut cleanup).await;
-    let expected = Expected::Lock(task.locks.kind);
+    let expected = match task.mode {
+        Mode::Exact | Mode::Flock => Expected::Lock(task.locks.kind),
+        Mode::OncePer(_) | Mode::Elect(_) => Expected::Mutex,
+    };
     let exit = hints::add_hints(&clients[0], &task.locks.names, expected, exit).await;
     // A cancelled acquisition may have left a hold with a full lease, which `close` releases.
     cleanup.set_deadline(task.lease.length());
@@ -55,10 +60,11 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     let clients: Vec<_> = (0..count)
         .map(|_| dry_run_client(store, &task.label))
         .collect();
-    let result = locks(&clients, store, task)?
-        .acquire(WaitLimit::NoWait)
-        .await;
-    let result = result.map(drop);
+    let locks = locks(&clients, store, task)?;
+    let result = match &task.mode {
+        Mode::Exact | Mode::Flock => locks.acquire(WaitLimit::NoWait).await.map(drop),
+        _ => attempt(&clients, store, task, &locks).await.map(drop),
+    };
     close(clients).await;
     result
 }
@@ -68,6 +74,22 @@ fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock,
         [client] => Ok(AnyLock::new(client, &task.locks, task.lease)),
         several => AnyLock::red_lock(several, &task.locks, task.lease, store.longest_lease),
     }
+}
+
+/// Acquires the lock in the way that the task's mode requires.
+async fn attempt(
+    clients: &[Client],
+    store: &StoreConfig,
+    task: &Run,
+    locks: &AnyLock,
+) -> Result<Attempt, Error> {
+    let guard = match (&task.mode, clients) {
+        (Mode::OncePer(period), [client]) => return once_per::claim(client, task, *period).await,
+        (Mode::Elect(value), [client]) => Some(elect::campaign(client, store, task, value).await?),
+        (Mode::Flock, [client]) => flock::acquire(client, task).await?,
+        _ => locks.acquire(task.wait_limit).await?,
+    };
+    Ok(guard.ok_or_else(|| busy_message(&task.locks)))
 }
 
 async fn run_under_lock(
@@ -84,9 +106,32 @@ async fn run_under_lock(
         wait_limit: task.wait_limit,
         busy: task.busy,
     };
-    let guard = match acquisition.run(signals, cleanup).await? {
-        Ok(guard) => guard,
-        Err(exit) => return Ok(exit),
-    };
-    execute(task, store, guard, signals, cleanup).await
+    loop {
+        let start = Instant::now();
+        let attempt = attempt(clients, store, task, acquisition.locks);
+        let guard = match acquisition.run(attempt, signals, cleanup).await? {
+            Ok(guard) => guard,
+            Err(exit) => return Ok(exit),
+        };
+        report_acquired(task, &guard, start.elapsed());
+        let finished = execute(task, store, guard, signals, cleanup).await?;
+        if !(finished.may_restart && matches!(task.mode, Mode::Elect(_))) {
+            return Ok(finished.exit);
+        }
+        print_stderr("the command has exited; campaigning again");
+        *cleanup = Cleanup::new();
+    }
+}
+
+fn report_acquired(task: &Run, guard: &AnyGuard, waited: Duration) {
+    let names = quoted(&task.locks.sorted_names(), " and ");
+    if let AnyGuard::Leader(leader) = guard {
+        print_stderr(&format!(
+            "elected leader of {names} in term {}",
+            leader.term()
+        ));
+    } else if task.verbose {
+        print_stderr(&format!("acquired {names} in {:.3}s", waited.as_secs_f64()));
+        print_stderr(&format!("executing {:?}", task.command[0]));
+    }
 }

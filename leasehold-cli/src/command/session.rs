@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::client::{builder, connect};
 use super::locks::{AnyGuard, AnyLock};
-use super::progress;
 use super::rotation::follow_url_file;
+use super::{notice, progress};
 use crate::config::{Kind, LockSpec, StoreConfig, WaitLimit};
 use crate::exit::Exit;
 use crate::output::{format_duration, print_stderr, quoted};
@@ -76,6 +76,18 @@ pub(super) async fn connect_within(
     }
 }
 
+/// The guard of an acquired lock, or a message that says why the lock is busy.
+pub(super) type Attempt = Result<AnyGuard, String>;
+
+/// Describes the locks of `spec` as busy.
+pub(super) fn busy_message(spec: &LockSpec) -> String {
+    let names = quoted(&spec.names, " or ");
+    match spec.kind {
+        Kind::Permit(_) => format!("semaphore {names} has no available permits"),
+        _ => format!("lock {names} is held by another client"),
+    }
+}
+
 /// An acquisition that shows its progress and that a signal can cancel.
 #[derive(Debug)]
 pub(super) struct Acquisition<'a> {
@@ -88,27 +100,24 @@ pub(super) struct Acquisition<'a> {
 }
 
 impl Acquisition<'_> {
-    /// Acquires the lock. Returns `Ok(Err(exit))` if it is busy or a signal cancelled the wait.
+    /// Runs `attempt`. Returns `Ok(Err(exit))` if the lock is busy or a signal cancelled the wait.
     pub(super) async fn run(
         &self,
+        attempt: impl Future<Output = Result<Attempt, Error>>,
         signals: &mut Signals,
         cleanup: &mut Cleanup,
     ) -> Result<Result<AnyGuard, Exit>, Error> {
-        let guard = tokio::select! {
+        let attempt = tokio::select! {
             biased;
             number = signals.interrupted() => {
                 cleanup.signalled = true;
                 return Ok(Err(Exit::Signal(number)));
             }
-            guard = self.locks.acquire(self.wait_limit) => guard?,
+            attempt = attempt => attempt?,
             never = self.show_progress() => match never {},
         };
-        Ok(guard.ok_or_else(|| {
-            let names = quoted(&self.spec.names, " or ");
-            print_stderr(&match self.spec.kind {
-                Kind::Permit(_) => format!("semaphore {names} has no available permits"),
-                _ => format!("lock {names} is held by another client"),
-            });
+        Ok(attempt.map_err(|message| {
+            notice::print(&message);
             self.busy
         }))
     }

@@ -123,6 +123,16 @@ pub(crate) enum WaitLimit {
     Timeout(Duration),
 }
 
+impl WaitLimit {
+    /// Returns the limit that remains after waiting for `elapsed`.
+    pub(crate) fn after(self, elapsed: Duration) -> Self {
+        match self {
+            Self::Timeout(wait) => Self::Timeout(wait.saturating_sub(elapsed)),
+            other => other,
+        }
+    }
+}
+
 impl From<&cli::WaitArgs> for WaitLimit {
     fn from(args: &cli::WaitArgs) -> Self {
         match (args.no_wait, args.wait) {

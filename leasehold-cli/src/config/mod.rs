@@ -1,13 +1,12 @@
 //! Validates the parsed arguments, so that usage errors are reported before any request is sent.
 
-use std::ffi::OsString;
-use std::path::Path;
 use std::time::Duration;
 
 use leasehold::HoldId;
 
 mod counts;
 mod lock;
+mod run;
 mod store;
 mod tls;
 pub(crate) mod url_file;
@@ -15,27 +14,30 @@ pub(crate) mod url_file;
 pub(crate) use counts::{Count, CountOp};
 use lock::busy_exit;
 pub(crate) use lock::{Kind, LeaseMode, LockRef, LockSpec, MAX_LOCKS, Wait, WaitLimit};
+pub(crate) use run::{Mode, Run};
 pub(crate) use store::StoreConfig;
 
 use crate::cli::{self, Cli, SemaphoreAction};
 use crate::error::UsageError;
 use crate::exit::Exit;
 
-/// The library's limit on the length of a label.
-const MAX_LABEL_BYTES: usize = 100;
-
 /// A validated command line.
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) store: StoreConfig,
     pub(crate) task: Task,
+    pub(crate) quiet: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum Task {
+    /// `run` or `elect`.
     Run(Run),
+    Leader(cli::Leader),
     Acquire(Acquire),
-    Doctor { json: bool },
+    Doctor {
+        json: bool,
+    },
     Top(cli::Top),
     Request(Request),
 }
@@ -83,18 +85,6 @@ impl Request {
 }
 
 #[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) locks: LockSpec,
-    pub(crate) command: Vec<OsString>,
-    pub(crate) wait_limit: WaitLimit,
-    pub(crate) busy: Exit,
-    pub(crate) lease: LeaseMode,
-    pub(crate) min_hold: Duration,
-    pub(crate) grace: Duration,
-    pub(crate) label: String,
-}
-
-#[derive(Debug)]
 pub(crate) struct Acquire {
     pub(crate) locks: LockSpec,
     pub(crate) lease: Duration,
@@ -109,14 +99,20 @@ impl TryFrom<Cli> for Config {
 
     fn try_from(cli: Cli) -> Result<Self, UsageError> {
         let store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
+        let quiet = cli.command.is_quiet();
         let task = match cli.command {
             cli::Command::Run(run) => Task::Run(run.try_into()?),
+            cli::Command::Elect(elect) => Task::Run(elect.try_into()?),
+            cli::Command::Leader(leader) => Task::Leader(leader),
             cli::Command::Acquire(acquire) => Task::Acquire(acquire.try_into()?),
             cli::Command::Doctor(cli::Doctor { json }) => Task::Doctor { json },
             cli::Command::Top(top) => Task::Top(top),
             other => Task::Request(other.try_into()?),
         };
-        Ok(Self { store, task })
+        if let Task::Run(run) = &task {
+            run.check_store(&store)?;
+        }
+        Ok(Self { store, task, quiet })
     }
 }
 
@@ -162,6 +158,8 @@ impl TryFrom<cli::Command> for Request {
             cli::Command::Latch(latch) => Self::Count(latch.try_into()?),
             cli::Command::Counter(counter) => Self::Count(counter.try_into()?),
             cli::Command::Run(_)
+            | cli::Command::Elect(_)
+            | cli::Command::Leader(_)
             | cli::Command::Acquire(_)
             | cli::Command::Doctor(_)
             | cli::Command::Top(_)
@@ -180,31 +178,6 @@ fn parse_hold_id(text: &str) -> Result<HoldId, UsageError> {
     })
 }
 
-impl TryFrom<cli::Run> for Run {
-    type Error = UsageError;
-
-    fn try_from(run: cli::Run) -> Result<Self, UsageError> {
-        let lease = match (run.lease, run.ttl) {
-            (Some(lease), _) => LeaseMode::Fixed(lease),
-            (None, ttl) => LeaseMode::Renewed(ttl.unwrap_or(Duration::from_secs(30))),
-        };
-        let min_hold = run.min_hold.map(|min_hold| check_min_hold(min_hold, lease));
-        Ok(Self {
-            grace: grace(run.grace, lease)?,
-            min_hold: min_hold.transpose()?.unwrap_or_default(),
-            label: run
-                .label
-                .label
-                .unwrap_or_else(|| default_label(&run.command)),
-            locks: LockSpec::new(run.names, &run.lock_args)?,
-            command: run.command,
-            wait_limit: (&run.wait_args).into(),
-            busy: busy_exit(run.wait_args.conflict_exit_code),
-            lease,
-        })
-    }
-}
-
 impl TryFrom<cli::Acquire> for Acquire {
     type Error = UsageError;
 
@@ -217,53 +190,6 @@ impl TryFrom<cli::Acquire> for Acquire {
             label: acquire.label.label.unwrap_or_default(),
             json: acquire.json,
         })
-    }
-}
-
-/// Derives a valid label from the file name of the command.
-fn default_label(command: &[OsString]) -> String {
-    let program = command.first().map(Path::new).and_then(Path::file_name);
-    let name = program.unwrap_or_default().to_string_lossy();
-    let mut label: String = name.chars().filter(|c| !c.is_control()).collect();
-    while label.len() > MAX_LABEL_BYTES {
-        label.pop();
-    }
-    label
-}
-
-fn grace(requested: Option<Duration>, lease: LeaseMode) -> Result<Duration, UsageError> {
-    let Some(grace) = requested else {
-        return Ok((lease.length() / 3).min(Duration::from_secs(5)));
-    };
-    if grace < Duration::from_millis(1) {
-        return Err(format!(
-            "--grace must be at least 1ms, got {}",
-            humantime::format_duration(grace)
-        ));
-    }
-    if grace >= lease.length() / 2 {
-        let flag = match lease {
-            LeaseMode::Fixed(_) => "--lease",
-            LeaseMode::Renewed(_) => "--ttl",
-        };
-        return Err(format!(
-            "--grace ({}) must be less than half of {flag} ({})",
-            humantime::format_duration(grace),
-            humantime::format_duration(lease.length()),
-        ));
-    }
-    Ok(grace)
-}
-
-fn check_min_hold(min_hold: Duration, lease: LeaseMode) -> Result<Duration, UsageError> {
-    match lease {
-        // The usable time is slightly shorter than the lease, to allow for clock drift.
-        LeaseMode::Fixed(length) if min_hold >= length / 20 * 19 => Err(format!(
-            "--min-hold ({}) must be less than 95% of --lease ({}); use --ttl for a renewed lock",
-            humantime::format_duration(min_hold),
-            humantime::format_duration(length),
-        )),
-        LeaseMode::Fixed(_) | LeaseMode::Renewed(_) => Ok(min_hold),
     }
 }
 

@@ -1,1 +1,212 @@
-//! `leasehold leader` and `leasehold elect`.
+//! `leasehold elect` and `leasehold leader`.
+
+use std::fs::{self, File};
+
+use leasehold_test::{Port, Server};
+use serde_json::{Value, json};
+
+use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill};
+
+on_each_store![
+    a_standby_takes_over_when_the_leader_is_terminated,
+    a_lost_leadership_terminates_the_command_and_starts_a_new_term,
+    elect_resigns_and_exits_with_its_command,
+    watch_prints_each_change,
+    an_election_on_another_kind_of_lock_exits_with_65,
+];
+
+/// Starts a candidate whose command appends its pid and term to the file `value`, and then runs
+/// `script`. The candidate's stderr goes to `VALUE.log`.
+fn candidate(fixture: &Fixture, value: &str, options: &[&str], script: &str) -> Process {
+    let script = format!("echo $$ $LEASEHOLD_TOKEN >> {value}; {script}");
+    let mut command = fixture.leasehold(&["elect", "job", "--value", value]);
+    let log = File::create(fixture.file(&format!("{value}.log"))).unwrap();
+    Process::spawn(
+        command
+            .args(options)
+            .args(["--", "sh", "-c", &script])
+            .stderr(log),
+    )
+}
+
+/// Waits until a candidate has started its command `count` times. Returns the last pid and term.
+fn wait_for_term(fixture: &Fixture, value: &str, count: usize) -> (String, u64) {
+    eventually("a term", || {
+        fixture.wait_for_file(value).lines().count() >= count
+    });
+    let terms = fixture.wait_for_file(value);
+    let (pid, term) = terms
+        .lines()
+        .nth(count - 1)
+        .unwrap()
+        .split_once(' ')
+        .unwrap();
+    (pid.to_owned(), term.parse().unwrap())
+}
+
+/// Starts `leader --watch`, with its stdout in `watch` and its stderr in `watch.log`.
+fn watch(fixture: &Fixture, options: &[&str]) -> Process {
+    let mut command = fixture.leasehold(&["leader", "job", "--watch"]);
+    let [out, log] = ["watch", "watch.log"].map(|name| File::create(fixture.file(name)).unwrap());
+    Process::spawn(command.args(options).stdout(out).stderr(log))
+}
+
+fn a_standby_takes_over_when_the_leader_is_terminated(fixture: &Fixture) {
+    let mut first = candidate(fixture, "a", &[], "exec sleep 60");
+    let (command, term) = wait_for_term(fixture, "a", 1);
+    let mut second = candidate(fixture, "b", &[], &format!("! kill -0 {command}"));
+    let mut third = candidate(fixture, "c", &[], "true");
+    second.wait_for_signal_handlers();
+    third.wait_for_signal_handlers();
+    let shown = fixture.exec(&["leader", "job"]);
+    assert_eq!(
+        (shown.code, shown.stdout),
+        (0, format!("job: leader \"a\", term {term}\n"))
+    );
+
+    third.signal("TERM");
+    assert_eq!(third.wait().code, 143);
+    first.signal("TERM");
+    assert_eq!(first.wait().code, 143);
+    assert_eq!(second.wait().code, 0);
+    assert!(wait_for_term(fixture, "b", 1).1 > term);
+    assert!(!fixture.file("c").exists());
+}
+
+fn a_lost_leadership_terminates_the_command_and_starts_a_new_term(fixture: &Fixture) {
+    let mut elect = candidate(fixture, "a", &["--ttl", "6s"], "exec sleep 60");
+    let (mut command, mut term) = wait_for_term(fixture, "a", 1);
+    for count in 2..4 {
+        fixture.exec(&["unlock", "job", "--force"]);
+        let next = wait_for_term(fixture, "a", count);
+        assert!(!alive(&command) && next.1 > term);
+        (command, term) = next;
+    }
+    elect.signal("TERM");
+    assert_eq!(elect.wait().code, 143);
+    assert!(!alive(&command) && fixture.is_free("job"));
+}
+
+fn elect_resigns_and_exits_with_its_command(fixture: &Fixture) {
+    let script = r#"sleep 60 >/dev/null 2>&1 & echo $! > child
+        echo "$LEASEHOLD_HOLD" > hold; echo $LEASEHOLD_TOKEN > term; uname -n > host
+        "$LEASEHOLD" status job > status; "$LEASEHOLD" leader job --json; exit 3"#;
+    let result = fixture.exec(&["elect", "--label", "mine", "job", "--", "sh", "-c", script]);
+    let after = fixture.exec(&["leader", "job", "--json"]);
+    kill("TERM", &fixture.wait_for_file("child"));
+    assert_eq!(result.code, 3, "{result:?}");
+    let [value, term, hold] = ["host", "term", "hold"].map(|name| fixture.wait_for_file(name));
+    assert_eq!(
+        serde_json::from_str::<Value>(&result.stdout).unwrap(),
+        json!({ "name": "job", "leader": { "value": value, "term": term, "hold": hold } })
+    );
+    fixture.wait_for_text("status", "(mine, ");
+    assert_eq!(
+        (after.code, after.stdout.as_str()),
+        (1, "{\"leader\":null,\"name\":\"job\"}\n")
+    );
+    assert_eq!(fixture.exec(&["elect", "job", "--", "./missing"]).code, 127);
+}
+
+fn watch_prints_each_change(fixture: &Fixture) {
+    let _watch = watch(fixture, &[]);
+    fixture.wait_for_text("watch", "job: no leader\n");
+    let mut elect = fixture.start(&["elect", "job", "--value", "a\x1b[2J\n", "--", "sleep", "60"]);
+    fixture.wait_for_text("watch", "\njob: leader \"a\\u{1b}[2J\\n\", term ");
+    elect.signal("TERM");
+    fixture.wait_for_text("watch", "\njob: no leader\n");
+    assert_eq!(fixture.wait_for_file("watch").lines().count(), 3);
+}
+
+fn an_election_on_another_kind_of_lock_exits_with_65(fixture: &Fixture) {
+    fixture.exec(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
+    for args in [&["elect", "job", "--", "true"][..], &["leader", "job"]] {
+        let result = fixture.exec(args);
+        assert_eq!(result.code, 65, "{result:?}");
+        assert!(
+            result.stderr.ends_with("is a read-write lock\n"),
+            "{result:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn elect_and_watch_continue_through_an_outage() {
+    let (fixture, mut server) = (Fixture::local(), Server::start().await);
+    let url = server.url();
+    let options = [SHORT_TTL, &["--url", &url]].concat();
+    let mut elect = candidate(&fixture, "a", &options, "exec sleep 60");
+    let (command, term) = wait_for_term(&fixture, "a", 1);
+    let _watch = watch(&fixture, &["--url", &url]);
+    fixture.wait_for_text("watch", &format!("term {term}\n"));
+
+    server.kill();
+    fixture.wait_for_text("a.log", "still campaigning");
+    assert!(!alive(&command));
+    fixture.wait_for_text("watch.log", "may be out of date");
+    server.restart().await;
+    let (_, next) = wait_for_term(&fixture, "a", 2);
+    assert!(next > term);
+    fixture.wait_for_text("watch", &format!("term {next}\n"));
+    fixture.wait_for_text("watch.log", "available again");
+    elect.signal("TERM");
+    elect.wait();
+}
+
+#[test]
+fn a_signal_during_the_termination_after_a_loss_ends_the_campaign() {
+    let fixture = Fixture::local();
+    let script = "trap 'echo >> terms; [ $(wc -l < terms) -lt 2 ] || exit' TERM; echo > up; \
+                  while :; do sleep 0.02; done";
+    let mut elect = candidate(&fixture, "a", &["--ttl", "12s", "--grace", "5s"], script);
+    fixture.wait_for_file("up");
+    fixture.exec(&["unlock", "job", "--force"]);
+    fixture.wait_for_file("terms");
+    elect.signal("TERM");
+    assert_eq!(elect.wait().code, 76);
+    assert_eq!(fixture.wait_for_file("a").lines().count(), 1);
+}
+
+#[test]
+fn a_killed_local_leader_is_replaced_only_after_its_command_has_exited() {
+    let fixture = Fixture::local();
+    let mut first = candidate(&fixture, "a", &[], "trap '' TERM; echo > up; exec sleep 60");
+    let (command, _) = wait_for_term(&fixture, "a", 1);
+    fixture.wait_for_file("up");
+    let second = candidate(&fixture, "b", &[], &format!("! kill -0 {command}"));
+    first.signal("KILL");
+    assert_eq!(
+        second.wait().code,
+        0,
+        "{:?}",
+        fs::read_to_string(fixture.file("b.log"))
+    );
+}
+
+#[test]
+fn invalid_input_and_an_unreachable_server_fail_at_startup() {
+    let (fixture, ports) = (Fixture::local(), [Port::reserve(), Port::reserve()]);
+    let [one, two] = ports
+        .each_ref()
+        .map(|port| format!("--url redis://127.0.0.1:{}", port.number()));
+    for (line, code, message) in [
+        ("elect job true".to_owned(), 64, "elect NAME -- CMD"),
+        ("elect job --ttl 5ms -- true".to_owned(), 64, "--ttl"),
+        ("elect job --grace 20s -- true".to_owned(), 64, "--grace"),
+        ("leader {}".to_owned(), 64, "name"),
+        (
+            format!("elect job --value {} -- true", "x".repeat(4097)),
+            64,
+            "4096",
+        ),
+        (format!("{one} {two} elect job -- true"), 64, "2 URLs"),
+        (format!("{one} {two} leader job"), 64, "2 URLs"),
+        (format!("{one} elect job -- true"), 69, "connect"),
+        (format!("{one} leader job --watch"), 69, "connect"),
+    ] {
+        let result = fixture.exec(&Vec::from_iter(line.split(' ')));
+        assert_eq!(result.code, code, "{line}: {result:?}");
+        assert!(result.stderr.contains(message), "{line}: {result:?}");
+    }
+    assert!(!fixture.file("locks").exists());
+}

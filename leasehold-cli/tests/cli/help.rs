@@ -36,11 +36,15 @@ fn flags<'a>(help: &'a str, heading: &str) -> impl Iterator<Item = &'a str> {
         .filter(|flag| *flag != "--help")
 }
 
+/// Returns the subcommands that the main man page lists.
 fn subcommands() -> Vec<String> {
-    entries(&output(&["-h"]), "Commands:")
-        .map(|line| line.split_whitespace().next().unwrap().to_owned())
-        .filter(|name| name != "help")
-        .collect()
+    let page = output(&["man"]).replace("\\-", "-");
+    let names = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("leasehold-")?.strip_suffix("(1)"));
+    let names = Vec::from_iter(names.filter(|name| *name != "help").map(str::to_owned));
+    assert!(names.len() > 10, "{page}");
+    names
 }
 
 /// Returns the manual's table row whose first cell has `name` in backticks.
@@ -67,11 +71,35 @@ fn short_help_has_one_line_per_option() {
                 "{help}"
             );
         }
+    }
+}
+
+#[test]
+fn short_help_fits_a_screen_and_has_an_example() {
+    let pages = subcommands()
+        .into_iter()
+        .map(|name| (output(&[&name, "-h"]), name));
+    for (help, name) in pages.chain([(output(&["-h"]), "run".to_owned())]) {
+        assert!(help.lines().count() <= 24, "{help}");
         assert!(
-            help.lines().count() <= 30 && !help.contains("--cacert"),
+            help.lines().all(|line| line.chars().count() <= 80),
             "{help}"
         );
+        let example = section(&help, "Example:");
+        assert!(example[0].contains(&format!("leasehold {name}")), "{help}");
+        assert!(help.ends_with(&format!("{}\n", example[0])), "{help}");
     }
+}
+
+#[test]
+fn the_top_level_help_lists_every_subcommand() {
+    let help = output(&["-h"]);
+    let groups = entries(&help, "Commands:").map(|line| line.trim().split("  ").next().unwrap());
+    let mut listed = Vec::from_iter(groups.flat_map(|group| group.split(", ")));
+    let mut all = [subcommands(), vec!["help".to_owned()]].concat();
+    listed.sort_unstable();
+    all.sort_unstable();
+    assert_eq!(listed, all);
 }
 
 #[test]
@@ -81,6 +109,7 @@ fn long_help_and_man_pages_have_examples_and_connection_options() {
         assert!(help.contains("\nExamples:\n"), "{help}");
         assert!(!help.contains("true, false"), "{help}");
         assert!(page.contains("\n.SH EXAMPLES\n"), "{page}");
+        assert!(!page.contains("Example:"), "{page}");
         for text in [help, page] {
             assert!(text.contains("CA certificates"), "{text}");
         }
@@ -94,7 +123,7 @@ fn the_main_man_page_lists_the_environment_variables() {
 
 #[test]
 fn the_manual_lists_every_subcommand_and_option() {
-    for flag in flags(&output(&["--help"]), "Connection options:") {
+    for flag in flags(&output(&["run", "--help"]), "Connection options:") {
         manual_row(flag);
     }
     for name in subcommands() {

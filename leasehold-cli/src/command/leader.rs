@@ -1,0 +1,90 @@
+//! `leasehold leader`.
+
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+
+use leasehold::{Election, Leader};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::client::{connect, dry_run_client};
+use super::hints::{self, Expected};
+use crate::cli;
+use crate::config::StoreConfig;
+use crate::error::CommandError;
+use crate::exit::Exit;
+use crate::output::{escaped, print_line, print_stderr};
+
+/// How often `--watch` checks that the store is available.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) async fn leader(store: &StoreConfig, args: cli::Leader) -> Result<Exit, CommandError> {
+    // Validate the name before any request is sent.
+    let dry_run = dry_run_client(store, "");
+    let valid = dry_run.election(&args.name).leader().await;
+    dry_run.close().await;
+    valid?;
+
+    let client = connect(store, "").await?;
+    let election = client.election(&args.name);
+    let exit = if args.watch {
+        tokio::select! {
+            exit = watch(&election, &args) => exit,
+            never = report_outages(&election, store) => match never {},
+        }
+    } else {
+        show(&election, &args).await
+    };
+    let exit = hints::add_hints(&client, &[args.name], Expected::Mutex, exit).await;
+    client.close().await;
+    exit
+}
+
+async fn show(election: &Election, args: &cli::Leader) -> Result<Exit, CommandError> {
+    let leader = election.leader().await?;
+    print(leader.as_ref(), args)?;
+    Ok(leader.map_or(Exit::Free, |_| Exit::Success))
+}
+
+/// Prints the leader and then each change. Returns only after an error.
+async fn watch(election: &Election, args: &cli::Leader) -> Result<Exit, CommandError> {
+    let mut observer = election.observe();
+    loop {
+        print(observer.next().await?.as_ref(), args)?;
+    }
+}
+
+/// Reports when an outage starts and ends. The observer itself retries silently.
+async fn report_outages(election: &Election, store: &StoreConfig) -> Infallible {
+    let mut was_available = true;
+    loop {
+        sleep(PROBE_INTERVAL).await;
+        let result = election.leader().await;
+        match &result {
+            Err(error) if was_available => print_stderr(&format!(
+                "warning: {}; the last leader shown may be out of date",
+                store.sources.describe(error)
+            )),
+            Ok(_) if !was_available => print_stderr("the store is available again"),
+            _ => {}
+        }
+        was_available = result.is_ok();
+    }
+}
+
+fn print(leader: Option<&Leader>, args: &cli::Leader) -> io::Result<()> {
+    if args.json {
+        // The term is a string because many JSON parsers round large integers.
+        let leader = leader.map(|leader| {
+            let (term, hold) = (leader.term.to_string(), leader.hold.as_str());
+            json!({ "value": leader.value, "term": term, "hold": hold })
+        });
+        return print_line(&json!({ "name": args.name, "leader": leader }).to_string());
+    }
+    let name = escaped(&args.name);
+    print_line(&match leader {
+        Some(leader) => format!("{name}: leader {:?}, term {}", leader.value, leader.term),
+        None => format!("{name}: no leader"),
+    })
+}
