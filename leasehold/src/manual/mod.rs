@@ -18,6 +18,7 @@
 //! | [`operations`] | ACLs, persistence, eviction and `leasehold doctor` |
 //! | [`observing`] | Spans, events and metrics |
 //! | [`the_command`] | The `leasehold` CLI and its exit codes |
+//! | [`recipes`] | Using the CLI with cron, systemd and Kubernetes |
 //! | [`from_redisson`] | Redisson's methods and their Leasehold equivalents |
 //! | [`glossary`] | Terms used in the documentation, API and telemetry |
 
@@ -56,6 +57,9 @@ pub mod observing {}
 
 #[doc = include_str!("operations.md")]
 pub mod operations {}
+
+#[doc = include_str!("recipes.md")]
+pub mod recipes {}
 
 #[doc = include_str!("reentrancy.md")]
 pub mod reentrancy {}
