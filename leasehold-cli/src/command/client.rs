@@ -36,7 +36,7 @@ pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
     };
     if !others.is_empty() {
         return Err(Error::Config(format!(
-            "{} supplies {} URLs, but only `run`, `status`, `wait`, `unlock` and `doctor` support \
+            "{} supplies {} URLs, but only run, status, wait, unlock and doctor support \
              more than one",
             store.sources.of("url"),
             store.urls.len()
