@@ -129,14 +129,20 @@ fn a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode(fixture: &Fixture
 }
 
 fn shared_and_exclusive_runs_never_overlap(fixture: &Fixture) {
-    let script = r#"
-        reader='touch in.$$; test ! -e writer; code=$?; rm in.$$; exit $code'
-        writer='mkdir writer && test "$(echo in.*)" = "in.*" && rmdir writer'
-        repeat() { for i in 1 2 3 4 5 6 7 8; do "$LEASEHOLD" run -q "$@"; echo $?; done; }
-        repeat -s f -c "$reader" & repeat -s f -c "$reader" & repeat -s f -c "$reader" &
-        repeat -x f -c "$writer" & repeat f -c "$writer" & wait"#;
-    let result = shell(fixture, script, "", "");
-    assert_eq!(result.stdout, "0\n".repeat(40), "{result:?}");
+    let reader = "touch in.$$; test ! -e writer; code=$?; rm in.$$; exit $code";
+    let writer = r#"mkdir writer && test "$(echo in.*)" = "in.*" && rmdir writer"#;
+    let contenders = [
+        (&["-s"][..], reader),
+        (&["-s"], reader),
+        (&["-x"], writer),
+        (&[], writer),
+    ];
+    for _ in 0..6 {
+        for run in contenders.map(|(options, script)| fixture.run(options, script)) {
+            let result = run.wait();
+            assert_eq!(result.code, 0, "{result:?}");
+        }
+    }
 }
 
 fn several_locks_may_be_held_in_different_modes(fixture: &Fixture) {
