@@ -11,6 +11,29 @@ pub(crate) const QUIT: &str = "\x1c";
 pub(crate) const SUSPEND: &str = "\x1a";
 pub(crate) const EOF: &str = "\x04";
 
+/// Runs a shell command in a new pseudo-terminal, and passes its output to `receive`.
+pub(crate) fn spawn(
+    fixture: &Fixture,
+    command: &str,
+    mut receive: impl FnMut(&[u8]) + Send + 'static,
+) -> Process {
+    let mut script = Command::new("script");
+    fixture.configure(&mut script);
+    script
+        .args(["-qefc", command, "/dev/null"])
+        .env("SHELL", "/bin/sh")
+        .stdin(Stdio::piped());
+    let mut process = Process::spawn(&mut script);
+    let mut output = process.take_stdout();
+    std::thread::spawn(move || {
+        let mut buffer = [0; 4096];
+        while let Ok(length @ 1..) = output.read(&mut buffer) {
+            receive(&buffer[..length]);
+        }
+    });
+    process
+}
+
 /// A pseudo-terminal, and the output that it has received.
 pub(crate) struct Terminal {
     process: Process,
@@ -19,22 +42,11 @@ pub(crate) struct Terminal {
 
 impl Terminal {
     pub(crate) fn open(fixture: &Fixture, command: &str) -> Self {
-        let mut script = Command::new("script");
-        fixture.configure(&mut script);
-        script
-            .args(["-qefc", command, "/dev/null"])
-            .env("SHELL", "/bin/sh")
-            .stdin(Stdio::piped());
-        let mut process = Process::spawn(&mut script);
-        let mut output = process.take_stdout();
         let screen = Arc::new(Mutex::new(String::new()));
         let written = Arc::clone(&screen);
-        std::thread::spawn(move || {
-            let mut buffer = [0; 4096];
-            while let Ok(length @ 1..) = output.read(&mut buffer) {
-                let text = String::from_utf8_lossy(&buffer[..length]);
-                written.lock().expect("poisoned mutex").push_str(&text);
-            }
+        let process = spawn(fixture, command, move |output| {
+            let text = String::from_utf8_lossy(output);
+            written.lock().expect("poisoned mutex").push_str(&text);
         });
         Self { process, screen }
     }
