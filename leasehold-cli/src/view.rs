@@ -76,7 +76,7 @@ fn expiry(remaining: Option<Duration>) -> String {
 }
 
 /// Returns the verb that describes how `holder` holds the lock.
-fn mode(status: &Status, holder: &Holder) -> &'static str {
+pub(crate) fn mode(status: &Status, holder: &Holder) -> &'static str {
     match (status.kind, holder.exclusive) {
         (LockKind::ReadWrite, true) => "write-locked",
         (LockKind::ReadWrite, false) => "read-locked",
@@ -94,7 +94,7 @@ fn describe_holder(holder: &Holder) -> String {
 }
 
 /// Formats the label, program, pid and host of a holder. Returns `None` if all are unknown.
-fn client_info(holder: &Holder) -> Option<String> {
+pub(crate) fn client_info(holder: &Holder) -> Option<String> {
     let Holder {
         host,
         pid,

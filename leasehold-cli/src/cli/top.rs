@@ -1,11 +1,54 @@
 //! Arguments of `top`.
 
+use std::time::Duration;
+
 use clap::Args;
+use clap::builder::RangedU64ValueParser;
+
+use super::values::duration;
 
 pub(super) const EXAMPLES: &str = "Examples:
   # Watch all locks
-  leasehold top";
+  leasehold top
+
+  # Watch the order locks of a large database, with a scan every 30 seconds
+  leasehold top 'lock:order:*' --interval 30s";
 
 /// Show held locks in a live, interactive view
+///
+/// Shows the same locks as `ls`. Press / to filter, s to sort by the next column, S to reverse the
+/// order, Enter for details, u to force-unlock, r to refresh and q to quit.
+///
+/// Before a force-unlock, top asks for confirmation and checks that the lock has no new holder. The
+/// check is a separate request, so a client that acquires the lock right after it loses the lock.
 #[derive(Debug, Args)]
-pub(crate) struct Top {}
+pub(crate) struct Top {
+    /// Glob pattern for lock names
+    ///
+    /// Use * to match any string and ? to match one character.
+    #[arg(default_value = "*")]
+    pub(crate) pattern: String,
+
+    /// Time between scans
+    ///
+    /// A scan reads one page of keys at a time. After each page, top pauses for nine times as long
+    /// as the page took, up to 5s, so a scan of a large database can take longer than this.
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = interval)]
+    pub(crate) interval: Duration,
+
+    /// Maximum number of locks
+    ///
+    /// Further locks are omitted, as are those that exceed about 128 MB in total. The screen then
+    /// shows that the list is truncated.
+    #[arg(long, value_name = "N", default_value_t = 50_000)]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
+    pub(crate) limit: usize,
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = duration(text)?;
+    if interval < Duration::from_millis(100) {
+        return Err("must be at least 100ms".to_owned());
+    }
+    Ok(interval)
+}

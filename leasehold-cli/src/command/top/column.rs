@@ -1,0 +1,81 @@
+//! The columns of the table: their text and their sort order.
+
+use std::cmp::Reverse;
+use std::rc::Rc;
+use std::time::Duration;
+
+use leasehold::LockKind;
+use tokio::time::Instant;
+
+use super::lock::{Lock, short_name};
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Column {
+    #[default]
+    Name,
+    Kind,
+    Holder,
+    Label,
+    Ttl,
+    Waiters,
+}
+
+impl Column {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Name,
+        Self::Kind,
+        Self::Holder,
+        Self::Label,
+        Self::Ttl,
+        Self::Waiters,
+    ];
+
+    pub(super) fn next(self) -> Self {
+        Self::ALL[(self as usize + 1) % Self::ALL.len()]
+    }
+
+    pub(super) fn title(self) -> &'static str {
+        match self {
+            Self::Name => "NAME",
+            Self::Kind => "KIND",
+            Self::Holder => "HOLDER",
+            Self::Label => "LABEL",
+            Self::Ttl => "TTL",
+            Self::Waiters => "WAITERS",
+        }
+    }
+
+    pub(super) fn text(self, lock: &Lock) -> String {
+        let status = &lock.status;
+        match self {
+            Self::Name => short_name(&status.name),
+            Self::Kind => status.kind.to_string(),
+            Self::Holder => lock.holder(),
+            Self::Label => lock.label(),
+            Self::Ttl => lock.countdown(lock.ttl()),
+            Self::Waiters if status.kind == LockKind::Fair => status.waiting.to_string(),
+            // The store does not record the waiters of other kinds.
+            Self::Waiters => "-".to_owned(),
+        }
+    }
+
+    /// Returns `true` if [`sort`](Self::sort) puts the largest value first.
+    pub(super) fn is_descending(self) -> bool {
+        self == Self::Waiters
+    }
+
+    /// Sorts locks that are in the order of their names. Ties keep that order.
+    pub(super) fn sort(self, locks: &mut [Rc<Lock>]) {
+        let now = Instant::now();
+        let left = |lock: &Lock| lock.ttl().map_or(Duration::MAX, |ttl| lock.left(ttl, now));
+        match self {
+            Self::Name => {}
+            Self::Kind | Self::Holder | Self::Label => locks.sort_by_cached_key(|lock| {
+                let text = self.text(lock);
+                (text.is_empty(), text)
+            }),
+            Self::Ttl => locks.sort_by_cached_key(|lock| left(lock)),
+            Self::Waiters => locks.sort_by_key(|lock| Reverse(lock.status.waiting)),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Scans the store repeatedly, and limits the load that this causes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold::{Client, Error, Status};
+use tokio::sync::Notify;
+use tokio::sync::mpsc::Sender;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::cli::Top;
+
+/// The pause after a page, as a multiple of its duration. Requests take a tenth of the time.
+const PAUSE_FACTOR: u32 = 9;
+/// A page that waited for a failover would otherwise delay the next one by most of a minute.
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The minimum pause after an error.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) enum Update {
+    Page {
+        locks: Vec<Status>,
+        /// The number of keys that this scan has covered.
+        keys: u64,
+        at: Instant,
+    },
+    /// The scan is complete.
+    Finished { started: Instant },
+    /// A page failed, and will be retried.
+    Failed(Error),
+}
+
+/// Sends the results of one scan after another, until the receiver is dropped.
+pub(super) async fn run(client: Client, args: Top, now: Arc<Notify>, updates: Sender<Update>) {
+    let (mut scan, mut started) = (client.scan(&args.pattern), Instant::now());
+    loop {
+        let requested = Instant::now();
+        let page = scan.next_page().await;
+        let mut pause = (requested.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE);
+        let update = match page {
+            Ok(Some(locks)) => Update::Page {
+                locks,
+                keys: scan.keys_scanned(),
+                at: Instant::now(),
+            },
+            Ok(None) => Update::Finished { started },
+            Err(error) => {
+                pause = pause.max(RETRY_DELAY);
+                Update::Failed(error)
+            }
+        };
+        let is_finished = matches!(update, Update::Finished { .. });
+        if updates.send(update).await.is_err() {
+            return;
+        }
+        sleep(pause).await;
+        if is_finished {
+            let remaining = args.interval.saturating_sub(started.elapsed());
+            let _ = timeout(remaining, now.notified()).await;
+            (scan, started) = (client.scan(&args.pattern), Instant::now());
+        }
+    }
+}
