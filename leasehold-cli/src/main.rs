@@ -8,6 +8,7 @@ mod command;
 mod config;
 mod error;
 mod exit;
+mod input;
 mod output;
 mod pages;
 mod platform;

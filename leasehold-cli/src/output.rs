@@ -1,8 +1,5 @@
 //! Writes to stdout and stderr, and formats values for display.
 
-#[path = "input.rs"]
-pub(crate) mod input;
-
 use std::borrow::Cow;
 use std::io::{self, Write};
 use std::time::Duration;

@@ -13,7 +13,7 @@ use super::redact::{may_contain_password, redacted};
 use super::sources::Sources;
 use super::values::{duration, with_cleaning};
 use super::{Cli, Global};
-use crate::output::input::{clean, warn_if_unclean};
+use crate::input::{clean, warn_if_unclean};
 use crate::output::{abbreviated, escaped, print_stderr};
 
 /// Programs that run another command, and so belong after the `--` of `run`.
@@ -32,7 +32,9 @@ impl Cli {
             .map_err(|error| redact(name_variable(error, args)))?;
         let mut cli = Self::from_arg_matches(&matches)?;
         cli.global.sources = Sources::new(&command, &matches);
-        keep_leading_options(args, &mut cli.global)?;
+        if args.get(1).and_then(|first| first.to_str()) != matches.subcommand_name() {
+            keep_leading_options(args, &mut cli.global)?;
+        }
         if let Some(run) = matches.subcommand_matches("run") {
             reject_split_values(args, run)?;
         }

@@ -10,7 +10,7 @@ use clap::builder::{
 };
 use clap::{Arg, Command, Error, value_parser};
 
-use crate::output::input::{clean, clean_path, is_padding, is_quote};
+use crate::input::{clean, clean_path, is_padding, is_quote};
 use crate::output::shortened;
 
 /// Makes the options of `command` and its subcommands accept padded and quoted values.

@@ -18,7 +18,8 @@ use crate::exit::Exit;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Caught, Signals, is_terminating};
 use crate::supervise::{
-    HOLD_VARIABLE, Instruction, Job, Report, SupervisorHandle, reap_orphans, terminal,
+    HOLD_VARIABLE, Instruction, Job, Report, Standby, SupervisorHandle, describe_failure,
+    reap_orphans, terminal,
 };
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
@@ -39,6 +40,7 @@ pub(super) async fn execute(
     task: &Run,
     store: &StoreConfig,
     guard: AnyGuard,
+    standby: Standby,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
 ) -> Result<Finished, CommandError> {
@@ -52,12 +54,11 @@ pub(super) async fn execute(
         signalled: false,
         has_survivors: false,
     };
-    let outcome = execution.supervise().await?;
+    let outcome = execution.supervise(standby).await?;
     cleanup.signalled = outcome.signalled;
     let lease = guard.lease();
     if !outcome.lost && !outcome.signalled {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
-        // This must end with the wait, or it would reap the supervisor of a later term.
         let reap = async {
             reap_orphans().await;
             pending::<()>().await;
@@ -138,17 +139,20 @@ struct Outcome {
 }
 
 impl Execution<'_> {
-    /// Starts the supervisor and handles events until the command has exited.
-    async fn supervise(mut self) -> Result<Outcome, CommandError> {
+    /// Starts the command, and handles events until it has exited.
+    async fn supervise(mut self, standby: Standby) -> Result<Outcome, CommandError> {
         let lease = self.guard.lease();
-        let mut supervisor = SupervisorHandle::start(Job {
-            command: &self.task.command,
-            lease: &lease,
-            grace: self.task.grace,
-            hold_files: self.guard.hold_files()?,
-            inherit_hold_files: self.task.inherit,
-            environment: self.environment(),
-        })?;
+        let mut supervisor = SupervisorHandle::start(
+            standby,
+            Job {
+                command: &self.task.command,
+                lease: &lease,
+                grace: self.task.grace,
+                hold_files: self.guard.hold_files()?,
+                inherit_hold_files: self.task.inherit,
+                environment: self.environment(),
+            },
+        )?;
         let mut lease_poll = interval(LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10));
         lease_poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let report = loop {
@@ -240,11 +244,7 @@ impl Execution<'_> {
             Report::Signaled(number) => Exit::Signal(number),
             Report::Failed(errno) => {
                 let error = io::Error::from_raw_os_error(errno);
-                let program = self.task.command.first().map(|arg| arg.to_string_lossy());
-                print_stderr(&format!(
-                    "cannot run {:?}: {error}",
-                    program.unwrap_or_default()
-                ));
+                print_stderr(&describe_failure(&self.task.command, &error));
                 match error.kind() {
                     io::ErrorKind::NotFound => Exit::NotFound,
                     _ => Exit::CannotStart,

@@ -35,6 +35,8 @@ use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
 use crate::output;
+use crate::signals::is_init;
+use crate::supervise::reap_orphans;
 
 use client::{dry_run_client, lock_status};
 use session::connect_within;
@@ -54,8 +56,8 @@ pub(crate) fn run(config: Config) -> Exit {
         .build();
     match runtime {
         Ok(runtime) => {
-            if crate::signals::is_init() {
-                runtime.spawn(crate::supervise::reap_orphans());
+            if is_init() {
+                runtime.spawn(reap_orphans());
             }
             let result = runtime.block_on(dispatch(config));
             let exit = result.unwrap_or_else(|error| report(error, &sources));

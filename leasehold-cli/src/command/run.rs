@@ -17,11 +17,13 @@ use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
 use crate::signals::Signals;
+use crate::supervise::Standby;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
 const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, CommandError> {
+    let standby = Standby::start();
     validate(store, &task).await?;
     let mut signals = Signals::listen()?;
     let clients;
@@ -30,7 +32,7 @@ pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, Comm
         number = signals.interrupted() => return Ok(Exit::Signal(number)),
     };
     let mut cleanup = Cleanup::new();
-    let exit = run_under_lock(&clients, store, &task, &mut signals, &mut cleanup).await;
+    let exit = run_under_lock(&clients, store, &task, standby, &mut signals, &mut cleanup).await;
     let expected = match task.mode {
         Mode::Exact | Mode::Flock => Expected::Lock(task.locks.kind),
         Mode::OncePer(_) | Mode::Elect(_) => Expected::Mutex,
@@ -96,6 +98,7 @@ async fn run_under_lock(
     clients: &[Client],
     store: &StoreConfig,
     task: &Run,
+    mut standby: Standby,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
 ) -> Result<Exit, CommandError> {
@@ -114,12 +117,12 @@ async fn run_under_lock(
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
-        let finished = execute(task, store, guard, signals, cleanup).await?;
+        let finished = execute(task, store, guard, standby, signals, cleanup).await?;
         if !(finished.may_restart && matches!(task.mode, Mode::Elect(_))) {
             return Ok(finished.exit);
         }
         print_stderr("the command has exited; campaigning again");
-        *cleanup = Cleanup::new();
+        (*cleanup, standby) = (Cleanup::new(), Standby::start());
     }
 }
 

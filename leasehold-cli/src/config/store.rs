@@ -10,7 +10,7 @@ use super::tls::TlsOptions;
 use super::url_file;
 use crate::cli::{Global, Sources, redacted};
 use crate::error::UsageError;
-use crate::output::input::{clean_path, warn_if_unclean};
+use crate::input::{clean_path, warn_if_unclean};
 
 const DIR_VARIABLE: &str = "LEASEHOLD_DIR";
 const URL_VARIABLE: &str = "LEASEHOLD_URL";

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use leasehold::{ClientBuilder, Error};
 
 use crate::cli::{Global, Sources, redacted};
-use crate::output::input;
+use crate::input;
 
 /// The library's size limit for a PEM file.
 const MAX_FILE_MIB: u64 = 4;

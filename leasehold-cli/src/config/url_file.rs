@@ -7,8 +7,8 @@ use leasehold::StoreUrl;
 
 use crate::cli::may_contain_password;
 use crate::error::UsageError;
+use crate::input::{self, before_comment, clean, is_padding};
 use crate::output;
-use crate::output::input::{self, before_comment, clean, is_padding};
 
 const MAX_FILE_MIB: u64 = 1;
 const MAX_URLS: usize = 64;
