@@ -84,8 +84,9 @@ pub(crate) struct Global {
 
     /// Read the URL from FILE [env: LEASEHOLD_URL_FILE]
     ///
-    /// Keeps the password out of ps(1) and the environment. The file has one URL per line and
-    /// should be readable only by its owner. Takes precedence over LEASEHOLD_URL.
+    /// Keeps the password out of ps(1) and the environment. The file has one URL per line, may
+    /// have blank lines and # comments, and should be readable only by its owner. Takes precedence
+    /// over LEASEHOLD_URL.
     ///
     /// The credentials are read again for every new connection, so they can rotate.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "url")]

@@ -25,10 +25,13 @@ const SETTINGS: &[(&str, &str)] = &[
     ("`tls_server_name`", "tls-server-name"),
     ("`ttl`", "ttl"),
     ("a fixed lease or expiry", "lease"),
+    ("a job's period", "once-per"),
+    ("a leader's value", "value"),
 ];
 
 /// Advice in library messages, and its equivalent for the CLI.
 const ADVICE: &[(&str, &str)] = &[
+    ("`prefix` or --prefix", "--prefix"),
     ("`client_certificate`", "--cert and --key"),
     (
         ", or raise `response_timeout` if they lag",

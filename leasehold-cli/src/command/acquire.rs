@@ -68,9 +68,12 @@ async fn acquire_and_print(
     let (hold, token) = guard.holds().remove(0);
     let remaining = guard.lease().remaining();
     let lines = match token {
-        _ if task.json => {
-            output::acquired_json(&task.locks.names[0], &hold, token, remaining).to_string()
-        }
+        _ if task.json => output::json_text(&output::acquired_json(
+            &task.locks.names[0],
+            &hold,
+            token,
+            remaining,
+        )),
         Some(token) => format!("{hold}\n{token}"),
         None => hold.to_string(),
     };

@@ -27,23 +27,24 @@ pub(super) async fn connect(store: &StoreConfig, label: &str) -> Result<Client, 
     let [_, others @ ..] = store.urls.as_slice() else {
         let client = builder.connect("local:").await?;
         let directory = client.directory().unwrap_or_else(|| "".as_ref());
-        notice::print(&format!(
-            "using the local store in {}, which is not shared with other hosts or users; set \
-             --url or LEASEHOLD_URL to use Redis, or --url local: to hide this notice",
-            directory.display()
-        ));
+        notice::print(&store.local_store_notice(directory));
         return Ok(client);
     };
     if !others.is_empty() {
-        return Err(Error::Config(format!(
-            "{} supplies {} URLs, but only run, status, wait, unlock and doctor support \
-             more than one",
-            store.sources.of("url"),
-            store.urls.len()
-        )));
+        return Err(too_many_urls(store));
     }
     let (builder, url) = follow_url_file(builder, store, 0);
     builder.connect(url).await
+}
+
+/// Returns the error of a subcommand that supports only one URL.
+pub(super) fn too_many_urls(store: &StoreConfig) -> Error {
+    Error::Config(format!(
+        "{} supplies {} URLs, but only the subcommands run, status, wait, unlock and doctor \
+         support more than one",
+        store.sources.of("url"),
+        store.urls.len()
+    ))
 }
 
 /// Returns the status of `lock`, whatever its kind.

@@ -9,11 +9,11 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::dry_run_client;
-use super::progress;
+use super::{notice, progress};
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{json_text, print_line, print_stderr};
+use crate::output::{json_text, print_line};
 
 /// The result of an operation.
 enum Outcome {
@@ -40,7 +40,7 @@ pub(super) async fn count(
         }
         Outcome::Value(number) => print_line(&number)?,
         Outcome::Busy(reason) => {
-            print_stderr(&reason);
+            notice::print(&reason);
             return Ok(task.busy);
         }
     }
@@ -61,7 +61,7 @@ async fn show_progress(client: &Client, task: &Count) -> Infallible {
     if matches!(task.op, CountOp::Acquire(_))
         && let Ok(Some(reason)) = missing_semaphore(client, &task.name).await
     {
-        print_stderr(&format!("still waiting: {reason}"));
+        notice::print(&format!("still waiting: {reason}"));
     }
     let (name, plain) = (task.name.clone(), false);
     progress::show_progress(client, &[LockRef { name, plain }]).await

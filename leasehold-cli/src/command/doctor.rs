@@ -8,7 +8,7 @@ use super::red_lock;
 use crate::config::StoreConfig;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{escaped, print_line};
+use crate::output::{escaped, json_text, print_line};
 
 pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, CommandError> {
     if store.urls.len() > 1 {
@@ -31,7 +31,7 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
     }
     if as_json {
         let servers: Value = reports.iter().map(report_json).collect();
-        print_line(&servers.to_string())?;
+        print_line(&json_text(&servers))?;
     } else {
         for server in &reports {
             print_line(&report_text(server))?;

@@ -14,7 +14,7 @@ use crate::cli;
 use crate::config::StoreConfig;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{escaped, print_line, print_stderr};
+use crate::output::{escaped, json_text, print_line, print_stderr};
 
 /// How often `--watch` checks that the store is available.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -80,7 +80,7 @@ fn print(leader: Option<&Leader>, args: &cli::Leader) -> io::Result<()> {
             let (term, hold) = (leader.term.to_string(), leader.hold.as_str());
             json!({ "value": leader.value, "term": term, "hold": hold })
         });
-        return print_line(&json!({ "name": args.name, "leader": leader }).to_string());
+        return print_line(&json_text(&json!({ "name": args.name, "leader": leader })));
     }
     let name = escaped(&args.name);
     print_line(&match leader {

@@ -41,7 +41,7 @@ pub(super) async fn ls(client: &Client, pattern: &str, json: bool) -> Result<Exi
 }
 
 fn json_row(status: &Status) -> String {
-    view::json(status).to_string()
+    output::json_text(&view::json(status))
 }
 
 async fn collect(

@@ -14,8 +14,8 @@ use super::red_lock::snapshot::Snapshot;
 use super::status_line::StatusLine;
 use crate::cli::Sources;
 use crate::config::{Kind, LockRef, LockSpec, WaitLimit};
-use crate::output::{escaped, format_duration, print_stderr};
-use crate::{error, view};
+use crate::output::{abbreviated, escaped, format_duration, print_stderr};
+use crate::view;
 
 /// The time until the first update, and between updates.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,9 +30,6 @@ pub(super) async fn of_acquisition(
     spec: &LockSpec,
     wait_limit: WaitLimit,
 ) -> Infallible {
-    if let AnyLock::RedLock(lock) = lock {
-        error::name_servers(lock);
-    }
     let (client, locks) = (&clients[0], spec.refs());
     let is_shared = matches!(spec.kind, Kind::Read | Kind::Permit(_));
     if wait_limit == WaitLimit::Unbounded && !is_shared {
@@ -148,7 +145,7 @@ async fn describe_first_held(client: &Client, locks: &[LockRef]) -> String {
             Ok(None) => (true, "free".to_owned()),
             Err(error) => (false, escaped(&error.to_string())),
         };
-        last = format!("{}: {state}", escaped(&lock.name));
+        last = format!("{}: {state}", escaped(&abbreviated(&lock.name)));
         if !free {
             break;
         }

@@ -8,12 +8,13 @@ use leasehold::{Answer, Client, Error, RedLock, Wire};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::client::too_many_urls;
 use super::session::connect_all;
 use super::{hints, unlock, wait};
 use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
 use crate::error::{self, CommandError};
 use crate::exit::Exit;
-use crate::output::{escaped, print_line, print_stderr};
+use crate::output::{escaped, json_text, print_line, print_stderr};
 
 use snapshot::Snapshot;
 
@@ -33,20 +34,11 @@ pub(super) async fn execute(store: &StoreConfig, request: Request) -> Result<Exi
         Request::Wait(task) if !task.semaphore => {
             wait::wait_for_red_lock(&open(&task.lock), task).await
         }
-        _ => Err(unsupported(store).into()),
+        _ => Err(too_many_urls(store).into()),
     };
     let result = add_hints(&clients, &request, result).await;
     close(clients).await;
     result
-}
-
-fn unsupported(store: &StoreConfig) -> Error {
-    Error::Config(format!(
-        "{} supplies {} URLs, but only the subcommands run, status, wait, unlock and doctor \
-         support more than one",
-        store.sources.of("url"),
-        store.urls.len()
-    ))
 }
 
 async fn status(store: &StoreConfig, lock: RedLock, json: bool) -> Result<Exit, CommandError> {
@@ -62,7 +54,7 @@ async fn status(store: &StoreConfig, lock: RedLock, json: bool) -> Result<Exit, 
         return Err(snapshot.no_quorum().into());
     };
     if json {
-        print_line(&snapshot.json(lock.name(), &store.sources).to_string())?;
+        print_line(&json_text(&snapshot.json(lock.name(), &store.sources)))?;
     } else {
         let mut text = format!("{}: {}", escaped(lock.name()), snapshot.verdict());
         for server in &snapshot.servers {

@@ -12,6 +12,7 @@ use super::locks::{AnyGuard, AnyLock};
 use super::rotation::follow_url_file;
 use super::{notice, progress};
 use crate::config::{Kind, LockSpec, StoreConfig, WaitLimit};
+use crate::error::name_servers;
 use crate::exit::Exit;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::Signals;
@@ -107,6 +108,9 @@ impl Acquisition<'_> {
         signals: &mut Signals,
         cleanup: &mut Cleanup,
     ) -> Result<Result<AnyGuard, Exit>, Error> {
+        if let AnyLock::RedLock(lock) = self.locks {
+            name_servers(lock);
+        }
         let attempt = tokio::select! {
             biased;
             number = signals.interrupted() => {

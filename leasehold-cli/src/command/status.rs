@@ -16,8 +16,8 @@ pub(super) async fn status(
 ) -> Result<Exit, CommandError> {
     let found = lock_status(client, lock).await?;
     let line = match (&found, json) {
-        (Some(status), true) => view::json(status).to_string(),
-        (None, true) => json!({ "name": &lock.name, "held": false }).to_string(),
+        (Some(status), true) => output::json_text(&view::json(status)),
+        (None, true) => output::json_text(&json!({ "name": &lock.name, "held": false })),
         (Some(status), false) => view::text(status),
         (None, false) => format!("{}: free", output::escaped(&lock.name)),
     };

@@ -7,12 +7,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::client::lock_status;
 use super::locks::OUTAGE_TIMEOUT;
-use super::progress;
 use super::red_lock::snapshot::Snapshot;
+use super::{notice, progress};
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::print_stderr;
 
 /// The delay after the first poll. It doubles after each poll.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -65,7 +64,7 @@ fn finish(task: &Wait, free: bool) -> Exit {
     if free {
         return Exit::Success;
     }
-    print_stderr(&if task.semaphore {
+    notice::print(&if task.semaphore {
         format!("semaphore {:?} has no available permits", task.lock.name)
     } else {
         format!("lock {:?} is still held", task.lock.name)

@@ -29,6 +29,10 @@ fn a_quiet_run_that_is_skipped_prints_nothing(fixture: &Fixture) {
         ("run --quiet -s -n -E 0 job -- echo ran", 0),
         ("run -q --once-per 1h job -- echo ran", 75),
         ("acquire -q -n job --lease 1h", 75),
+        ("wait -q -w 0 job", 75),
+        ("semaphore s acquire -q -n", 75),
+        ("latch l set 1 -q", 0),
+        ("latch l wait -q -n", 75),
     ] {
         let result = fixture.exec(&Vec::from_iter(line.split(' ')));
         let output = result.stdout + &result.stderr;
