@@ -14,6 +14,9 @@ use crate::op::any::{Inspect, Inspected};
 use crate::store::{Cursor, KeyPage, Outcome, PAGE_SIZE, glob};
 use crate::sync::task;
 
+/// Limits the names of a page, each of which is repeated in several keys of its request.
+const MAX_PAGE_BYTES: usize = 512 * 1024;
+
 /// A held lock, and its name without the prefix.
 type Found = (String, Inspected);
 
@@ -63,7 +66,7 @@ impl Scanner {
             let keys = next_keys(&self.engine, &self.pattern, self.cursor.as_ref()).await?;
             self.advance(keys);
         }
-        let remaining = self.pending.len().saturating_sub(PAGE_SIZE);
+        let remaining = self.pending.len() - page_length(&self.pending);
         let names = &self.pending[remaining..];
         // The keys of the next page share a round trip with the inspection of this one.
         let needs_keys = !names.is_empty() && remaining < PAGE_SIZE;
@@ -85,6 +88,17 @@ impl Scanner {
             self.cursor = keys.next;
         }
     }
+}
+
+/// Returns how many of the last `names` make a page.
+fn page_length(names: &[String]) -> usize {
+    let mut bytes = 0;
+    let fits = |name: &&String| {
+        let fits = bytes < MAX_PAGE_BYTES;
+        bytes += name.len();
+        fits
+    };
+    names.iter().rev().take(PAGE_SIZE).take_while(fits).count()
 }
 
 /// Returns the page at `cursor`, if there is a cursor. Its names match and have no prefix.
@@ -149,5 +163,18 @@ fn is_listed(lock: &Inspected) -> bool {
     match lock.kind {
         LockKind::Number | LockKind::Plain => false,
         LockKind::Mutex | LockKind::Fair | LockKind::ReadWrite | LockKind::Permits => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_is_limited_by_count_and_by_size_but_is_never_empty() {
+        let length = |bytes, count| page_length(&vec!["x".repeat(bytes); count]);
+        assert_eq!(length(10, PAGE_SIZE + 1), PAGE_SIZE);
+        assert_eq!(length(MAX_PAGE_BYTES / 4, 9), 4);
+        assert_eq!(length(MAX_PAGE_BYTES * 2, 3), 1);
     }
 }
