@@ -1,7 +1,7 @@
 //! Names a RedLock's servers in messages.
 
 use crate::engine::state::Engine;
-use crate::store::url::{Host, Target};
+use crate::store::url::{Target, host_list};
 
 /// Returns the address of the client's server. It omits the user name, which may be a misplaced
 /// password.
@@ -13,22 +13,11 @@ pub(crate) fn address(engine: &Engine) -> String {
     let address = match &url.target {
         Target::Local(_) | Target::Memory(_) => label(),
         Target::Socket(path) => path.display().to_string(),
-        Target::Hosts(hosts) | Target::Cluster(hosts) => list(hosts),
-        Target::Sentinels(hosts, service) => format!("{}/{service}", list(hosts)),
+        Target::Hosts(hosts) | Target::Cluster(hosts) => host_list(hosts),
+        Target::Sentinels(hosts, service) => format!("{}/{service}", host_list(hosts)),
     };
     match url.database() {
         0 => address,
         database => format!("{address}/{database}"),
     }
-}
-
-fn list(hosts: &[Host]) -> String {
-    let address = |Host { name, port }: &Host| {
-        if name.contains(':') {
-            format!("[{name}]:{port}")
-        } else {
-            format!("{name}:{port}")
-        }
-    };
-    hosts.iter().map(address).collect::<Vec<_>>().join(",")
 }

@@ -18,6 +18,7 @@ mod syntax;
 mod types;
 
 #[cfg(feature = "tls")]
+pub(crate) use render::list as host_list;
 pub(crate) use types::Options;
 pub use types::StoreUrl;
 pub(crate) use types::{Credentials, Host, Target};

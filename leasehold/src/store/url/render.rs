@@ -86,7 +86,7 @@ fn parameters(options: &Options, with_placeholders: bool) -> Vec<String> {
     all.into_iter().filter_map(pair).collect()
 }
 
-pub(super) fn list(hosts: &[Host]) -> String {
+pub(crate) fn list(hosts: &[Host]) -> String {
     let address = |Host { name, port }: &Host| {
         if name.contains(':') {
             format!("[{name}]:{port}")
