@@ -68,7 +68,8 @@ impl ClientBuilder {
     /// Both paths may name the same file. The files must be valid when [`connect`](Self::connect)
     /// is called. If they are later missing, invalid or do not match each other, the client logs a
     /// warning and uses the last valid pair. Anything but a regular file, such as a pipe, is read
-    /// only once. Open connections and held locks are not affected by a rotation.
+    /// only once. A file may have at most 4 MiB. Open connections and held locks are not affected
+    /// by a rotation.
     #[doc(alias = "ssl_certfile")]
     #[must_use]
     pub fn client_certificate_files(
