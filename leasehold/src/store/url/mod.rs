@@ -17,8 +17,8 @@ mod scheme;
 mod syntax;
 mod types;
 
-#[cfg(feature = "tls")]
 pub(crate) use render::list as host_list;
+#[cfg(feature = "tls")]
 pub(crate) use types::Options;
 pub use types::StoreUrl;
 pub(crate) use types::{Credentials, Host, Target};
