@@ -11,7 +11,8 @@ use rustix::process::{
 };
 use rustix::time::ClockId;
 
-use super::{Platform, Process};
+use super::portable::Platform;
+use super::process::Process;
 
 pub(super) struct Linux;
 

@@ -1,10 +1,15 @@
-//! Queries that POSIX offers only through its utilities.
+//! The [`Platform`] trait and its POSIX implementation.
 
-use std::io::Read;
+use std::ffi::CStr;
+use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use super::Process;
+use rustix::process::{Pid, Resource, Rlimit, setrlimit};
+use rustix::time::ClockId;
+
+use super::process::Process;
 
 /// Prints each of its arguments that is an ignored signal. A shell cannot trap a signal that was
 /// ignored when it started.
@@ -12,8 +17,75 @@ const PRINT_IGNORED: &str = r#"for n; do
     ignored=$n; trap ignored= "$n"; kill "-$n" $$; echo $ignored
 done"#;
 
+/// In the signal masks of this trait, bit n - 1 stands for signal n.
+pub(crate) trait Platform {
+    /// Returns a clock that processes share, and that advances during system suspend.
+    fn clock(&self) -> ClockId {
+        ClockId::Monotonic
+    }
+
+    /// Returns a path that executes this binary.
+    fn executable(&self) -> io::Result<PathBuf> {
+        std::env::current_exe()
+    }
+
+    /// Sets the name that ps(1) shows, if possible.
+    fn set_process_name(&self, _name: &CStr) {}
+
+    /// Prevents a core dump of this process.
+    fn disable_core_dump(&self) {
+        let (current, maximum) = (Some(0), Some(0));
+        let _ = setrlimit(Resource::Core, Rlimit { current, maximum });
+    }
+
+    /// Returns `true` if [`Self::adopt_orphans`] has an effect.
+    fn adopts_orphans(&self) -> bool {
+        false
+    }
+
+    /// Sets whether descendants whose parent exits become children of this process.
+    fn adopt_orphans(&self, _enabled: bool) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Makes the kernel kill this process when its parent exits, if possible.
+    fn die_with_parent(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the process table, or `None` if it is unavailable.
+    fn processes(&self) -> Option<Vec<Process>> {
+        processes()
+    }
+
+    /// Returns `true` if `pid` is known to have started with `entry`, a `NAME=value` pair, in its
+    /// environment.
+    fn has_env(&self, _pid: Pid, _entry: &CStr) -> bool {
+        false
+    }
+
+    /// Returns a mask that shows which of the `candidates` this process ignores.
+    fn ignored_signals(&self, candidates: &[i32]) -> u64 {
+        ignored_signals(candidates)
+    }
+
+    /// Returns the mask of the signals that `pid` is known to ignore.
+    fn signals_ignored_by(&self, _pid: Pid) -> u64 {
+        0
+    }
+
+    /// Returns the mask of the signals that are known to be pending for `pid`.
+    fn signals_pending_for(&self, _pid: Pid) -> u64 {
+        0
+    }
+}
+
+pub(super) struct Portable;
+
+impl Platform for Portable {}
+
 /// Reads the process table from ps(1).
-pub(super) fn processes() -> Option<Vec<Process>> {
+fn processes() -> Option<Vec<Process>> {
     let mut ps = Command::new("/bin/ps");
     ps.args(["-A", "-opid=", "-oppid=", "-opgid=", "-ostat="]);
     let (ps_pid, table) = output(&mut ps).filter(|(_, table)| !table.is_empty())?;
@@ -28,7 +100,7 @@ pub(super) fn processes() -> Option<Vec<Process>> {
 }
 
 /// Asks a shell which signals it inherited as ignored. sigaction(2) would need `unsafe`.
-pub(super) fn ignored_signals(candidates: &[i32]) -> u64 {
+fn ignored_signals(candidates: &[i32]) -> u64 {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", PRINT_IGNORED, "sh"]);
     shell.args(candidates.iter().map(ToString::to_string));

@@ -1,5 +1,5 @@
-//! The socket between `run` and its supervisor. It carries the [assignment](super::assignment) once, then
-//! lines in both directions.
+//! The socket between `run` and its supervisor. It carries the assignment once, then lines in both
+//! directions.
 
 use std::ffi::CString;
 use std::fmt::Display;
