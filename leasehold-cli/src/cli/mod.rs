@@ -316,7 +316,8 @@ pub(crate) enum Command {
     /// Run a command while this process is the elected leader
     ///
     /// Waits until it is elected, and then supervises CMD as `run` does. CMD receives the same
-    /// variables, with the term in LEASEHOLD_TOKEN. The term is a fencing token.
+    /// variables, with the term in LEASEHOLD_TOKEN. The term is a fencing token. CMD must stay in
+    /// the foreground: as with `run -o`, its background processes do not keep the leadership.
     ///
     /// If the leadership is lost, leasehold terminates CMD and its descendants, campaigns again,
     /// and restarts CMD in the next term that it wins. It keeps campaigning through an outage, but

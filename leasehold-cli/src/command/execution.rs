@@ -52,10 +52,15 @@ pub(super) async fn execute(
         signals,
         lost: false,
         signalled: false,
-        has_survivors: false,
+        stop_requested: false,
+        terminated: false,
     };
     let outcome = execution.supervise(standby).await?;
-    cleanup.signalled = outcome.signalled;
+    cleanup.signalled = if outcome.lost {
+        outcome.stop_requested
+    } else {
+        outcome.signalled
+    };
     let lease = guard.lease();
     if !outcome.lost && !outcome.signalled {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
@@ -92,7 +97,7 @@ pub(super) async fn execute(
         let _ = kill_current_process_group(signal);
     }
     let interrupted = cleanup.signalled || outcome.keyboard_signal.is_some();
-    let may_restart = outcome.lost && !interrupted && !outcome.has_survivors;
+    let may_restart = outcome.lost && !interrupted && outcome.terminated;
     Ok(Finished { exit, may_restart })
 }
 
@@ -124,8 +129,10 @@ struct Execution<'a> {
     lost: bool,
     /// Whether this process has received a terminating signal.
     signalled: bool,
-    /// Whether some of the command's processes could not be killed.
-    has_survivors: bool,
+    /// Like `signalled`, but ignores a `SIGHUP` that arrived before the loss.
+    stop_requested: bool,
+    /// Whether the supervisor is terminating the command, and has reported no survivors.
+    terminated: bool,
 }
 
 /// How the command ended.
@@ -133,7 +140,8 @@ struct Outcome {
     exit: Exit,
     lost: bool,
     signalled: bool,
-    has_survivors: bool,
+    stop_requested: bool,
+    terminated: bool,
     /// The signal of Ctrl-C or Ctrl-\, if that killed the command.
     keyboard_signal: Option<Signal>,
 }
@@ -161,7 +169,10 @@ impl Execution<'_> {
                     Some(Report::Monitor(_) | Report::Started(_)) => {}
                     Some(Report::Draining(pid)) => self.report_drain(pid),
                     Some(Report::Stopped(signal)) => self.on_stop(signal, &mut supervisor).await,
-                    Some(Report::Expiring) => self.on_lock_lost(),
+                    Some(Report::Expiring) => {
+                        self.terminated = true;
+                        self.on_lock_lost();
+                    }
                     Some(Report::Survivors(count)) => self.on_survivors(count),
                     report => break report,
                 },
@@ -169,6 +180,9 @@ impl Execution<'_> {
                     Caught::Continued => resume(terminal::starts_in_foreground()),
                     Caught::Forward(number) => {
                         self.signalled |= is_terminating(number);
+                        // A daemon that is still running takes SIGHUP as a request to reload.
+                        let is_reload = number == Signal::HUP.as_raw() && !self.lost;
+                        self.stop_requested |= is_terminating(number) && !is_reload;
                         Instruction::Signal(number)
                     }
                 })),
@@ -189,6 +203,7 @@ impl Execution<'_> {
             }
             None => {
                 print_stderr("the supervisor was killed; terminating the command");
+                self.terminated = self.lost;
                 let survivors = supervisor.terminate_orphans(self.task.grace, &lease).await;
                 if survivors > 0 {
                     self.on_survivors(survivors);
@@ -200,7 +215,8 @@ impl Execution<'_> {
             exit,
             lost: self.lost,
             signalled: self.signalled,
-            has_survivors: self.has_survivors,
+            stop_requested: self.stop_requested,
+            terminated: self.terminated,
             keyboard_signal,
         })
     }
@@ -272,7 +288,7 @@ impl Execution<'_> {
     }
 
     fn on_survivors(&mut self, count: impl fmt::Display) {
-        self.has_survivors = true;
+        self.terminated = false;
         print_stderr(&format!(
             "cannot kill {count} of the command's processes; they may outlive the lease"
         ));

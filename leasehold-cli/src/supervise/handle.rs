@@ -12,7 +12,7 @@ use leasehold::Lease;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{self, SignalKind};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::assignment::{Assignment, Settings};
 use super::ipc::{Receiver, Sender};
@@ -22,6 +22,9 @@ use super::protocol::{Instruction, Report};
 use super::standby::Standby;
 use super::{clock, ipc, terminal};
 use crate::platform::platform;
+
+/// How often to check whether processes have exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The command to supervise, and its lease.
 #[derive(Debug)]
@@ -151,7 +154,8 @@ impl SupervisorHandle {
     /// Waits until the supervisor has exited, which closes its file descriptors.
     pub(crate) async fn wait(&mut self) {
         while self.pid.is_some_and(is_running) {
-            self.sigchld.recv().await;
+            // The signal never arrives if the parent process left it blocked.
+            let _ = timeout(POLL_INTERVAL, self.sigchld.recv()).await;
         }
         self.pid = None;
     }
@@ -177,13 +181,14 @@ impl SupervisorHandle {
                 return 0;
             }
             if now >= kill_at.saturating_add(KILL_TIMEOUT_MS) {
-                return descendants.scan().len();
+                // A scan can miss the processes that remain.
+                return descendants.scan().len().max(1);
             }
             if now >= kill_at {
                 // Once its members are reaped, the group's id may be reused.
                 descendants.signal(group.take(), Signal::KILL);
             }
-            sleep(Duration::from_millis(10)).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -74,8 +74,11 @@ fn launch(program: Program, supervisor: Pid, mut socket: &UnixStream) -> io::Res
     }
     dup2_stdin(program.stdin)?;
     dup2_stdout(program.stdout)?;
-    // Rust ignores SIGPIPE, which the command would inherit. Exec resets a handler to the default.
-    signal_hook::flag::register(Signal::PIPE.as_raw(), Arc::default())?;
+    // Rust ignores SIGPIPE, and the parent of `run` may ignore SIGCHLD. The command must inherit
+    // neither, and exec resets a handler to the default.
+    for signal in [Signal::PIPE, Signal::CHILD] {
+        signal_hook::flag::register(signal.as_raw(), Arc::default())?;
+    }
     socket.read_exact(&mut [0])?;
     program.signal_mask.thread_set_mask()?;
     exec(&program.argv, &program.environment)

@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 
+use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpgrp, getpid, kill_process,
-    kill_process_group, wait, waitid, waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpgid, getpgrp, getpid, kill_process,
+    kill_process_group, test_kill_process_group, wait, waitid, waitpid,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -30,23 +31,19 @@ impl Descendants {
 
     /// Returns the live descendants. Parents precede their children.
     pub(super) fn scan(&mut self) -> Vec<Process> {
-        self.try_scan().unwrap_or_default()
-    }
-
-    /// Returns `None` if the process table is unavailable.
-    fn try_scan(&mut self) -> Option<Vec<Process>> {
-        let (this, table) = (getpid(), platform().processes()?);
+        let (this, Some(table)) = (getpid(), platform().processes()) else {
+            return Vec::new();
+        };
         let is_known = |group| self.groups.contains(&group);
         let mut found = select_subtrees(&table, |process| {
             process.pid == this || process.group.is_some_and(is_known)
         });
         if !platform().adopts_orphans() {
-            // Forget the groups that have ended, because their IDs may be reused.
             self.groups = found.iter().filter_map(|process| process.group).collect();
             self.groups.remove(&getpgrp());
         }
         found.retain(|process| process.pid != this && Some(process.pid) != self.monitor);
-        Some(found)
+        found
     }
 
     /// Records the current groups before a signal makes orphans, if those would be missed.
@@ -54,6 +51,12 @@ impl Descendants {
         if !platform().adopts_orphans() {
             self.scan();
         }
+    }
+
+    /// Forgets the groups that have ended. Call this regularly, because their IDs may be reused.
+    pub(super) fn forget_ended_groups(&mut self) {
+        self.groups
+            .retain(|&group| test_kill_process_group(group) != Err(Errno::SRCH));
     }
 
     /// Returns the pid and the group of each descendant whose parent is not a descendant.
@@ -66,14 +69,18 @@ impl Descendants {
             .collect()
     }
 
-    /// Sends `signal` to the group, if it is known, and to the descendants that are not in it.
+    /// Sends `signal` once to every descendant. `group` is the command's, if its ID is still valid.
     pub(super) fn signal(&mut self, group: Option<Pid>, signal: Signal) {
-        self.track();
-        if let Some(group) = group {
+        if signal == Signal::TERM {
+            self.track();
+        }
+        // Signal whole groups first: a scan takes time, and misses processes that are forking.
+        let groups = HashSet::<_>::from_iter(self.groups.iter().copied().chain(group));
+        for &group in &groups {
             signal_group(group, signal);
         }
         for process in self.scan() {
-            if group.is_none() || process.group != group {
+            if !process.group.is_some_and(|group| groups.contains(&group)) {
                 // The process may have exited since the scan.
                 let _ = kill_process(process.pid, signal);
             }
@@ -83,16 +90,24 @@ impl Descendants {
     /// Returns `true` if every descendant has exited and been reaped. Kills the monitor once it is
     /// the last.
     pub(super) fn all_reaped(&mut self) -> bool {
-        // Without a process table, only adopted orphans can be accounted for.
-        let found_none = self.try_scan().map(|found| found.is_empty());
-        if !found_none.unwrap_or_else(|| platform().adopts_orphans()) {
+        if !self.scan().is_empty() {
             return false;
         }
-        if let Some(monitor) = self.monitor.take() {
-            kill_and_reap(monitor);
+        self.kill_monitor();
+        // A scan misses processes that fork and exit during it, or that are hidden. These do not.
+        self.forget_ended_groups();
+        self.groups.is_empty() && !has_child(WaitId::All)
+    }
+
+    pub(super) fn kill_monitor(&mut self) {
+        let Some(monitor) = self.monitor.take() else {
+            return;
+        };
+        kill_and_reap(monitor);
+        // It is not a child if the supervisor has died and this process adopts no orphans.
+        if getpgid(Some(monitor)).is_ok_and(|group| self.groups.contains(&group)) {
+            let _ = kill_process(monitor, Signal::KILL);
         }
-        // A scan misses processes that fork and exit during it, or that are hidden. This is exact.
-        !has_child(WaitId::All)
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) enum Report {
     Failed(i32),
     /// The command was stopped by this signal.
     Stopped(i32),
-    /// The lease expires within the grace period, so the command is being terminated.
+    /// The lease is lost or expires within the grace period, so the command is being terminated.
     Expiring,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
     Draining(i32),

@@ -17,13 +17,13 @@ use super::assignment::{Assignment, Settings};
 use super::drain::Drain;
 use super::ipc::{Receiver, Sender};
 use super::kill_schedule::{KILL_TIMEOUT_MS, kill_time};
-use super::processes::{Descendants, has_child_in, kill_and_reap, signal_group};
+use super::processes::{Descendants, has_child_in, signal_group};
 use super::protocol::{Instruction, Report};
 use super::startup::Forks;
 use super::terminal::Terminal;
 use super::{clock, ipc};
 use crate::platform::platform;
-use crate::signals::{SignalSet, catch, terminating};
+use crate::signals::{SignalSet, catch, is_terminating, terminating};
 
 /// The upper limit on the grace period after `run` has died.
 const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
@@ -122,6 +122,7 @@ async fn supervise(
         supervisor.reap();
         supervisor.enforce_deadlines();
         supervisor.poll_drain();
+        supervisor.descendants.forget_ended_groups();
     }
     supervisor.finish();
     Ok(())
@@ -171,7 +172,10 @@ impl Supervisor {
     fn handle(&mut self, instruction: Instruction) {
         match instruction {
             Instruction::Lease(deadline) => self.deadline = self.deadline.max(deadline),
-            Instruction::Lost => self.terminate(clock::now() + self.grace),
+            Instruction::Lost => {
+                self.reports.send(Report::Expiring);
+                self.terminate(clock::now() + self.grace);
+            }
             Instruction::Signal(number) => {
                 if let Some(signal) = Signal::from_named_raw(number) {
                     self.forward(signal);
@@ -195,7 +199,9 @@ impl Supervisor {
         self.forwarded = self.forwarded | signal.into();
         let groups = match self.exit {
             None => {
-                self.descendants.track();
+                if is_terminating(signal.as_raw()) {
+                    self.descendants.track();
+                }
                 HashSet::from([self.group])
             }
             Some(_) => self.orphans().into_iter().map(|(_, group)| group).collect(),
@@ -339,12 +345,11 @@ impl Supervisor {
         if let Some(terminal) = &mut self.terminal {
             terminal.restore();
         }
-        if let Some(monitor) = self.descendants.monitor {
-            kill_and_reap(monitor);
-        }
-        if self.termination.is_some()
-            && let survivors @ 1.. = self.descendants.scan().len()
-        {
+        self.descendants.kill_monitor();
+        let gave_up = self.termination.is_some_and(|state| state.gave_up);
+        if gave_up && !self.descendants.all_reaped() {
+            // A scan can miss the processes that remain.
+            let survivors = self.descendants.scan().len().max(1);
             let survivors = i32::try_from(survivors).unwrap_or(i32::MAX);
             self.reports.send(Report::Survivors(survivors));
         }

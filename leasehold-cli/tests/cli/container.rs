@@ -94,6 +94,8 @@ fn every_subcommand_that_waits_honours_term_and_int() {
         "run job -- true",
         "acquire job --lease 1m",
         "wait job",
+        "elect job -- true",
+        "leader job --watch",
         "latch gate wait",
         "semaphore pool acquire",
         "semaphore pool wait",
@@ -179,5 +181,33 @@ fn a_lost_lock_kills_the_workers_without_a_matching_proc() {
     job.fixture.server().command("DEL job");
     let result = container.unshare.wait();
     assert_eq!(result.code, 76, "{result:?}");
+    assert_eq!(job.fixture.wait_for_file("signals"), "TERM");
     assert!(!result.stderr.contains("cannot kill"), "{result:?}");
+}
+
+#[test]
+fn elect_does_not_restart_beside_a_worker_that_it_cannot_find() {
+    let job = Job::new("setsid dash worker.sh; true");
+    let options = SHORT_TTL.join(" ");
+    let script = format!("exec $LEASEHOLD elect {options} job -- dash wrapper.sh");
+    let container = Container::start_with(&job.fixture, &[], &script);
+    job.fixture.wait_for_file("worker");
+    job.fixture.server().command("DEL job");
+    let result = container.unshare.wait();
+    assert_eq!(result.code, 76, "{result:?}");
+    assert!(result.stderr.contains("cannot kill 1"), "{result:?}");
+}
+
+#[test]
+fn elect_restarts_its_command_after_a_reload_and_a_loss() {
+    let fixture = Fixture::redis();
+    let daemon = "trap 'echo > reloaded' HUP; echo start >> log; while :; do sleep 0.02; done";
+    fs::write(fixture.file("daemon.sh"), daemon).unwrap();
+    let container = Container::start(&fixture, "exec $LEASEHOLD elect job -- dash daemon.sh");
+    fixture.wait_for_file("log");
+    kill("HUP", &container.init);
+    fixture.wait_for_file("reloaded");
+    fixture.server().command("DEL job");
+    fixture.wait_for_text("log", "start\nstart\n");
+    assert_eq!(container.stop("TERM").code, 143);
 }

@@ -391,6 +391,21 @@ fn a_command_line_larger_than_a_socket_buffer_arrives_whole() {
 }
 
 #[test]
+fn a_blocked_or_ignored_sigchld_affects_neither_run_nor_the_command() {
+    let fixture = Fixture::local();
+    for option in ["--block-signal=CHLD", "--ignore-signal=CHLD"] {
+        let mut env = std::process::Command::new("env");
+        fixture.configure(&mut env);
+        env.args([option, env!("CARGO_BIN_EXE_leasehold"), "run", "job", "--"]);
+        let result = Process::spawn(env.args(["grep", "SigIgn", "/proc/self/status"])).wait();
+        let (_, mask) = result.stdout.split_once('\t').unwrap();
+        let ignored = u64::from_str_radix(mask.trim(), 16).unwrap();
+        let sigchld = 1 << (signal_hook::consts::SIGCHLD - 1);
+        assert_eq!((result.code, ignored & sigchld), (0, 0), "{result:?}");
+    }
+}
+
+#[test]
 fn a_missing_interpreter_and_crlf_line_endings_are_named() {
     let fixture = Fixture::local();
     for (first_line, expected) in [
