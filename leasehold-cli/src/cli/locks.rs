@@ -95,8 +95,9 @@ pub(crate) struct FlockArgs {
 
     /// Acquire an exclusive lock (the default)
     ///
-    /// Acquires a mutex or, if the name is in use as a read-write lock, its write lock. Of -s and
-    /// -x, the last one applies.
+    /// Acquires a mutex or, if the name is in use as a read-write lock, its write lock. Without
+    /// -x, `run` waits for a read-write lock only if a holder used -s or -x. Of -s and -x, the
+    /// last one applies.
     #[arg(
         short = 'x',
         visible_short_alias = 'e',

@@ -4,19 +4,31 @@
 //! exclude each other, but the store rejects a request for the other kind instead of queueing it.
 //! The caller therefore waits as the kind that it found: for the write lock if it is exclusive, and
 //! for the mutex if it is shared. A shared caller releases that mutex at once and starts over.
+//!
+//! Version 0.1.0 exits with 65 if a plain `run` finds a read-write lock. To keep that result for
+//! existing scripts, a plain `run` waits only for holders whose label shows `-s` or `-x`. It has no
+//! such label itself, so it polls for the mutex instead of taking the write lock.
 
-use leasehold::{Client, Error, LockKind, Member, MultiLock};
-use tokio::time::Instant;
+use std::time::Duration;
+
+use leasehold::{Client, Error, Holder, LockKind, Member, MultiLock};
+use tokio::time::{Instant, sleep};
 
 use super::locks::{AnyGuard, AnyLock};
-use crate::config::{Kind, Run};
+use crate::config::{FLOCK_SUFFIXES, Kind, Run, WaitLimit};
 
 /// How often to retry a rejected request if no lock has changed its kind. Either the holder has
 /// left in the meantime, or the error has another cause.
 const MAX_RETRIES: u32 = 10;
+/// How often a plain `run` retries while it waits for a read-write lock.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Acquires the locks. Returns `None` if one is still busy when the wait limit expires.
-pub(super) async fn acquire(client: &Client, task: &Run) -> Result<Option<AnyGuard>, Error> {
+pub(super) async fn acquire(
+    client: &Client,
+    task: &Run,
+    explicit: bool,
+) -> Result<Option<AnyGuard>, Error> {
     let (start, shared) = (Instant::now(), task.locks.kind == Kind::Read);
     let (mut other_kind, mut retries) = (vec![], 0);
     loop {
@@ -31,7 +43,16 @@ pub(super) async fn acquire(client: &Client, task: &Run) -> Result<Option<AnyGua
             Err(error @ Error::Protocol(_)) => error,
             result => return result,
         };
-        match find_other_kind(client, &task.locks.names, shared).await? {
+        match find_other_kind(client, &task.locks.names, shared, explicit).await? {
+            Some(found) if !explicit && !found.is_empty() => {
+                let delay = match task.wait_limit.after(start.elapsed()) {
+                    WaitLimit::Unbounded => POLL_INTERVAL,
+                    WaitLimit::Timeout(wait) if !wait.is_zero() => wait.min(POLL_INTERVAL),
+                    _ => return Ok(None),
+                };
+                sleep(delay).await;
+                retries = 0;
+            }
             Some(found) if found != other_kind => (other_kind, retries) = (found, 0),
             Some(_) if retries < MAX_RETRIES => retries += 1,
             _ => return Err(error),
@@ -62,18 +83,25 @@ async fn find_other_kind<'a>(
     client: &Client,
     names: &'a [String],
     shared: bool,
+    explicit: bool,
 ) -> Result<Option<Vec<&'a String>>, Error> {
     let mut found = vec![];
     for name in names {
-        let status = client.status(name).await;
-        let is_other = match status.map(|status| status.map(|status| status.kind)) {
+        let is_other = match client.status(name).await {
             Ok(None) => false,
-            Ok(Some(LockKind::Mutex | LockKind::Fair)) => shared,
-            Ok(Some(LockKind::ReadWrite)) => !shared,
+            Ok(Some(status)) if matches!(status.kind, LockKind::Mutex | LockKind::Fair) => shared,
+            Ok(Some(status)) if status.kind == LockKind::ReadWrite => {
+                !shared && (explicit || status.holders.iter().any(used_flock_option))
+            }
             Ok(Some(_)) | Err(Error::Protocol(_)) => return Ok(None),
             Err(error) => return Err(error),
         };
         found.extend(is_other.then_some(name));
     }
     Ok(Some(found))
+}
+
+fn used_flock_option(holder: &Holder) -> bool {
+    let label = holder.label.as_deref().unwrap_or_default();
+    FLOCK_SUFFIXES.iter().any(|suffix| label.ends_with(suffix))
 }

@@ -31,9 +31,8 @@ pub(super) async fn of_acquisition(
     wait_limit: WaitLimit,
 ) -> Infallible {
     let (client, locks) = (&clients[0], spec.refs());
-    let is_shared = matches!(spec.kind, Kind::Read | Kind::Permit(_));
-    if wait_limit == WaitLimit::Unbounded && !is_shared {
-        warn_of_deadlock(client, &locks).await;
+    if wait_limit == WaitLimit::Unbounded && !matches!(spec.kind, Kind::Permit(_)) {
+        warn_of_deadlock(client, &locks, spec.kind == Kind::Read).await;
     }
     match lock {
         AnyLock::RedLock(lock) => of_red_lock(lock, wait_limit).await,
@@ -98,8 +97,8 @@ fn announce(name: &str, snapshot: &Snapshot, wait_limit: WaitLimit, elapsed: Dur
     }
 }
 
-/// Warns if an enclosing `leasehold run` holds one of `locks`.
-async fn warn_of_deadlock(client: &Client, locks: &[LockRef]) {
+/// Warns if an enclosing `leasehold run` holds one of `locks` in a conflicting mode.
+async fn warn_of_deadlock(client: &Client, locks: &[LockRef], is_shared: bool) {
     let inherited = |variable| std::env::var(variable).unwrap_or_default();
     let (names, holds) = (inherited("LEASEHOLD_NAME"), inherited("LEASEHOLD_HOLD"));
     for lock in locks {
@@ -107,7 +106,10 @@ async fn warn_of_deadlock(client: &Client, locks: &[LockRef]) {
             continue;
         }
         // Hold IDs are globally unique, so a match also proves that the store is the same.
-        let outer = |holder: &Holder| holds.lines().any(|hold| hold == holder.hold.as_str());
+        let outer = |holder: &Holder| {
+            (holder.exclusive || !is_shared)
+                && holds.lines().any(|hold| hold == holder.hold.as_str())
+        };
         if let Ok(Some(status)) = lock_status(client, lock).await
             && status.holders.iter().any(outer)
         {

@@ -34,7 +34,7 @@ pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, Comm
     let mut cleanup = Cleanup::new();
     let exit = run_under_lock(&clients, store, &task, standby, &mut signals, &mut cleanup).await;
     let expected = match task.mode {
-        Mode::Exact | Mode::Flock => Expected::Lock(task.locks.kind),
+        Mode::Exact | Mode::Flock { .. } => Expected::Lock(task.locks.kind),
         Mode::OncePer(_) | Mode::Elect(_) => Expected::Mutex,
     };
     let exit = hints::add_hints(&clients[0], &task.locks.names, expected, exit).await;
@@ -64,7 +64,7 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
         .collect();
     let locks = locks(&clients, store, task)?;
     let result = match &task.mode {
-        Mode::Exact | Mode::Flock => locks.acquire(WaitLimit::NoWait).await.map(drop),
+        Mode::Exact | Mode::Flock { .. } => locks.acquire(WaitLimit::NoWait).await.map(drop),
         _ => attempt(&clients, store, task, &locks).await.map(drop),
     };
     close(clients).await;
@@ -88,7 +88,7 @@ async fn attempt(
     let guard = match (&task.mode, clients) {
         (Mode::OncePer(period), [client]) => return once_per::claim(client, task, *period).await,
         (Mode::Elect(value), [client]) => Some(elect::campaign(client, store, task, value).await?),
-        (Mode::Flock, [client]) => flock::acquire(client, task).await?,
+        (&Mode::Flock { explicit }, [client]) => flock::acquire(client, task, explicit).await?,
         _ => locks.acquire(task.wait_limit).await?,
     };
     Ok(guard.ok_or_else(|| busy_message(&task.locks)))

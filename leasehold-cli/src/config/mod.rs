@@ -14,7 +14,7 @@ pub(crate) mod url_file;
 pub(crate) use counts::{Count, CountOp};
 use lock::busy_exit;
 pub(crate) use lock::{Kind, LeaseMode, LockRef, LockSpec, MAX_LOCKS, Wait, WaitLimit};
-pub(crate) use run::{Mode, Run};
+pub(crate) use run::{FLOCK_SUFFIXES, Mode, Run};
 pub(crate) use store::StoreConfig;
 
 use crate::cli::{self, Cli, SemaphoreAction};

@@ -16,6 +16,9 @@ const DEFAULT_TTL: Duration = Duration::from_secs(30);
 /// The library's limit on the length of a label.
 const MAX_LABEL_BYTES: usize = 100;
 
+/// The ends of the labels of `run -s` and `run -x`.
+pub(crate) const FLOCK_SUFFIXES: [&str; 2] = [" (shared)", " (exclusive)"];
+
 /// A command to run under a lock.
 #[derive(Debug)]
 pub(crate) struct Run {
@@ -39,7 +42,8 @@ pub(crate) enum Mode {
     /// As exactly the requested kind.
     Exact,
     /// As in flock(1): shared or exclusive, whether the name is a mutex or a read-write lock.
-    Flock,
+    /// `explicit` is set by `-s` and `-x`.
+    Flock { explicit: bool },
     /// By claiming a job's period of this length.
     OncePer(Duration),
     /// By winning an election and publishing this value, again after each loss.
@@ -65,16 +69,22 @@ impl TryFrom<cli::Run> for Run {
         if run.flock.shared {
             args.kind = Some(cli::Kind::Read);
         }
+        let explicit = run.flock.shared || run.flock.exclusive;
         let (mode, wait_limit) = match (run.once_per, run.names.len()) {
             (Some(period), 1) => (Mode::OncePer(period), WaitLimit::NoWait),
             (Some(_), count) => return Err(format!("--once-per takes one name, got {count}")),
             (None, _) if has_kind => (Mode::Exact, (&run.wait_args).into()),
-            (None, _) => (Mode::Flock, (&run.wait_args).into()),
+            (None, _) => (Mode::Flock { explicit }, (&run.wait_args).into()),
         };
+        let mut label = run.label.label.unwrap_or_else(|| default_label(&command));
+        if explicit && label.len() <= MAX_LABEL_BYTES {
+            let suffix = FLOCK_SUFFIXES[usize::from(run.flock.exclusive)];
+            label = truncated(label, MAX_LABEL_BYTES - suffix.len()) + suffix;
+        }
         Ok(Self {
             grace: grace(run.grace, lease)?,
             min_hold: min_hold.transpose()?.unwrap_or_default(),
-            label: run.label.label.unwrap_or_else(|| default_label(&command)),
+            label,
             locks: LockSpec::new(run.names, &run.lock_args)?,
             busy: busy_exit(run.wait_args.conflict_exit_code),
             inherit: !run.flock.close,
@@ -173,11 +183,15 @@ fn host_name() -> String {
 fn default_label(command: &[OsString]) -> String {
     let program = command.first().map(Path::new).and_then(Path::file_name);
     let name = program.unwrap_or_default().to_string_lossy();
-    let mut label: String = name.chars().filter(|c| !c.is_control()).collect();
-    while label.len() > MAX_LABEL_BYTES {
-        label.pop();
+    let label = name.chars().filter(|c| !c.is_control()).collect();
+    truncated(label, MAX_LABEL_BYTES)
+}
+
+fn truncated(mut text: String, max_bytes: usize) -> String {
+    while text.len() > max_bytes {
+        text.pop();
     }
-    label
+    text
 }
 
 fn grace(requested: Option<Duration>, lease: LeaseMode) -> Result<Duration, UsageError> {

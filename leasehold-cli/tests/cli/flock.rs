@@ -163,7 +163,7 @@ fn several_locks_may_be_held_in_different_modes(fixture: &Fixture) {
 #[test]
 fn tokens_increase_whichever_kind_an_exclusive_run_acquires() {
     let fixture = Fixture::redis();
-    let start = || fixture.run(&["--fenced"], "echo $LEASEHOLD_TOKEN");
+    let start = || fixture.run(&["-x", "--fenced"], "echo $LEASEHOLD_TOKEN");
     let token = |run: Process| run.wait().stdout.trim().parse::<u64>().unwrap();
     let first = token(start());
     let reader = fixture.exec(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
@@ -184,6 +184,27 @@ fn an_explicit_kind_still_rejects_the_other_kind(fixture: &Fixture) {
         let script = format!("\"$LEASEHOLD\" run --kind {kind} job -- true");
         assert_eq!(fixture.run(outer, &script).wait().code, 65, "{kind}");
     }
+}
+
+#[test]
+fn a_plain_run_waits_only_for_read_write_holders_that_used_a_flock_option() {
+    let nested = "$LEASEHOLD status job; $LEASEHOLD run -w 1500ms job -- true";
+    for fixture in [Fixture::local(), Fixture::redis()] {
+        let result = fixture.run(&["--kind", "read"], nested).wait();
+        assert_eq!(result.code, 65, "{result:?}");
+        let result = fixture.run(&["-s", "--label", "scan"], nested).wait();
+        assert_eq!(result.code, 75, "{result:?}");
+        assert!(result.stdout.contains("scan (shared)"), "{result:?}");
+    }
+}
+
+#[test]
+fn a_shared_run_inside_an_exclusive_one_warns_of_a_deadlock() {
+    let fixture = Fixture::redis();
+    let mut outer = fixture.run(&[], "$LEASEHOLD run -s job -- true 2> log");
+    fixture.wait_for_text("log", "warning: deadlock");
+    outer.signal("TERM");
+    assert_eq!(outer.wait().code, 143);
 }
 
 #[test]

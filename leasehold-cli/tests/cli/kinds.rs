@@ -356,7 +356,7 @@ fn a_kind_mismatch_names_the_existing_kind(fixture: &Fixture) {
     let found = "; \"job\" is a read-write lock";
     for (options, hint) in [
         (
-            &["run", "job", "--kind", "mutex", "--", "true"][..],
+            &["run", "job", "-n", "--", "true"][..],
             "; use --kind read or --kind write\n",
         ),
         (
