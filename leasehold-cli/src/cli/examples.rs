@@ -20,10 +20,10 @@ pub(super) const RUN: &str = "Examples:
   leasehold run --url redis://localhost lock:backup -- ./backup.sh
 
   # In cron, skip the job silently while its previous run is in progress
-  leasehold run -q -n -E 0 lock:sync -- ./sync.sh
+  leasehold run --url redis://db -q -n -E 0 lock:sync -- ./sync.sh
 
   # In cron on several hosts, run the job once per hour
-  leasehold run -q -E 0 --once-per 1h lock:report -- ./report.sh
+  leasehold run --url redis://db -q -E 0 --once-per 1h lock:report -- ./report.sh
 
   # Run at most three conversions at a time, waiting up to 5 minutes
   leasehold run --permits 3 --wait 5m lock:convert -- ./convert.sh

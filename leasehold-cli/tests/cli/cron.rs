@@ -183,7 +183,7 @@ fn every_command_line_in_the_recipes_works() {
             Some((options, _)) => (format!("{options} -- sh -c exit\t42"), 42),
             None => (args, 1),
         };
-        let fixture = Fixture::local();
+        let fixture = Fixture::redis();
         let result = Process::spawn(fixture.leasehold(&[]).args(args.split(' '))).wait();
         assert_eq!(result.code, expected, "{line}: {result:?}");
         count += 1;
