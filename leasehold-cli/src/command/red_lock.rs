@@ -78,7 +78,16 @@ async fn force_unlock(
         return Err(snapshot.no_quorum().into());
     }
     let was_held = lock.force_unlock().await?;
-    for server in snapshot.servers.iter().filter(|s| !s.has_replied()) {
+    // A server can reply to the read and still reject the deletion.
+    let after = Snapshot::read(&lock).await?;
+    for (before, server) in snapshot.servers.iter().zip(&after.servers) {
+        let [old, new] = [before, server].map(|server| {
+            let status = server.held.as_ref()?;
+            status.holders.first().map(|holder| &holder.hold)
+        });
+        if server.has_replied() && (new.is_none() || new != old) {
+            continue;
+        }
         let line = server.line(&store.sources);
         print_stderr(&format!("warning: the key may remain on {line}"));
     }

@@ -81,12 +81,15 @@ impl QuorumAcquisition<'_> {
         loop {
             let has_waited = first_grant.is_some();
             let started = self.nodes.clock.now();
-            let mut round = self.run_round(first_grant.take()).await;
+            let (mut round, timed_out) = self.run_round(first_grant.take()).await;
             if round.grants() < self.nodes.quorum()
                 && let Err(Error::NoQuorum(_)) =
                     round.busy_nodes(was_busy && self.timer.is_expired())
             {
                 Box::pin(self.finish_round(&mut round, started)).await;
+            }
+            if timed_out {
+                self.count_timeouts(&round);
             }
             let (voted, deadline) = (round.replied_ok(), self.round_deadline());
             if let Err(error) = distinct::check_after_round(self.nodes, &voted, deadline).await {
@@ -139,9 +142,9 @@ impl QuorumAcquisition<'_> {
         deadline.max(self.nodes.clock.now().after(minimum))
     }
 
-    /// Collects votes until the round is decided or times out. `first_grant` is a vote that the
-    /// caller already has from waiting at one server.
-    async fn run_round(&self, mut first_grant: Option<(usize, Vote)>) -> Round {
+    /// Collects votes until the round is decided or times out, and returns whether it timed out.
+    /// `first_grant` is a vote that the caller already has from waiting at one server.
+    async fn run_round(&self, mut first_grant: Option<(usize, Vote)>) -> (Round, bool) {
         let slots = self.nodes.all.iter().map(|node| {
             match first_grant.take_if(|(index, _)| *index == node.index) {
                 Some((_, vote)) => RoundSlot::Voted(vote),
@@ -151,14 +154,16 @@ impl QuorumAcquisition<'_> {
         let mut round = Round(slots.collect());
         let (clock, deadline) = (self.nodes.clock, self.round_deadline());
         let decided = poll_fn(|context| round.poll_decided(context));
-        if clock.timeout_at(deadline, decided).await.is_none() {
-            for (slot, node) in round.0.iter().zip(&self.nodes.all) {
-                if let RoundSlot::Pending(_) = slot {
-                    node.counters.count(&Answer::Silent);
-                }
+        let timed_out = clock.timeout_at(deadline, decided).await.is_none();
+        (round, timed_out)
+    }
+
+    fn count_timeouts(&self, round: &Round) {
+        for (slot, node) in round.0.iter().zip(&self.nodes.all) {
+            if let RoundSlot::Pending(_) = slot {
+                node.counters.count(&Answer::Silent);
             }
         }
-        round
     }
 
     /// Collects the remaining votes of a round without a quorum, so that the error does not report
@@ -166,6 +171,7 @@ impl QuorumAcquisition<'_> {
     async fn finish_round(&mut self, round: &mut Round, started: Timestamp) {
         let soon = self.nodes.clock.now().after(MIN_FINISH_TIME);
         let timeout = started.after(self.node_timeout.min(MIN_REQUEST_TIME));
+        let timeout = timeout.min(self.round_deadline());
         let mut votes = vec![];
         for (slot, node) in round.0.iter_mut().zip(&self.nodes.all) {
             let deadline = if self.unresponsive.contains(&node.index) {
