@@ -114,7 +114,7 @@ fn a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode(fixture: &Fixture
     for (kind, options) in [
         ("mutex", &["-s"][..]),
         ("fair", &["-s"]),
-        ("read", &[]),
+        ("read", &["-x"]),
         ("write", &["-x"]),
     ] {
         let acquired = fixture.exec(&["acquire", "job", "--kind", kind, "--lease", "1h"]);

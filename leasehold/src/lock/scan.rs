@@ -37,7 +37,8 @@ impl Scan {
     ///
     /// Returns [`Error::Unavailable`], [`Error::Timeout`] or [`Error::Refused`] if a request fails.
     /// The next call resumes the scan. If the client has reconnected to a Redis master, as after a
-    /// failover, the scan of that master starts again.
+    /// failover, the scan of that master starts again. After about eight restarts per master,
+    /// every call fails, so start a new scan.
     ///
     /// # Cancel safety
     ///

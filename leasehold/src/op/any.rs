@@ -155,7 +155,9 @@ impl Snapshot {
 impl HolderEntry {
     /// Parses an exclusive hold.
     fn exclusive(field: &str, count: &str) -> Option<Self> {
-        let count = check::hold_count(count).filter(|_| HoldId::is_lock_hold(field))?;
+        // The script truncates a longer field.
+        let is_hold = field.len() <= MAX_VALUE_LEN && HoldId::is_lock_hold(field);
+        let count = check::hold_count(count).filter(|_| is_hold)?;
         Some(Self {
             id: HoldId::found(field),
             count,

@@ -21,7 +21,7 @@ pub(crate) struct Server {
     pub(crate) address: String,
     pub(crate) answer: Answer,
     /// The lock on this server, if another client holds it.
-    held: Option<Status>,
+    pub(super) held: Option<Status>,
 }
 
 impl Snapshot {

@@ -16,6 +16,8 @@ const PAUSE_FACTOR: u32 = 9;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// The minimum pause after an error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often a page may fail before a new scan starts.
+const MAX_FAILURES: u32 = 10;
 
 pub(super) enum Update {
     Page {
@@ -33,9 +35,11 @@ pub(super) enum Update {
 /// Sends the results of one scan after another, until the receiver is dropped.
 pub(super) async fn run(client: Client, args: Top, now: Arc<Notify>, updates: Sender<Update>) {
     let (mut scan, mut started) = (client.scan(&args.pattern), Instant::now());
+    let mut failures = 0;
     loop {
         let requested = Instant::now();
         let page = scan.next_page().await;
+        failures = if page.is_ok() { 0 } else { failures + 1 };
         let mut pause = (requested.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE);
         let update = match page {
             Ok(Some(locks)) => Update::Page {
@@ -57,6 +61,9 @@ pub(super) async fn run(client: Client, args: Top, now: Arc<Notify>, updates: Se
         if is_finished {
             let remaining = args.interval.saturating_sub(started.elapsed());
             let _ = timeout(remaining, now.notified()).await;
+        }
+        if is_finished || failures == MAX_FAILURES {
+            failures = 0;
             (scan, started) = (client.scan(&args.pattern), Instant::now());
         }
     }

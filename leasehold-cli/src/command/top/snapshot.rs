@@ -18,6 +18,8 @@ pub(super) struct Snapshot {
     /// Each lock by name, with the number of the last scan that found it.
     locks: BTreeMap<String, (Rc<Lock>, u64)>,
     limit: usize,
+    /// Whether `locks` may contain some that the current scan has not found yet.
+    has_unconfirmed: bool,
     bytes: usize,
     /// The number of the current scan.
     scan: u64,
@@ -74,8 +76,8 @@ impl Snapshot {
 
     /// Removes the locks that the scan did not find.
     pub(super) fn finish_scan(&mut self, started: Instant) {
-        self.locks.retain(|_, (_, scan)| *scan == self.scan);
-        self.bytes = self.locks().map(|lock| lock.size()).sum();
+        self.drop_unconfirmed();
+        self.has_unconfirmed = true;
         self.scan += 1;
         self.changed = true;
         self.has_page = true;
@@ -86,7 +88,11 @@ impl Snapshot {
     pub(super) fn insert(&mut self, status: Status, read_at: Instant) {
         self.remove(&status.name);
         let lock = Lock::new(status, read_at);
-        if self.len() >= self.limit || self.bytes + lock.size() > MAX_BYTES {
+        if self.is_full(&lock) && std::mem::take(&mut self.has_unconfirmed) {
+            // Locks of the previous scan, which may be gone, must not displace those of this one.
+            self.drop_unconfirmed();
+        }
+        if self.is_full(&lock) {
             self.truncated_in = Some(self.scan);
             return;
         }
@@ -98,10 +104,35 @@ impl Snapshot {
         self.locks.insert(name, (Rc::new(lock), self.scan));
     }
 
+    fn is_full(&self, new: &Lock) -> bool {
+        self.len() >= self.limit || self.bytes + new.size() > MAX_BYTES
+    }
+
+    fn drop_unconfirmed(&mut self) {
+        self.locks.retain(|_, (_, scan)| *scan == self.scan);
+        self.bytes = self.locks().map(|lock| lock.size()).sum();
+    }
+
     pub(super) fn remove(&mut self, name: &str) {
         if let Some((lock, _)) = self.locks.remove(name) {
             self.bytes -= lock.size();
         }
         self.changed = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn released_locks_do_not_count_toward_the_limit() {
+        let (client, mut snapshot) = (leasehold::Client::memory(), Snapshot::new(1));
+        for name in ["old", "new"] {
+            let _guard = client.mutex(name).lock().await.unwrap();
+            snapshot.add_page(client.list(name).await.unwrap(), 1, Instant::now());
+            snapshot.finish_scan(Instant::now());
+            assert!(snapshot.get(name).is_some() && !snapshot.is_truncated());
+        }
     }
 }

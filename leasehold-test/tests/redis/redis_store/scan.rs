@@ -179,6 +179,22 @@ async fn a_failed_or_canceled_page_is_repeated() {
 
 /// Each server orders its keys differently, so the first one's cursor would skip some.
 #[tokio::test]
+async fn a_scan_that_every_reconnect_restarts_ends_with_an_error() {
+    let server = Server::start().await;
+    fill(&server, "lock:", 0, 3_000).await;
+    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    let mut scan = client.scan("none:*");
+    for _ in 0..100 {
+        match step("a page", scan.next_page()).await {
+            Err(error) if error.to_string().contains("each reconnect restarts it") => return,
+            page => assert!(!matches!(page, Ok(None)), "the scan completed"),
+        }
+        let _: u64 = server.query(&["CLIENT", "KILL", "TYPE", "normal"]).await;
+    }
+    panic!("the scan did not end");
+}
+
+#[tokio::test]
 async fn a_scan_starts_again_on_another_server() {
     let (old, new) = (Server::start().await, Server::start().await);
     let names = fill(&old, "lock:", 2_000, 1_000).await;

@@ -17,6 +17,9 @@ use crate::store::scan::{Cursor, KeyPage, MasterCursors, PAGE_SIZE};
 /// The cursor with which a `SCAN` starts and ends.
 const START: &str = "0";
 
+/// Ends a scan that takes longer than its connections last.
+const MAX_CONNECTIONS_PER_MASTER: usize = 8;
+
 /// Scans the next page of the first master whose scan is not complete.
 ///
 /// A `SCAN` cursor is valid only for the server process that returned it. Cursors are therefore
@@ -38,6 +41,12 @@ pub(super) async fn page(
     let Some(session) = first_incomplete(&sessions, &masters) else {
         return Ok(KeyPage::only(vec![]));
     };
+    if masters.len() > MAX_CONNECTIONS_PER_MASTER * sessions.len() {
+        return Err(Error::unavailable(
+            "the scan cannot complete, because each reconnect restarts it; check whether a proxy \
+             limits the lifetime of connections",
+        ));
+    }
     let id = session.connection.id;
     let start = || [START; 2].map(|cursor| Some(cursor.to_owned()));
     let [hashes, sets] = masters.remove(&id).unwrap_or_else(start);
