@@ -22,6 +22,9 @@ use crate::config::{FLOCK_SUFFIXES, Kind, Run, WaitLimit};
 const MAX_RETRIES: u32 = 10;
 /// How often a plain `run` retries while it waits for a read-write lock.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often it retries if a holder has no client record. A record that expired during a long wait
+/// is written again a second after the acquisition.
+const MAX_RECORD_RETRIES: u32 = 30;
 
 /// Acquires the locks. Returns `None` if one is still busy when the wait limit expires.
 pub(super) async fn acquire(
@@ -30,7 +33,7 @@ pub(super) async fn acquire(
     explicit: bool,
 ) -> Result<Option<AnyGuard>, Error> {
     let (start, shared) = (Instant::now(), task.locks.kind == Kind::Read);
-    let (mut other_kind, mut retries) = (vec![], 0);
+    let (mut other_kind, mut retries, mut record_retries) = (vec![], 0, 0);
     loop {
         let locks = locks(client, task, &other_kind);
         let error = match locks.acquire(task.wait_limit.after(start.elapsed())).await {
@@ -43,19 +46,30 @@ pub(super) async fn acquire(
             Err(error @ Error::Protocol(_)) => error,
             result => return result,
         };
-        match find_other_kind(client, &task.locks.names, shared, explicit).await? {
-            Some(found) if !explicit && !found.is_empty() => {
-                let delay = match task.wait_limit.after(start.elapsed()) {
-                    WaitLimit::Unbounded => POLL_INTERVAL,
-                    WaitLimit::Timeout(wait) if !wait.is_zero() => wait.min(POLL_INTERVAL),
-                    _ => return Ok(None),
-                };
-                sleep(delay).await;
-                retries = 0;
+        let Some(found) = find_other_kind(client, &task.locks.names, shared).await? else {
+            return Err(error);
+        };
+        let names = Vec::from_iter(found.iter().map(|(name, _)| *name));
+        let mut holders = found.iter().flat_map(|(_, holders)| holders);
+        if explicit && names != other_kind {
+            (other_kind, retries) = (names, 0);
+        } else if !explicit && holders.clone().any(used_flock_option) {
+            match task.wait_limit.after(start.elapsed()) {
+                WaitLimit::Unbounded => sleep(POLL_INTERVAL).await,
+                WaitLimit::Timeout(wait) if !wait.is_zero() => sleep(wait.min(POLL_INTERVAL)).await,
+                _ => return Ok(None),
             }
-            Some(found) if found != other_kind => (other_kind, retries) = (found, 0),
-            Some(_) if retries < MAX_RETRIES => retries += 1,
-            _ => return Err(error),
+            (retries, record_retries) = (0, 0);
+        } else if !explicit
+            && record_retries < MAX_RECORD_RETRIES
+            && holders.any(|holder| holder.pid.is_none())
+        {
+            sleep(POLL_INTERVAL).await;
+            record_retries += 1;
+        } else if retries < MAX_RETRIES {
+            retries += 1;
+        } else {
+            return Err(error);
         }
     }
 }
@@ -77,26 +91,27 @@ fn locks(client: &Client, task: &Run, other_kind: &[&String]) -> AnyLock {
     AnyLock::multi(MultiLock::of(spec.names.iter().map(member)), task.lease)
 }
 
-/// Returns the names that are mutexes if the caller is `shared`, and otherwise those that are
+/// Returns the names and holders of the mutexes if the caller is `shared`, and otherwise of the
 /// read-write locks. Returns `None` if a key is neither.
 async fn find_other_kind<'a>(
     client: &Client,
     names: &'a [String],
     shared: bool,
-    explicit: bool,
-) -> Result<Option<Vec<&'a String>>, Error> {
+) -> Result<Option<Vec<(&'a String, Vec<Holder>)>>, Error> {
     let mut found = vec![];
     for name in names {
-        let is_other = match client.status(name).await {
-            Ok(None) => false,
-            Ok(Some(status)) if matches!(status.kind, LockKind::Mutex | LockKind::Fair) => shared,
-            Ok(Some(status)) if status.kind == LockKind::ReadWrite => {
-                !shared && (explicit || status.holders.iter().any(used_flock_option))
-            }
-            Ok(Some(_)) | Err(Error::Protocol(_)) => return Ok(None),
+        let status = match client.status(name).await {
+            Ok(Some(status)) => status,
+            Ok(None) => continue,
+            Err(Error::Protocol(_)) => return Ok(None),
             Err(error) => return Err(error),
         };
-        found.extend(is_other.then_some(name));
+        let is_other = match status.kind {
+            LockKind::Mutex | LockKind::Fair => shared,
+            LockKind::ReadWrite => !shared,
+            _ => return Ok(None),
+        };
+        found.extend(is_other.then_some((name, status.holders)));
     }
     Ok(Some(found))
 }

@@ -199,6 +199,24 @@ fn a_plain_run_waits_only_for_read_write_holders_that_used_a_flock_option() {
 }
 
 #[test]
+fn a_plain_run_waits_for_the_record_of_a_shared_holder_to_return() {
+    let fixture = Fixture::redis();
+    let _holder = fixture.run(&["-s"], "echo $LEASEHOLD_HOLD > hold; exec sleep 60");
+    let hold = fixture.wait_for_file("hold");
+    let record = format!("leasehold:client:{}", hold.split(':').next().unwrap());
+    let server = fixture.server();
+    assert_eq!(server.command(&format!("RENAME {record} saved")), "+OK\r\n");
+    server.command("CONFIG RESETSTAT");
+    let plain = fixture.run(&["-n"], "true");
+    eventually("a status request", || {
+        server.command("INFO commandstats").contains("cmdstat_llen")
+    });
+    server.command(&format!("RENAME saved {record}"));
+    let result = plain.wait();
+    assert_eq!(result.code, 75, "{result:?}");
+}
+
+#[test]
 fn a_shared_run_inside_an_exclusive_one_warns_of_a_deadlock() {
     let fixture = Fixture::redis();
     let mut outer = fixture.run(&[], "$LEASEHOLD run -s job -- true 2> log");
