@@ -39,7 +39,12 @@ impl Descendants {
             process.pid == this || process.group.is_some_and(is_known)
         });
         if !platform().adopts_orphans() {
-            self.groups = found.iter().filter_map(|process| process.group).collect();
+            // A group of zombies exists until init reaps them, which it may never do.
+            for zombie in table.iter().filter(|process| process.dead) {
+                self.groups.retain(|&group| Some(group) != zombie.group);
+            }
+            self.groups
+                .extend(found.iter().filter_map(|process| process.group));
             self.groups.remove(&getpgrp());
         }
         found.retain(|process| process.pid != this && Some(process.pid) != self.monitor);

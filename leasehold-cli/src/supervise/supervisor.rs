@@ -23,7 +23,7 @@ use super::startup::Forks;
 use super::terminal::Terminal;
 use super::{clock, ipc};
 use crate::platform::platform;
-use crate::signals::{SignalSet, catch, is_terminating, terminating};
+use crate::signals::{SignalSet, catch, terminating};
 
 /// The upper limit on the grace period after `run` has died.
 const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
@@ -51,7 +51,9 @@ pub(super) fn main() -> io::Result<()> {
         .build()?;
     runtime.block_on(async {
         let _caught = catch(&[SignalKind::user_defined1(), SignalKind::user_defined2()])?;
-        signal_mask.thread_set_mask()?;
+        let mut own_mask = signal_mask;
+        own_mask.remove(nix::sys::signal::Signal::SIGCHLD);
+        own_mask.thread_set_mask()?;
         supervise(settings, forks, signalled).await
     })
 }
@@ -199,7 +201,7 @@ impl Supervisor {
         self.forwarded = self.forwarded | signal.into();
         let groups = match self.exit {
             None => {
-                if is_terminating(signal.as_raw()) {
+                if signal != Signal::WINCH {
                     self.descendants.track();
                 }
                 HashSet::from([self.group])

@@ -172,11 +172,8 @@ fn the_lock_outlasts_the_workers_with_or_without_a_matching_proc() {
 #[test]
 fn a_lost_lock_kills_the_workers_without_a_matching_proc() {
     let job = Job::new(PLAIN);
-    let script = format!(
-        "exec $LEASEHOLD run {} job -- dash wrapper.sh",
-        SHORT_TTL.join(" ")
-    );
-    let container = Container::start_with(&job.fixture, &[], &script);
+    let script = "exec $LEASEHOLD run --grace 3s job -- dash wrapper.sh";
+    let container = Container::start_with(&job.fixture, &[], script);
     job.fixture.wait_for_file("worker");
     job.fixture.server().command("DEL job");
     let result = container.unshare.wait();

@@ -391,7 +391,7 @@ fn a_command_line_larger_than_a_socket_buffer_arrives_whole() {
 }
 
 #[test]
-fn a_blocked_or_ignored_sigchld_affects_neither_run_nor_the_command() {
+fn run_exits_with_sigchld_blocked_and_the_command_never_ignores_it() {
     let fixture = Fixture::local();
     for option in ["--block-signal=CHLD", "--ignore-signal=CHLD"] {
         let mut env = std::process::Command::new("env");
