@@ -85,7 +85,7 @@ async fn force_unlock(
             let status = server.held.as_ref()?;
             status.holders.first().map(|holder| &holder.hold)
         });
-        if server.has_replied() && (new.is_none() || new != old) {
+        if server.has_replied() && (new.is_none() || (before.has_replied() && new != old)) {
             continue;
         }
         let line = server.line(&store.sources);

@@ -177,7 +177,6 @@ async fn a_failed_or_canceled_page_is_repeated() {
     assert!(server.calls("scan").await <= 2 * (9 + 3));
 }
 
-/// Each server orders its keys differently, so the first one's cursor would skip some.
 #[tokio::test]
 async fn a_scan_that_every_reconnect_restarts_ends_with_an_error() {
     let server = Server::start().await;
@@ -194,6 +193,7 @@ async fn a_scan_that_every_reconnect_restarts_ends_with_an_error() {
     panic!("the scan did not end");
 }
 
+/// Each server orders its keys differently, so the first one's cursor would skip some.
 #[tokio::test]
 async fn a_scan_starts_again_on_another_server() {
     let (old, new) = (Server::start().await, Server::start().await);
