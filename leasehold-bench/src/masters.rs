@@ -20,6 +20,8 @@ use crate::run::{BoxError, Run};
 const PAUSE: Duration = Duration::from_millis(1);
 /// How long the workload runs before and after a fault.
 const CALM: Duration = Duration::from_millis(300);
+/// How soon Redis detects a failure. The test harness defaults to a minute.
+const DETECTION_MS: &str = "1000";
 const TASKS: usize = 256;
 
 /// A task that acquires and releases locks in one hash slot and records each acquisition time.
@@ -118,7 +120,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     rows.push(("Single server, connections killed".to_owned(), times));
 
     let caption = "Time from the promotion of a new master, or from the disconnect, until a\n\
-                   spawned task next acquires a lock. BoxError detection by Redis is not included.";
+                   spawned task next acquires a lock. Failure detection by Redis is not included.";
     report.table("Recovery", caption, "Fault", &["ms (min–max)"]);
     for (label, times) in rows {
         report.row(&label, &[spread_cell(&times)]);
@@ -131,7 +133,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
 }
 
 async fn with_sentinels(fault: Fault) -> Result<f64, BoxError> {
-    let mut group = Group::start().await;
+    let mut group = Group::start_with(&[], &[("down-after-milliseconds", DETECTION_MS)]).await;
     let client = Client::connect(&group.url()).await?;
     let work = Work::begin(&client, "x");
     sleep(CALM).await;
@@ -162,6 +164,10 @@ async fn with_sentinels(fault: Fault) -> Result<f64, BoxError> {
 async fn in_a_cluster(fault: Fault) -> Result<(f64, f64), BoxError> {
     let args = ["--cluster-require-full-coverage", "no"];
     let mut cluster = Cluster::start_with(3, &args).await;
+    for server in &cluster.servers {
+        let set = ["CONFIG", "SET", "cluster-node-timeout", DETECTION_MS];
+        server.query::<()>(&set).await;
+    }
     let client = Client::connect(&cluster.url()).await?;
     let before = cluster.master_of("x", None).await;
     let mut others = vec![];
