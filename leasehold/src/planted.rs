@@ -111,6 +111,7 @@ faults! {
     /// Downgrading a write lock does not notify waiting readers.
     SilentDowngrade,
     /// The lease clock does not advance while the system is suspended.
+    #[allow(dead_code, reason = "only the Linux clock checks it")]
     ClockSleeps,
     /// Releasing a fair lock wakes the last waiter instead of the first.
     LastIsWoken,
