@@ -181,7 +181,9 @@ async fn a_failed_or_canceled_page_is_repeated() {
 async fn a_scan_that_every_reconnect_restarts_ends_with_an_error() {
     let server = Server::start().await;
     fill(&server, "lock:", 0, 3_000).await;
-    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    // The client retries the page until the call timeout.
+    let builder = long_timeouts().call_timeout(Duration::from_secs(1));
+    let client = builder.connect(&server.url()).await.unwrap();
     let mut scan = client.scan("none:*");
     for _ in 0..100 {
         match step("a page", scan.next_page()).await {
