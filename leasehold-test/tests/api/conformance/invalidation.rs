@@ -7,14 +7,6 @@ use leasehold::{Client, Lease, LeaseState, Wire};
 use leasehold_test::{Backend, Kind, LONG, eventually, limit};
 use tokio::time::timeout;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 use super::invalidation;
 on_all_stores! {
     invalidation::a_force_unlock_is_reported_at_once_for_every_kind,

@@ -1,4 +1,4 @@
-//! Macros that run a list of tests on one store, in a module named after the store.
+//! Macros that run a list of tests on a store, in a module named after the store.
 
 /// Defines an async test. On the memory store it runs on tokio's paused clock.
 macro_rules! store_test {
@@ -23,6 +23,15 @@ macro_rules! on {
                 });
             )*
         }
+    };
+}
+
+/// Like `on!`, for every store.
+macro_rules! on_all_stores {
+    ($($tests:tt)*) => {
+        on!(memory Memory; $($tests)*);
+        on!(local Local; $($tests)*);
+        on!(redis Redis; $($tests)*);
     };
 }
 

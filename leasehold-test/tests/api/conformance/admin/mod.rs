@@ -3,14 +3,6 @@
 mod force_unlock;
 mod status;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     status::status_reports_a_mutex_and_its_holder,
     status::a_free_name_has_no_status,

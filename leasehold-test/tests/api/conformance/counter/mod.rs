@@ -3,14 +3,6 @@
 mod float;
 mod integer;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     integer::a_missing_integer_is_zero,
     integer::fetch_add_and_fetch_sub_return_the_previous_value,

@@ -4,14 +4,6 @@ mod campaign;
 mod observe;
 mod run;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     campaign::one_candidate_leads_and_the_next_gets_a_higher_term,
     campaign::a_new_value_keeps_the_term,

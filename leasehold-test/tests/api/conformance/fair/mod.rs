@@ -41,14 +41,6 @@ async fn assert_no_leaks(store: &Backend, client: &Client) {
     .await;
 }
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     order::waiters_of_several_clients_acquire_in_fifo_order,
     order::a_release_wakes_only_the_next_waiter,

@@ -3,14 +3,6 @@
 mod counting;
 mod waiting;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     counting::a_latch_is_set_once,
     counting::a_latch_counts_down_to_zero_and_no_further,

@@ -35,14 +35,6 @@ async fn held_count(client: &Client) -> usize {
     client.list("{t}:*").await.unwrap().len()
 }
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     all_or_nothing::all_members_are_acquired_and_released,
     all_or_nothing::a_busy_member_leaves_the_others_unlocked,

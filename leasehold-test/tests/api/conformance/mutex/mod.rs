@@ -87,14 +87,6 @@ macro_rules! pubsub_mutex_tests {
     };
 }
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 common_mutex_tests!(on_all_stores);
 
 mod pubsub {

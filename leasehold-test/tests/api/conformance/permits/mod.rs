@@ -21,14 +21,6 @@ fn handle(client: &Client) -> PermitSemaphore {
     client.permit_semaphore("s")
 }
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     acquire::no_more_permits_are_granted_than_exist,
     acquire::several_permits_are_acquired_and_released_atomically,

@@ -5,14 +5,6 @@ mod min_hold;
 mod paused;
 mod processes;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     min_hold::an_early_release_keeps_the_lock_for_the_minimum,
     min_hold::waiters_acquire_when_the_minimum_ends,

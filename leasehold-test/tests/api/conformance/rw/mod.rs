@@ -8,14 +8,6 @@ mod sharing;
 mod upgrade;
 mod waiting;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     sharing::readers_share_the_lock_and_exclude_writers,
     sharing::a_writer_excludes_readers_and_writers,

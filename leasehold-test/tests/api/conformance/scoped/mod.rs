@@ -4,14 +4,6 @@ mod client_ttl;
 mod forms;
 mod outcomes;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     forms::try_with_runs_work_only_if_the_lock_is_free,
     forms::the_lease_has_the_fencing_token,

@@ -4,14 +4,6 @@ mod cancellation;
 mod permits;
 mod waiting;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     permits::permits_are_set_once,
     permits::a_semaphore_with_a_ttl_expires,

@@ -2,14 +2,6 @@
 
 mod expiry;
 
-macro_rules! on_all_stores {
-    ($($tests:tt)*) => {
-        on!(memory Memory; $($tests)*);
-        on!(local Local; $($tests)*);
-        on!(redis Redis; $($tests)*);
-    };
-}
-
 on_all_stores! {
     expiry::every_kind_of_lock_leaves_no_counter_and_its_tokens_increase,
     expiry::a_reentrant_hold_keeps_its_token_after_the_counter_expires,
