@@ -1,10 +1,10 @@
-//! RE: hold counts, late releases and independence of names.
+//! RE: hold counts, repeated releases and expiring leases.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::testing::{Call, call, stats};
-use leasehold::{Error, HoldId};
+use leasehold::HoldId;
+use leasehold::testing::{Call, call};
 use leasehold_test::{Backend, Random};
 use tokio::time::Instant;
 
@@ -14,23 +14,17 @@ on_stores! {
     memory: Memory [
         re_03_a_second_release_finds_no_hold,
         re_04_constantly_expiring_leases_never_overlap,
-        re_05_a_late_release_does_not_affect_the_next_holder,
         re_06_the_hold_count_is_exact_under_deep_nesting,
-        re_07_names_do_not_block_each_other,
     ]
     local: Local [
         re_03_a_second_release_finds_no_hold,
         re_04_constantly_expiring_leases_never_overlap,
-        re_05_a_late_release_does_not_affect_the_next_holder,
         re_06_the_hold_count_is_exact_under_deep_nesting,
-        re_07_names_do_not_block_each_other,
     ]
     redis: Redis [
         re_03_a_second_release_finds_no_hold,
         re_04_constantly_expiring_leases_never_overlap,
-        re_05_a_late_release_does_not_affect_the_next_holder,
         re_06_the_hold_count_is_exact_under_deep_nesting,
-        re_07_names_do_not_block_each_other,
     ]
 }
 
@@ -115,48 +109,6 @@ async fn re_04_constantly_expiring_leases_never_overlap(backend: Backend) {
     }
 }
 
-async fn re_05_a_late_release_does_not_affect_the_next_holder(backend: Backend) {
-    let (a, b) = backend.clients().await;
-    let late = a
-        .mutex("x")
-        .fixed_lease(Duration::from_millis(300))
-        .lock()
-        .await
-        .unwrap();
-    let successor = b
-        .mutex("x")
-        .fixed_lease(Duration::from_secs(60))
-        .lock()
-        .await
-        .unwrap();
-    let published = published(&backend).await;
-    assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    leasehold_test::eventually("no release is pending", async || stats(&a).owed == 0).await;
-    assert_eq!(self::published(&backend).await, published);
-    let left = b.mutex("x").remaining().await.unwrap().unwrap();
-    assert!(left > Duration::from_secs(40), "{left:?}");
-    assert_eq!(
-        b.mutex("x").hold_count(successor.hold_id()).await.unwrap(),
-        1
-    );
-    successor.release().await.unwrap();
-    let expired = a
-        .mutex("x")
-        .fixed_lease(Duration::from_millis(50))
-        .lock()
-        .await
-        .unwrap();
-    expired.lost().await;
-    assert!(matches!(expired.release().await, Err(Error::Lost(_))));
-}
-
-async fn published(backend: &Backend) -> u64 {
-    match backend {
-        Backend::Redis(server) => server.calls("publish").await,
-        Backend::Memory(_) | Backend::Local(_) => 0,
-    }
-}
-
 async fn re_06_the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
     let (a, b) = backend.clients().await;
     let outer = a.mutex("y").lock().await.unwrap();
@@ -199,38 +151,4 @@ async fn re_06_the_hold_count_is_exact_under_deep_nesting(backend: Backend) {
     };
     assert_eq!(call(&a, &more).await.unwrap().text, "Gone");
     next.release().await.unwrap();
-}
-
-async fn re_07_names_do_not_block_each_other(backend: Backend) {
-    let (a, mut random) = (backend.client().await, Random::seeded("re_07"));
-    for _ in 0..50 {
-        let (x, y) = (random.number(), random.number());
-        let held = a.mutex(&format!("n{x}")).lock().await.unwrap();
-        let other = a.mutex(&format!("n{y}")).try_lock().await.unwrap();
-        assert!(other.is_some(), "{x} blocks {y}");
-        other.unwrap().release().await.unwrap();
-        held.release().await.unwrap();
-    }
-    let mut held = Vec::new();
-    for number in 0..100 {
-        held.push(a.mutex(&format!("held{number}")).lock().await.unwrap());
-    }
-    for number in 0..200 {
-        a.mutex(&format!("touched{number}"))
-            .lock()
-            .await
-            .unwrap()
-            .release()
-            .await
-            .unwrap();
-    }
-    for number in 0..100 {
-        assert!(
-            a.mutex(&format!("held{number}"))
-                .try_lock()
-                .await
-                .unwrap()
-                .is_none()
-        );
-    }
 }

@@ -6,18 +6,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use leasehold::{LeaseState, testing};
-use leasehold_test::{
-    Backend, HANG, PAST_TTL, Random, Server, TTL, assert_lost_at_renewal, eventually, limit,
-    long_timeouts, step,
-};
+use leasehold_test::{Backend, HANG, PAST_TTL, Random, Server, TTL, eventually, long_timeouts};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use crate::bug_cases::{kind_of, on_server, on_stores};
+use crate::bug_cases::{on_server, on_stores};
 
 on_stores! {
     memory: Memory [
-        wd_02_renewal_never_recreates_a_deleted_lock,
         wd_03_a_lock_acquired_after_a_loss_is_renewed,
         wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
         wd_06_nested_releases_do_not_stop_other_renewals,
@@ -28,7 +24,6 @@ on_stores! {
         wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     local: Local [
-        wd_02_renewal_never_recreates_a_deleted_lock,
         wd_03_a_lock_acquired_after_a_loss_is_renewed,
         wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
         wd_06_nested_releases_do_not_stop_other_renewals,
@@ -38,7 +33,6 @@ on_stores! {
         wd_13_a_release_that_races_with_a_renewal_reports_no_loss,
     ]
     redis: Redis [
-        wd_02_renewal_never_recreates_a_deleted_lock,
         wd_03_a_lock_acquired_after_a_loss_is_renewed,
         wd_05_concurrent_holds_neither_leak_nor_skip_renewal,
         wd_06_nested_releases_do_not_stop_other_renewals,
@@ -52,52 +46,6 @@ on_stores! {
 }
 
 on_server! { wd_03_a_lock_is_renewed_after_a_reconnect }
-
-async fn wd_02_renewal_never_recreates_a_deleted_lock(backend: Backend) {
-    let (a, b) = backend.clients().await;
-    let lost = a.mutex("x").ttl(TTL).lock().await.unwrap();
-    backend.remove("x").await;
-    timeout(limit(kind_of(&backend), TTL / 3), lost.lost())
-        .await
-        .expect("the loss is reported");
-    let renewals = testing::stats(&a).renewal_batches;
-    let watched_until = Instant::now() + TTL / 2;
-    while Instant::now() < watched_until {
-        assert!(
-            !b.mutex("x").is_locked().await.unwrap(),
-            "the lock was recreated"
-        );
-        sleep(Duration::from_millis(50)).await;
-    }
-    assert!(
-        testing::stats(&a).renewal_batches <= renewals,
-        "a lost hold is renewed"
-    );
-
-    assert_lost_at_renewal(lost.release().await);
-    let again = a.mutex("x").ttl(TTL).lock().await.unwrap();
-    backend.remove("x").await;
-    let lease = Duration::from_secs(1);
-    let begun = Instant::now();
-    let _ = b
-        .mutex("x")
-        .fixed_lease(lease)
-        .lock()
-        .await
-        .unwrap()
-        .forget();
-    step("the loss", again.lost()).await;
-    let left = b.mutex("x").remaining().await.unwrap();
-    assert!(left <= Some(lease), "A renewed the lease of B: {left:?}");
-    let next = b.mutex("x").lock().await.unwrap();
-    let waited = begun.elapsed();
-    assert!(
-        waited < limit(kind_of(&backend), lease),
-        "{waited:?}: A extended the lease of B"
-    );
-    assert!(again.release().await.is_err());
-    next.release().await.unwrap();
-}
 
 async fn wd_03_a_lock_acquired_after_a_loss_is_renewed(backend: Backend) {
     let client = backend.client().await;

@@ -168,10 +168,15 @@ pub(super) async fn names_do_not_block_each_other(kind: Kind) {
     let client = store.client().await;
     let name = |n: u32| format!("name:{n}");
     let mut guards = vec![];
-    for n in 0..20 {
+    for n in 0..100 {
         guards.push(client.mutex(&name(n)).try_lock().await.unwrap().unwrap());
     }
-    for n in 0..20 {
+    // A client with a bounded table of names would forget the held ones here.
+    for n in 100..300 {
+        let guard = client.mutex(&name(n)).lock().await.unwrap();
+        guard.release().await.unwrap();
+    }
+    for n in 0..100 {
         let again = client.mutex(&name(n)).try_lock().await.unwrap();
         assert!(again.is_none(), "{n}");
     }

@@ -67,21 +67,37 @@ pub(super) async fn a_fixed_lease_is_not_renewed(kind: Kind) {
 pub(super) async fn a_late_release_returns_lost_and_does_not_affect_the_next_holder(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let late = one.mutex("m").fixed_lease(ms(200)).lock().await.unwrap();
-    let next = two.mutex("m").fixed_lease(ms(60_000)).lock().await.unwrap();
-    let begun = Instant::now();
-    let before = two.mutex("m").status().await.unwrap().unwrap();
-    assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    drop(one.mutex("m").try_lock().await.unwrap());
-    one.close().await;
-    let after = two.mutex("m").status().await.unwrap().unwrap();
-    assert_eq!(
-        (&after.holders[0].hold, after.holders[0].count),
-        (next.hold_id(), 1)
-    );
-    let aged = before.remaining.unwrap() - after.remaining.unwrap();
-    assert!(aged < begun.elapsed() + ms(5), "{aged:?}");
-    next.release().await.unwrap();
+    let short = one.mutex("m").fixed_lease(ms(200));
+    for successor in [&one, &two] {
+        let late = short.lock().await.unwrap();
+        let mutex = successor.mutex("m").fixed_lease(ms(60_000));
+        let next = mutex.lock().await.unwrap();
+        let published = publish_calls(&store).await;
+        let begun = Instant::now();
+        let before = mutex.status().await.unwrap().unwrap();
+        assert!(matches!(late.release().await, Err(Error::Lost(_))));
+        eventually("no release is pending", async || stats(&one).owed == 0).await;
+        assert_eq!(publish_calls(&store).await, published);
+        assert!(short.try_lock().await.unwrap().is_none());
+        let after = mutex.status().await.unwrap().unwrap();
+        assert_eq!(&after.holders[0].hold, next.hold_id());
+        assert_eq!(after.holders[0].count, 1);
+        let aged = before.remaining.unwrap() - after.remaining.unwrap();
+        assert!(aged < begun.elapsed() + ms(5), "{aged:?}");
+        next.release().await.unwrap();
+    }
+    let without_successor = short.lock().await.unwrap();
+    without_successor.lost().await;
+    let released = without_successor.release().await;
+    assert!(matches!(released, Err(Error::Lost(_))));
+}
+
+/// Counts the server's `PUBLISH` calls, or returns `None` without a server.
+async fn publish_calls(store: &Backend) -> Option<u64> {
+    match store {
+        Backend::Redis(server) => Some(server.calls("publish").await),
+        Backend::Memory(_) | Backend::Local(_) => None,
+    }
 }
 
 pub(super) async fn a_renewed_lease_outlives_its_ttl(kind: Kind) {

@@ -96,15 +96,40 @@ pub(super) async fn renewal_never_recreates_a_deleted_lock(kind: Kind) {
         store.remove(mutex.name()).await;
         removed.push((mutex, guard));
     }
-    for (mutex, guard) in removed {
+    for (mutex, guard) in &removed {
         guard.lost().await;
-        eventually("the watchdog unregisters the holds", async || {
-            stats(&client).watched == 0
-        })
-        .await;
         assert!(!mutex.is_locked().await.unwrap());
-        drop(guard);
     }
+    eventually("the watchdog unregisters the holds", async || {
+        stats(&client).watched == 0
+    })
+    .await;
+    let sent = stats(&client).renewal_batches;
+    tokio::time::sleep(TTL / 2).await;
+    assert_eq!(stats(&client).renewal_batches, sent);
+    for (mutex, guard) in removed {
+        assert!(!mutex.is_locked().await.unwrap());
+        assert_lost_at_renewal(guard.release().await);
+    }
+}
+
+pub(super) async fn renewal_never_extends_the_next_holders_lease(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let (one, two) = store.clients().await;
+    let lost = one.mutex("m").ttl(TTL).lock().await.unwrap();
+    store.remove("m").await;
+    let (mutex, lease) = (two.mutex("m"), TTL / 2);
+    let begun = Instant::now();
+    let short = mutex.clone().fixed_lease(lease).lock().await.unwrap();
+    let _forgotten = short.forget();
+    lost.lost().await;
+    let left = mutex.remaining().await.unwrap();
+    assert!(left <= Some(lease), "{left:?}");
+    let next = mutex.lock().await.unwrap();
+    let took = begun.elapsed();
+    assert!(took < limit(kind, lease), "{took:?}");
+    assert!(matches!(lost.release().await, Err(Error::Lost(_))));
+    next.release().await.unwrap();
 }
 
 pub(super) async fn one_lost_lock_does_not_stop_the_renewal_of_others(kind: Kind) {

@@ -135,10 +135,11 @@ mod fair {
 
 /// Tests that run only with the default mutex settings.
 mod defaults {
-    use super::{exclusion, owners, records};
+    use super::{exclusion, loss, owners, records};
     on_all_stores! {
         exclusion::a_hundred_clients_each_acquire_once,
         exclusion::mixed_timed_and_untimed_waits_on_many_names_all_finish,
+        loss::renewal_never_extends_the_next_holders_lease,
         owners::an_owner_reenters_and_the_store_counts_each_acquisition,
         owners::each_outermost_acquisition_has_a_new_hold_id,
         owners::two_owners_exclude_each_other,
