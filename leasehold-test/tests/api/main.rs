@@ -30,3 +30,8 @@ mod shape;
 mod slow_poll;
 mod timing;
 mod values;
+
+#[test]
+fn planted_faults_are_detected() {
+    leasehold_test::planted::assert_detected_by(leasehold_test::planted::Suite::Api);
+}

@@ -21,8 +21,8 @@ const SUSPEND_WRAPPERS: [&[&str]; 2] = [
     ],
 ];
 
-/// Returns the first command that works, or `None` if the kernel denies time namespaces.
-pub(crate) fn suspend_wrapper() -> Option<&'static [&'static str]> {
+/// Returns the first command that works.
+fn suspend_wrapper() -> &'static [&'static str] {
     let works = |command: &&&[&str]| {
         let output = Command::new(command[0])
             .args(&command[1..])
@@ -30,21 +30,18 @@ pub(crate) fn suspend_wrapper() -> Option<&'static [&'static str]> {
             .output();
         output.is_ok_and(|output| output.status.success())
     };
-    SUSPEND_WRAPPERS.iter().find(works).copied()
+    let found = SUSPEND_WRAPPERS.iter().find(works);
+    found.expect("this test needs a kernel that allows time namespaces")
 }
 
 #[tokio::test]
 async fn a_lease_expires_while_the_machine_is_suspended() {
-    // `every_planted_fault_is_detected` reports when this test cannot run.
-    let Some(suspend_wrapper) = suspend_wrapper() else {
-        return;
-    };
     let store = Backend::start(Kind::Local).await;
     let client = store.client().await;
     let mutex = client.mutex("x").fixed_lease(Duration::from_secs(1_800));
     let _abandoned = mutex.lock().await.unwrap().forget();
     let (holder, url) = (env!("CARGO_BIN_EXE_holder"), store.url().unwrap());
-    let mut later = HolderProcess::spawn_with_wrapper(suspend_wrapper, holder, &url, "x", &[]);
+    let mut later = HolderProcess::spawn_with_wrapper(suspend_wrapper(), holder, &url, "x", &[]);
     tokio::select! {
         _ = later.held() => {}
         () = waiter_subscribed(&store) => panic!("the 30-minute lease has not expired"),

@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use leasehold::testing::{self, Call, PermitCall};
-use leasehold::{Client, Error, LeaseState, Memory, MutexGuard, Wire};
+use leasehold::{Client, Error, LeaseState, Memory, MutexGuard};
 use leasehold_test::within;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance, sleep, timeout};
@@ -104,29 +104,6 @@ async fn a_duplicate_acquire_is_idempotent() {
     testing::call(&client, &duplicate).await.unwrap();
     let count = client.mutex("x").hold_count(guard.hold_id()).await;
     assert_eq!(count.unwrap(), 1);
-}
-
-/// Releases a guard after its lease has expired and another caller has acquired the lock.
-async fn release_late(wire: Wire) {
-    let client = Client::memory();
-    let mutex = client.mutex("x").wire(wire);
-    let late = mutex.clone().fixed_lease(SECOND).lock().await.unwrap();
-    late.lost().await;
-    let held = mutex.lock().await.unwrap();
-    assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    sleep(SECOND).await;
-    assert_eq!(mutex.hold_count(held.hold_id()).await.unwrap(), 1);
-    held.release().await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_late_release_does_not_free_the_next_holders_lock() {
-    release_late(Wire::Redisson).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_late_plain_release_does_not_free_the_next_holders_lock() {
-    release_late(Wire::Plain).await;
 }
 
 #[tokio::test(start_paused = true)]

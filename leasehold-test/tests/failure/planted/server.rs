@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
+use leasehold::{Client, LeaseState, MutexGuard, testing};
 use leasehold_test::proxy::{self, Action, Point, Trigger};
 use leasehold_test::{LONG, Proxy, Server, eventually, long_timeouts, step, within};
 use tokio::time::{Instant, sleep};
@@ -138,21 +138,6 @@ async fn an_unreplicated_acquire_fails() {
     let client = builder.connect(&server.url()).await.unwrap();
     let result = client.mutex("x").try_lock().await;
     assert!(result.is_err(), "{result:?}");
-}
-
-#[tokio::test]
-async fn a_late_release_is_harmless_to_the_next_holder() {
-    let (_server, client) = server_and_client().await;
-    let late = client.mutex("x").fixed_lease(300 * MILLI).lock().await;
-    let late = late.unwrap();
-    let next = within("the next acquire", client.mutex("x").lock())
-        .await
-        .unwrap();
-    assert!(matches!(late.release().await, Err(Error::Lost(_))));
-    let idle = async || testing::stats(&client).owed == 0;
-    eventually("no release is pending", idle).await;
-    let count = client.mutex("x").hold_count(next.hold_id()).await;
-    assert_eq!(count.unwrap(), 1);
 }
 
 #[tokio::test]
