@@ -53,7 +53,7 @@ pub use nemesis::Nemesis;
 pub use peer::{Driver, Library, Object, Peer};
 pub use port::Port;
 pub use proxy::Proxy;
-pub use random::Random;
+pub use random::{Random, iterations};
 pub use run::Run;
 pub use server::Server;
 pub use server_args::{DURABLE, NO_SYNC_DELAY};

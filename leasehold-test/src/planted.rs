@@ -22,6 +22,8 @@ pub enum Suite {
     Api,
     /// `failure`
     Failure,
+    /// `interleavings`, in `leasehold-shuttle`
+    Interleavings,
     /// `redis`
     Redis,
 }
@@ -66,8 +68,10 @@ fn detector(fault: Fault) -> (Suite, String) {
         Fault::PublishBeforeDelete => dedicated("memory::a_woken_waiter_finds_the_lock_free"),
         Fault::NoSecondLook => dedicated("memory::a_release_before_the_subscription_is_not_missed"),
         Fault::TurnLeavesToo => dedicated("memory::a_canceled_waiter_does_not_block_the_next"),
-        Fault::NoTurnstile => dedicated(
-            "subscriptions::a_subscribe_that_races_with_the_last_unsubscribe_gets_notifications",
+        Fault::NoTurnstile => (
+            Suite::Interleavings,
+            "subscriptions::a_subscribe_that_races_with_the_last_unsubscribe_gets_notifications"
+                .to_owned(),
         ),
         Fault::TokenIsNotKept => dedicated("memory::a_duplicate_acquire_returns_the_same_token"),
         Fault::TokensBeginAnew => {

@@ -3,6 +3,15 @@
 use std::hash::{BuildHasher, Hasher};
 use std::time::Duration;
 
+/// Returns `thorough` if `LEASEHOLD_THOROUGH=1`, and `default` otherwise.
+#[must_use]
+pub fn iterations(default: usize, thorough: usize) -> usize {
+    match std::env::var("LEASEHOLD_THOROUGH").as_deref() {
+        Ok("1") => thorough,
+        _ => default,
+    }
+}
+
 /// A seeded pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]
 pub struct Random(u64);

@@ -56,7 +56,7 @@ fn mutate(input: &mut Vec<u8>, seeds: &[Vec<u8>], random: &mut Random) {
 fn run(name: &str, target: Target, seeds: Vec<Vec<u8>>, mut random: Random) {
     let (sender, started) = channel();
     let worker = std::thread::spawn(move || {
-        for round in 0..crate::iterations(2_000, 20_000) {
+        for round in 0..leasehold_test::iterations(2_000, 20_000) {
             let mut input = seeds[round % seeds.len()].clone();
             if round >= seeds.len() {
                 (0..=index(&mut random, 3)).for_each(|_| mutate(&mut input, &seeds, &mut random));

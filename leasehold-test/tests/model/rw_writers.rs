@@ -49,7 +49,7 @@ fn random_step(random: &mut Random, kind: Kind) -> Step {
 
 async fn assert_matches_memory(kind: Kind, what: &str) {
     let mut random = Random::seeded(what);
-    for _ in 0..crate::iterations(2, 10) {
+    for _ in 0..leasehold_test::iterations(2, 10) {
         let steps = (0..150).map(|_| random_step(&mut random, kind));
         assert_steps_match(kind, steps.collect()).await;
     }

@@ -439,7 +439,7 @@ fn random_run_once_step(random: &mut Random) -> Step {
 }
 
 fn random_steps(random: &mut Random, steps: StepKinds) -> Vec<Step> {
-    let length = crate::iterations(150, 300);
+    let length = leasehold_test::iterations(150, 300);
     if steps == StepKinds::Election {
         return (0..length).map(|_| random_election_step(random)).collect();
     }
@@ -779,7 +779,7 @@ async fn shrink(kind: Kind, mut steps: Vec<Step>, mut error: String) -> (Vec<Ste
 
 async fn assert_matches_memory(kind: Kind, what: &str, steps: StepKinds) {
     let mut random = Random::seeded(what);
-    for _ in 0..crate::iterations(2, 10) {
+    for _ in 0..leasehold_test::iterations(2, 10) {
         assert_steps_match(kind, random_steps(&mut random, steps)).await;
     }
 }

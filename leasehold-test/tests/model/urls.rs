@@ -21,7 +21,7 @@ const SERVERS: &[(&str, &str)] = &[
 
 fn config() -> Config {
     Config {
-        cases: crate::iterations(500, 2_000).try_into().unwrap(),
+        cases: leasehold_test::iterations(500, 2_000).try_into().unwrap(),
         rng_seed: RngSeed::Fixed(Random::seeded("URL properties").seed()),
         failure_persistence: None,
         ..Config::default()

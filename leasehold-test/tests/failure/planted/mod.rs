@@ -4,8 +4,6 @@ mod local;
 mod memory;
 mod redlock;
 mod server;
-#[path = "../../model/interleavings/subscriptions.rs"]
-mod subscriptions;
 
 use leasehold_test::planted::{Suite, assert_detected_by};
 

@@ -138,7 +138,7 @@ fn random_step(random: &mut Random, foreign: bool) -> Step {
 
 async fn assert_matches_memory(kind: Kind, what: &str) {
     let mut random = Random::seeded(what);
-    for _ in 0..crate::iterations(2, 10) {
+    for _ in 0..leasehold_test::iterations(2, 10) {
         let step = |_| random_step(&mut random, kind == Kind::Redis);
         let mut steps: Vec<_> = (0..150).map(step).collect();
         let store = Backend::start(kind).await;

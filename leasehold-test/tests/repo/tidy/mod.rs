@@ -205,7 +205,11 @@ fn the_check_script_runs_every_test_binary() {
 
 #[test]
 fn every_test_file_is_declared_as_a_module() {
-    for folder in ["leasehold-test/tests", "leasehold-cli/tests"] {
+    for folder in [
+        "leasehold-test/tests",
+        "leasehold-cli/tests",
+        "leasehold-shuttle/tests",
+    ] {
         let sources: BTreeMap<_, _> = files(folder, "rs").into_iter().collect();
         for path in sources.keys().filter(|path| !path.ends_with("/main.rs")) {
             let module = path.trim_end_matches(".rs").trim_end_matches("/mod");
