@@ -1,9 +1,9 @@
 //! Runs the programs in `leasehold/examples`, without a server and with `LEASEHOLD_URL`.
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::LazyLock;
+use std::{fs, io};
 
 use leasehold::Client;
 use leasehold_test::{DURABLE, Port, Server, within};
@@ -13,31 +13,32 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout, Command};
 
-/// The executables by name. `cargo test --test examples` does not build them.
-static EXAMPLES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
-    let mut cargo = std::process::Command::new(env!("CARGO"));
-    // Some build scripts run again when they see the variables that cargo sets for a test.
-    for (name, _) in std::env::vars() {
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
-            cargo.env_remove(name);
+/// Returns the executable of an example. Cargo builds the examples for `cargo test`, but not for
+/// `cargo test --test examples`, so this checks that it is newer than its sources.
+fn executable(name: &str) -> PathBuf {
+    let this = std::env::current_exe().unwrap();
+    let path = this.ancestors().nth(2).unwrap().join("examples").join(name);
+    assert!(
+        is_up_to_date(&path).unwrap_or(false),
+        "the example {name} is missing or out of date: run `cargo build --workspace --examples`"
+    );
+    path
+}
+
+/// Compares `executable` with the sources in cargo's dep-info file, which has Makefile syntax.
+fn is_up_to_date(executable: &Path) -> io::Result<bool> {
+    let built = fs::metadata(executable)?.modified()?;
+    let rule = fs::read_to_string(executable.with_extension("d"))?.replace("\\ ", "\0");
+    for source in rule.split_whitespace().skip(1) {
+        if fs::metadata(source.replace('\0', " "))?.modified()? > built {
+            return Ok(false);
         }
     }
-    cargo.args(["build", "--workspace", "--locked", "--examples"]);
-    cargo.arg("--message-format=json-render-diagnostics");
-    let output = cargo.stderr(Stdio::inherit()).output().unwrap();
-    assert!(output.status.success());
-    serde_json::Deserializer::from_slice(&output.stdout)
-        .into_iter::<serde_json::Value>()
-        .map(Result::unwrap)
-        .filter_map(|message| {
-            let name = message["target"]["name"].as_str()?;
-            Some((name.to_owned(), message["executable"].as_str()?.to_owned()))
-        })
-        .collect()
-});
+    Ok(true)
+}
 
 fn command(name: &str, url: Option<&str>) -> Command {
-    let mut command = Command::new(&EXAMPLES[name]);
+    let mut command = Command::new(executable(name));
     command.kill_on_drop(true).env_remove("LEASEHOLD_URL");
     command.envs(url.map(|url| ("LEASEHOLD_URL", url)));
     command
@@ -69,9 +70,11 @@ fn peak_concurrency(output: &str) -> i32 {
 
 #[test]
 fn every_example_has_a_test() {
-    for name in EXAMPLES.keys() {
-        let test = format!("fn {name}_");
-        assert!(include_str!("examples.rs").contains(&test), "{name}");
+    let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../leasehold/examples");
+    for entry in fs::read_dir(examples).unwrap() {
+        let path = entry.unwrap().path();
+        let test = format!("fn {}_", path.file_stem().unwrap().display());
+        assert!(include_str!("examples.rs").contains(&test), "{path:?}");
     }
 }
 
@@ -229,7 +232,7 @@ async fn rotating_credentials_keeps_its_lock_after_a_rotation() {
     let server = Server::start().await;
     let file = server.directory().join("token");
     let set_password = async |password: &str| {
-        std::fs::write(&file, format!("{password}\n")).unwrap();
+        fs::write(&file, format!("{password}\n")).unwrap();
         let rules = format!("ACL SETUSER app on ~* &* +@all resetpass >{password}");
         let _: () = server.query(&rules.split(' ').collect::<Vec<_>>()).await;
     };

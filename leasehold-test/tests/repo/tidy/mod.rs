@@ -196,9 +196,11 @@ fn the_check_script_runs_every_test_binary() {
     let words: Vec<_> = script.split_whitespace().collect();
     for (path, _) in files(".", "rs") {
         let parts: Vec<_> = path.trim_end_matches(".rs").split('/').collect();
-        if let [_, "tests", binary] | [_, "tests", binary, "main"] = parts[..] {
-            let is_run = words.windows(2).any(|pair| pair == ["--test", binary]);
-            assert!(is_run, "./check does not run {path}");
+        if let [package, "tests", binary] | [package, "tests", binary, "main"] = parts[..] {
+            let manifest = read(&format!("{package}/Cargo.toml"));
+            let runs_by_default = !manifest.contains(&format!("name = \"{binary}\""));
+            let is_named = words.windows(2).any(|pair| pair == ["--test", binary]);
+            assert!(runs_by_default || is_named, "./check does not run {path}");
         }
     }
 }
