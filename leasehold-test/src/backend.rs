@@ -6,20 +6,32 @@ use tempfile::TempDir;
 use crate::topology::TestServer;
 
 tokio::task_local! {
-    /// The default key format and fencing for the mutexes of clients created in this task.
-    static MUTEX_DEFAULTS: (Wire, bool);
-    /// Set if those mutexes are fair.
-    static FAIR: ();
+    /// The variant of the mutexes of clients created in this task.
+    static VARIANT: Variant;
 }
 
-/// Runs a test whose mutexes default to the given key format and fencing.
-pub async fn with_mutex_defaults<T>(wire: Wire, fenced: bool, test: impl Future<Output = T>) -> T {
-    MUTEX_DEFAULTS.scope((wire, fenced), test).await
+/// What `Client::mutex` returns in a test.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Variant {
+    /// A mutex with the default settings.
+    Standard,
+    /// A mutex with fencing tokens.
+    Fenced,
+    /// A mutex in the `SET NX PX` format.
+    Plain,
+    /// A fair mutex.
+    Fair,
 }
 
-/// Runs a test whose mutexes are fair.
-pub async fn fair<T>(test: impl Future<Output = T>) -> T {
-    FAIR.scope((), test).await
+impl Variant {
+    /// Runs `test` with this variant for the clients that it gets from a [`Backend`].
+    pub async fn scope<T>(self, test: impl Future<Output = T>) -> T {
+        VARIANT.scope(self, test).await
+    }
+
+    fn current() -> Self {
+        VARIANT.try_get().unwrap_or(Self::Standard)
+    }
 }
 
 /// The kind of store that a test runs on.
@@ -88,8 +100,12 @@ impl Backend {
             (_, Some(url)) => builder.connect(&url).await.expect("failed to connect"),
             (_, None) => panic!("only the memory store has no URL"),
         };
-        let _ = MUTEX_DEFAULTS.try_with(|&(wire, fenced)| testing::flavour(&client, wire, fenced));
-        let _ = FAIR.try_with(|()| testing::make_fair(&client));
+        match Variant::current() {
+            Variant::Standard => {}
+            Variant::Fenced => testing::flavour(&client, Wire::Redisson, true),
+            Variant::Plain => testing::flavour(&client, Wire::Plain, false),
+            Variant::Fair => testing::make_fair(&client),
+        }
         client
     }
 
@@ -203,7 +219,7 @@ impl Backend {
             return None;
         };
         let mut calls = server.calls("evalsha").await + server.calls("eval").await;
-        if MUTEX_DEFAULTS.try_with(|&defaults| defaults == (Wire::Plain, false)) == Ok(true) {
+        if Variant::current() == Variant::Plain {
             calls += server.calls("set").await;
         }
         Some(calls)

@@ -38,7 +38,7 @@ pub mod topology;
 pub mod worker;
 pub mod workload;
 
-pub use backend::{Backend, Kind, fair, with_mutex_defaults};
+pub use backend::{Backend, Kind, Variant};
 pub use client::{assert_lost_at_renewal, flush_retries, long_timeouts, waiters_parked};
 pub use clock::with_skewed_clock;
 pub use cluster::Cluster;

@@ -65,9 +65,9 @@ pub fn within_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     let (done, wait) = std::sync::mpsc::channel();
-    let thread = std::thread::spawn(move || {
-        let _ = done.send(work());
-    });
+    // Without the box, each caller would compile its own copy of `thread::spawn`.
+    let run: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
+    let thread = std::thread::spawn(run);
     match wait.recv_timeout(TEST_TIMEOUT) {
         Ok(value) => value,
         Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("{what} timed out"),

@@ -1,26 +1,35 @@
 //! Macros that run a list of tests on a store, in a module named after the store.
+//!
+//! They expand to well over a thousand tests, so each test only calls [`run`], which is not generic
+//! and is compiled once.
 
-/// Defines an async test. On the memory store it runs on tokio's paused clock.
-macro_rules! store_test {
-    (Memory, $name:ident, $body:block) => {
-        #[tokio::test(start_paused = true)]
-        async fn $name() $body
-    };
-    ($kind:ident, $name:ident, $body:block) => {
-        #[tokio::test]
-        async fn $name() $body
-    };
+use std::pin::Pin;
+
+use leasehold_test::{Kind, Variant, within};
+
+/// Runs an async test. On the memory store it runs on tokio's paused clock.
+pub(super) fn run(kind: Kind, variant: Variant, test: Pin<Box<dyn Future<Output = ()>>>) {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().start_paused(kind == Kind::Memory);
+    let test = within("the test", variant.scope(test));
+    runtime.build().unwrap().block_on(test);
 }
 
 /// `on!(memory Memory; part::test, …)`: each test is an async function that takes the store's kind.
+/// With a [`Variant`] after the kind, every mutex of the test is of that variant.
 macro_rules! on {
-    ($store:ident $kind:ident; $($part:ident :: $name:ident),* $(,)?) => {
+    ($store:ident $kind:ident; $($tests:tt)*) => {
+        on!($store $kind Standard; $($tests)*);
+    };
+    ($store:ident $kind:ident $variant:ident; $($part:ident :: $name:ident),* $(,)?) => {
         mod $store {
+            use leasehold_test::{Kind, Variant};
             $(
-                store_test!($kind, $name, {
-                    let test = super::$part::$name(leasehold_test::Kind::$kind);
-                    leasehold_test::within(stringify!($name), test).await;
-                });
+                #[test]
+                fn $name() {
+                    let test = Box::pin(super::$part::$name(Kind::$kind));
+                    crate::conformance::suite::run(Kind::$kind, Variant::$variant, test);
+                }
             )*
         }
     };
@@ -32,41 +41,6 @@ macro_rules! on_all_stores {
         on!(memory Memory; $($tests)*);
         on!(local Local; $($tests)*);
         on!(redis Redis; $($tests)*);
-    };
-}
-
-/// Like `on!`, with the given key format and fencing setting for every mutex.
-macro_rules! on_variant {
-    (
-        $wire:ident $fenced:literal;
-        $store:ident $kind:ident;
-        $($part:ident :: $name:ident),* $(,)?
-    ) => {
-        mod $store {
-            $(
-                store_test!($kind, $name, {
-                    let test = super::$part::$name(leasehold_test::Kind::$kind);
-                    let wire = leasehold::Wire::$wire;
-                    let test = leasehold_test::with_mutex_defaults(wire, $fenced, test);
-                    leasehold_test::within(stringify!($name), test).await;
-                });
-            )*
-        }
-    };
-}
-
-/// Like `on!`, with every mutex made fair.
-macro_rules! on_fair {
-    ($store:ident $kind:ident; $($part:ident :: $name:ident),* $(,)?) => {
-        mod $store {
-            $(
-                store_test!($kind, $name, {
-                    let test = super::$part::$name(leasehold_test::Kind::$kind);
-                    let test = leasehold_test::fair(test);
-                    leasehold_test::within(stringify!($name), test).await;
-                });
-            )*
-        }
     };
 }
 

@@ -97,8 +97,8 @@ mod pubsub {
 /// Skips the local store, which executes the same operations as the memory store.
 macro_rules! run_fenced {
     ($($tests:tt)*) => {
-        on_variant!(Redisson true; memory Memory; $($tests)*);
-        on_variant!(Redisson true; redis Redis; $($tests)*);
+        on!(memory Memory Fenced; $($tests)*);
+        on!(redis Redis Fenced; $($tests)*);
     };
 }
 
@@ -109,9 +109,9 @@ mod fenced {
 
 macro_rules! run_plain {
     ($($tests:tt)*) => {
-        on_variant!(Plain false; memory Memory; $($tests)*);
-        on_variant!(Plain false; local Local; $($tests)*);
-        on_variant!(Plain false; redis Redis; $($tests)*);
+        on!(memory Memory Plain; $($tests)*);
+        on!(local Local Plain; $($tests)*);
+        on!(redis Redis Plain; $($tests)*);
     };
 }
 
@@ -122,9 +122,9 @@ mod plain {
 
 macro_rules! run_fair {
     ($($tests:tt)*) => {
-        on_fair!(memory Memory; $($tests)*);
-        on_fair!(local Local; $($tests)*);
-        on_fair!(redis Redis; $($tests)*);
+        on!(memory Memory Fair; $($tests)*);
+        on!(local Local Fair; $($tests)*);
+        on!(redis Redis Fair; $($tests)*);
     };
 }
 
