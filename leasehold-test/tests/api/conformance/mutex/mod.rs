@@ -11,20 +11,18 @@ mod records;
 mod runtime;
 mod waiting;
 
-/// Tests that apply to every mutex variant: either key format, fenced, and fair.
+/// Tests whose result depends on both the store and the variant: either key format, fenced, or fair.
 macro_rules! common_mutex_tests {
-    ($run:ident) => {
+    ($run:ident $($store:tt)*) => {
         $run! {
+            $($store)*
             exclusion::two_clients_exclude_each_other,
-            exclusion::two_callers_of_one_client_exclude_each_other,
             exclusion::critical_sections_never_overlap,
             exclusion::try_lock_on_a_busy_lock_returns_none_immediately,
             exclusion::a_timed_acquire_times_out,
             exclusion::try_lock_for_acquires_a_lock_that_is_released_in_time,
-            exclusion::try_lock_for_with_a_zero_timeout_tries_once,
             exclusion::names_do_not_block_each_other,
             exclusion::names_with_hash_tags_work_like_other_names,
-            exclusion::joined_futures_of_one_task_exclude_each_other,
             waiting::a_waiter_of_the_same_client_is_woken_by_a_release,
             waiting::dropping_a_guard_releases_the_lock_and_wakes_a_waiter,
             waiting::lease_expiry_wakes_a_waiter,
@@ -41,20 +39,11 @@ macro_rules! common_mutex_tests {
             lease::try_lock_for_honors_a_fixed_lease,
             lease::a_late_release_returns_lost_and_does_not_affect_the_next_holder,
             lease::a_renewed_lease_outlives_its_ttl,
-            lease::renewal_stops_at_max_hold,
             lease::extend_lengthens_a_lease_and_never_shortens_it,
-            lease::extend_rejects_a_renewed_lease_and_a_zero_duration,
             lease::extend_after_a_loss_returns_lost,
             lease::a_forgotten_hold_expires_after_its_ttl,
-            lease::the_last_guard_of_a_hold_releases_it,
-            lease::a_deeply_reentered_hold_is_released_with_its_last_guard,
             lease::renewal_stops_after_a_release,
-            lease::ends_within_returns_before_the_lease_expires,
-            lease::settings_of_one_handle_do_not_leak_into_another,
             loss::a_deleted_lock_is_lost_within_a_third_of_its_ttl,
-            loss::a_loss_is_final,
-            loss::a_loss_cancels_with_and_while_held,
-            loss::with_and_while_held_return_the_result_if_the_lock_stays_held,
             loss::renewal_never_recreates_a_deleted_lock,
             loss::one_lost_lock_does_not_stop_the_renewal_of_others,
             loss::a_lock_can_be_reacquired_after_a_loss,
@@ -62,16 +51,38 @@ macro_rules! common_mutex_tests {
             loss::force_unlock_on_a_free_lock_returns_false,
             queries::status_reports_the_hold_count_and_remaining_ttl,
             queries::a_free_lock_has_no_status,
-            config::bad_input_is_rejected_before_any_request,
             config::a_lease_of_a_hundred_years_is_accepted,
             close::close_aborts_the_clients_waiters,
-            close::calls_after_close_return_closed,
             close::close_flushes_queued_releases,
             close::close_reports_outstanding_holds_without_releasing_them,
             close::close_and_release_marks_holds_lost_and_unlocks_immediately,
+            runtime::try_lock_succeeds_right_after_the_guard_is_dropped,
+        }
+    };
+}
+
+/// Tests of logic in the client, which no store treats differently for a variant. They run on every
+/// store with the standard mutex, and in memory with each other variant.
+macro_rules! client_mutex_tests {
+    ($run:ident $($store:tt)*) => {
+        $run! {
+            $($store)*
+            exclusion::two_callers_of_one_client_exclude_each_other,
+            exclusion::try_lock_for_with_a_zero_timeout_tries_once,
+            exclusion::joined_futures_of_one_task_exclude_each_other,
+            lease::renewal_stops_at_max_hold,
+            lease::extend_rejects_a_renewed_lease_and_a_zero_duration,
+            lease::the_last_guard_of_a_hold_releases_it,
+            lease::a_deeply_reentered_hold_is_released_with_its_last_guard,
+            lease::ends_within_returns_before_the_lease_expires,
+            lease::settings_of_one_handle_do_not_leak_into_another,
+            loss::a_loss_is_final,
+            loss::a_loss_cancels_with_and_while_held,
+            loss::with_and_while_held_return_the_result_if_the_lock_stays_held,
+            config::bad_input_is_rejected_before_any_request,
+            close::calls_after_close_return_closed,
             close::renewal_stops_after_close,
             runtime::without_the_renewal_thread_a_blocked_runtime_loses_its_holds,
-            runtime::try_lock_succeeds_right_after_the_guard_is_dropped,
         }
     };
 }
@@ -95,42 +106,32 @@ mod pubsub {
 }
 
 /// Skips the local store, which executes the same operations as the memory store.
-macro_rules! run_fenced {
-    ($($tests:tt)*) => {
-        on!(memory Memory Fenced; $($tests)*);
-        on!(redis Redis Fenced; $($tests)*);
-    };
-}
-
 mod fenced {
     use super::{close, config, exclusion, lease, loss, queries, runtime, waiting};
-    common_mutex_tests!(run_fenced);
-}
-
-macro_rules! run_plain {
-    ($($tests:tt)*) => {
-        on!(memory Memory Plain; $($tests)*);
-        on!(local Local Plain; $($tests)*);
-        on!(redis Redis Plain; $($tests)*);
-    };
+    common_mutex_tests!(on memory Memory Fenced;);
+    common_mutex_tests!(on redis Redis Fenced;);
 }
 
 mod plain {
     use super::{close, config, exclusion, lease, loss, queries, runtime, waiting};
-    common_mutex_tests!(run_plain);
-}
-
-macro_rules! run_fair {
-    ($($tests:tt)*) => {
-        on!(memory Memory Fair; $($tests)*);
-        on!(local Local Fair; $($tests)*);
-        on!(redis Redis Fair; $($tests)*);
-    };
+    common_mutex_tests!(on memory Memory Plain;);
+    common_mutex_tests!(on local Local Plain;);
+    common_mutex_tests!(on redis Redis Plain;);
 }
 
 mod fair {
     use super::{close, config, exclusion, lease, loss, queries, runtime, waiting};
-    common_mutex_tests!(run_fair);
+    common_mutex_tests!(on memory Memory Fair;);
+    common_mutex_tests!(on local Local Fair;);
+    common_mutex_tests!(on redis Redis Fair;);
+}
+
+mod client {
+    use super::{close, config, exclusion, lease, loss, runtime};
+    client_mutex_tests!(on_all_stores);
+    client_mutex_tests!(on fenced_memory Memory Fenced;);
+    client_mutex_tests!(on plain_memory Memory Plain;);
+    client_mutex_tests!(on fair_memory Memory Fair;);
 }
 
 /// Tests that run only with the default mutex settings.
