@@ -11,7 +11,7 @@ mod records;
 mod runtime;
 mod waiting;
 
-/// Tests whose result depends on both the store and the variant: either key format, fenced, or fair.
+/// Tests that depend on both the store and the variant: either key format, fenced, or fair.
 macro_rules! common_mutex_tests {
     ($run:ident $($store:tt)*) => {
         $run! {
