@@ -23,6 +23,7 @@ mod store;
 mod sync;
 mod telemetry;
 #[cfg(feature = "test-util")]
+#[doc(hidden)]
 pub mod testing;
 
 pub use client::{Client, ClientBuilder, CloseReport};
