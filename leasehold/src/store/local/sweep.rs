@@ -385,7 +385,7 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_a_dead_hold_file_until_its_lock_is_released() {
-        // Released clients do not write the name of the lock file.
+        // Release f087ba1 does not write the name of the lock file.
         for lock_file in [
             String::new(),
             crate::store::local::file::lock_file_name("x"),
