@@ -7,6 +7,7 @@ use std::ops::RangeBounds;
 use std::panic::RefUnwindSafe;
 use std::panic::UnwindSafe;
 use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold as lh;
@@ -83,6 +84,18 @@ mod client {
     fn close_and_release(this: lh::blocking::Client) -> lh::CloseReport {
         lh::blocking::Client::close_and_release(this)
     }
+    fn election(this: &lh::blocking::Client, name: &str) -> lh::blocking::Election {
+        lh::blocking::Client::election(this, name)
+    }
+    fn job(this: &lh::blocking::Client, name: &str, period: Duration) -> lh::blocking::Job {
+        lh::blocking::Client::job(this, name, period)
+    }
+    fn scan(this: &lh::blocking::Client, pattern: &str) -> lh::blocking::Scan {
+        lh::blocking::Client::scan(this, pattern)
+    }
+    fn check_health(this: &lh::blocking::Client) -> lh::Result<()> {
+        lh::blocking::Client::check_health(this)
+    }
 }
 
 mod client_builder {
@@ -156,6 +169,70 @@ mod client_builder {
     }
     fn memory(this: lh::blocking::ClientBuilder, memory: &lh::Memory) -> lh::blocking::Client {
         lh::blocking::ClientBuilder::memory(this, memory)
+    }
+    fn ttl(this: lh::blocking::ClientBuilder, ttl: Duration) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::ttl(this, ttl)
+    }
+    fn renewal_thread(
+        this: lh::blocking::ClientBuilder,
+        enabled: bool,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::renewal_thread(this, enabled)
+    }
+    fn key_tracking(
+        this: lh::blocking::ClientBuilder,
+        enabled: bool,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::key_tracking(this, enabled)
+    }
+    fn username(
+        this: lh::blocking::ClientBuilder,
+        username: impl Into<String>,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::username(this, username)
+    }
+    fn password(
+        this: lh::blocking::ClientBuilder,
+        password: impl Into<String>,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::password(this, password)
+    }
+    fn credentials_provider<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
+        this: lh::blocking::ClientBuilder,
+        provider: impl Fn() -> Result<lh::Credentials, E> + Send + Sync + 'static,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::credentials_provider(this, provider)
+    }
+    fn sentinel_credentials_provider<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
+        this: lh::blocking::ClientBuilder,
+        provider: impl Fn() -> Result<lh::Credentials, E> + Send + Sync + 'static,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::sentinel_credentials_provider(this, provider)
+    }
+    fn ca_certificate_file(
+        this: lh::blocking::ClientBuilder,
+        file: impl Into<PathBuf>,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::ca_certificate_file(this, file)
+    }
+    fn client_certificate_files(
+        this: lh::blocking::ClientBuilder,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::client_certificate_files(this, certificate, key)
+    }
+    fn tls_server_name(
+        this: lh::blocking::ClientBuilder,
+        name: impl Into<String>,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::tls_server_name(this, name)
+    }
+    fn tls_insecure(
+        this: lh::blocking::ClientBuilder,
+        insecure: bool,
+    ) -> lh::blocking::ClientBuilder {
+        lh::blocking::ClientBuilder::tls_insecure(this, insecure)
     }
 }
 
@@ -328,6 +405,17 @@ mod guard {
     ) -> lh::Result<lh::blocking::ReadGuard> {
         lh::blocking::Guard::<lh::guard::Writing>::downgrade(this)
     }
+    fn run<S: lh::guard::Side, T>(
+        this: lh::blocking::Guard<S>,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::WorkOutcome<T> {
+        lh::blocking::Guard::<S>::run(this, work)
+    }
+    fn try_upgrade(
+        this: &lh::blocking::Guard<lh::guard::Reading>,
+    ) -> lh::Result<Option<lh::blocking::WriteGuard>> {
+        lh::blocking::Guard::<lh::guard::Reading>::try_upgrade(this)
+    }
 }
 
 mod interrupt {
@@ -411,6 +499,18 @@ mod lease {
     fn ends_within(this: &lh::blocking::Lease, margin: Duration) {
         lh::blocking::Lease::ends_within(this, margin)
     }
+    fn token(this: &lh::blocking::Lease) -> Option<lh::Token> {
+        lh::blocking::Lease::token(this)
+    }
+    fn member_token(this: &lh::blocking::Lease, name: &str) -> Option<lh::Token> {
+        lh::blocking::Lease::member_token(this, name)
+    }
+    fn loss(this: &lh::blocking::Lease) -> Option<lh::Loss> {
+        lh::blocking::Lease::loss(this)
+    }
+    fn renewal_error(this: &lh::blocking::Lease) -> Option<lh::Error> {
+        lh::blocking::Lease::renewal_error(this)
+    }
 }
 
 mod member {
@@ -471,6 +571,12 @@ mod multi_guard {
     fn holds(this: &lh::blocking::MultiGuard) -> &[lh::MultiHold] {
         lh::blocking::MultiGuard::holds(this)
     }
+    fn run<T>(
+        this: lh::blocking::MultiGuard,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::WorkOutcome<T> {
+        lh::blocking::MultiGuard::run(this, work)
+    }
 }
 
 mod multi_lock {
@@ -527,6 +633,19 @@ mod multi_lock {
         work: impl FnOnce(lh::blocking::Lease) -> T,
     ) -> lh::Result<T> {
         lh::blocking::MultiLock::with(this, work)
+    }
+    fn try_with<T>(
+        this: &lh::blocking::MultiLock,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::MultiLock::try_with(this, work)
+    }
+    fn try_with_for<T>(
+        this: &lh::blocking::MultiLock,
+        wait: Duration,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::MultiLock::try_with_for(this, wait, work)
     }
 }
 
@@ -662,6 +781,28 @@ mod mutex {
     fn status<O: lh::fair::Order>(this: &lh::blocking::Mutex<O>) -> lh::Result<Option<lh::Status>> {
         lh::blocking::Mutex::<O>::status(this)
     }
+    fn min_hold(this: lh::blocking::Mutex, shortest: Duration) -> lh::blocking::Mutex {
+        lh::blocking::Mutex::min_hold(this, shortest)
+    }
+    fn token_ttl<O: lh::fair::Order>(
+        this: lh::blocking::Mutex<O>,
+        ttl: Duration,
+    ) -> lh::blocking::Mutex<O> {
+        lh::blocking::Mutex::<O>::token_ttl(this, ttl)
+    }
+    fn try_with<O: lh::fair::Order, T>(
+        this: &lh::blocking::Mutex<O>,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::Mutex::<O>::try_with(this, work)
+    }
+    fn try_with_for<O: lh::fair::Order, T>(
+        this: &lh::blocking::Mutex<O>,
+        wait: Duration,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::Mutex::<O>::try_with_for(this, wait, work)
+    }
 }
 
 fn mutex_guard(value: lh::blocking::MutexGuard) -> lh::blocking::Guard<lh::guard::Exclusive> {
@@ -780,6 +921,22 @@ mod permit_semaphore {
     fn delete(this: &lh::blocking::PermitSemaphore) -> lh::Result<bool> {
         lh::blocking::PermitSemaphore::delete(this)
     }
+    fn size(this: lh::blocking::PermitSemaphore, permits: u64) -> lh::blocking::PermitSemaphore {
+        lh::blocking::PermitSemaphore::size(this, permits)
+    }
+    fn try_with<T>(
+        this: &lh::blocking::PermitSemaphore,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::PermitSemaphore::try_with(this, work)
+    }
+    fn try_with_for<T>(
+        this: &lh::blocking::PermitSemaphore,
+        wait: Duration,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::PermitSemaphore::try_with_for(this, wait, work)
+    }
 }
 
 fn read_guard(value: lh::blocking::ReadGuard) -> lh::blocking::Guard<lh::guard::Reading> {
@@ -855,6 +1012,30 @@ mod red_lock {
     fn force_unlock(this: &lh::blocking::RedLock) -> lh::Result<bool> {
         lh::blocking::RedLock::force_unlock(this)
     }
+    fn token_ttl(this: lh::blocking::RedLock, ttl: Duration) -> lh::blocking::RedLock {
+        lh::blocking::RedLock::token_ttl(this, ttl)
+    }
+    fn addresses(this: &lh::blocking::RedLock) -> Vec<String> {
+        lh::blocking::RedLock::addresses(this)
+    }
+    fn try_with<T>(
+        this: &lh::blocking::RedLock,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::RedLock::try_with(this, work)
+    }
+    fn try_with_for<T>(
+        this: &lh::blocking::RedLock,
+        wait: Duration,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::RedLock::try_with_for(this, wait, work)
+    }
+    fn status_by_server(
+        this: &lh::blocking::RedLock,
+    ) -> lh::Result<Vec<(lh::Answer, Option<lh::Status>)>> {
+        lh::blocking::RedLock::status_by_server(this)
+    }
 }
 
 mod red_lock_guard {
@@ -886,6 +1067,12 @@ mod red_lock_guard {
     }
     fn forget(this: lh::blocking::RedLockGuard) {
         lh::blocking::RedLockGuard::forget(this)
+    }
+    fn run<T>(
+        this: lh::blocking::RedLockGuard,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::WorkOutcome<T> {
+        lh::blocking::RedLockGuard::run(this, work)
     }
 }
 
@@ -1002,6 +1189,52 @@ mod rw_lock {
         hold: lh::HoldId,
     ) -> lh::Result<lh::blocking::WriteGuard> {
         lh::blocking::RwLock::adopt_write(this, hold)
+    }
+    fn prefer_writers(this: lh::blocking::RwLock) -> lh::blocking::RwLock {
+        lh::blocking::RwLock::prefer_writers(this)
+    }
+    fn token_ttl(this: lh::blocking::RwLock, ttl: Duration) -> lh::blocking::RwLock {
+        lh::blocking::RwLock::token_ttl(this, ttl)
+    }
+    fn try_with_read<T>(
+        this: &lh::blocking::RwLock,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::RwLock::try_with_read(this, work)
+    }
+    fn try_with_read_for<T>(
+        this: &lh::blocking::RwLock,
+        wait: Duration,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::RwLock::try_with_read_for(this, wait, work)
+    }
+    fn try_with_write<T>(
+        this: &lh::blocking::RwLock,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::RwLock::try_with_write(this, work)
+    }
+    fn try_with_write_for<T>(
+        this: &lh::blocking::RwLock,
+        wait: Duration,
+        work: impl FnOnce(lh::blocking::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::blocking::RwLock::try_with_write_for(this, wait, work)
+    }
+}
+
+mod scan {
+    use super::*;
+
+    fn traits(this: lh::blocking::Scan) -> impl Debug + Send + Sync + Unpin {
+        this
+    }
+    fn next_page(this: &mut lh::blocking::Scan) -> lh::Result<Option<Vec<lh::Status>>> {
+        lh::blocking::Scan::next_page(this)
+    }
+    fn keys_scanned(this: &lh::blocking::Scan) -> u64 {
+        lh::blocking::Scan::keys_scanned(this)
     }
 }
 

@@ -7,10 +7,13 @@ use std::ops::RangeBounds;
 use std::panic::RefUnwindSafe;
 use std::panic::UnwindSafe;
 use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 use std::time::SystemTime;
 
 use leasehold as lh;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::send;
 
@@ -80,6 +83,18 @@ mod client {
     async fn force_unlock(this: &lh::Client, name: &str) -> lh::Result<bool> {
         send(lh::Client::force_unlock(this, name)).await
     }
+    fn scan(this: &lh::Client, pattern: &str) -> lh::Scan {
+        lh::Client::scan(this, pattern)
+    }
+    async fn check_health(this: &lh::Client) -> lh::Result<()> {
+        send(lh::Client::check_health(this)).await
+    }
+    fn election(this: &lh::Client, name: &str) -> lh::Election {
+        lh::Client::election(this, name)
+    }
+    fn job(this: &lh::Client, name: &str, period: Duration) -> lh::Job {
+        lh::Client::job(this, name, period)
+    }
 }
 
 mod client_builder {
@@ -138,6 +153,55 @@ mod client_builder {
     }
     async fn examine(this: lh::ClientBuilder, url: &str) -> lh::Result<Vec<lh::Examined>> {
         send(lh::ClientBuilder::examine(this, url)).await
+    }
+    fn ttl(this: lh::ClientBuilder, ttl: Duration) -> lh::ClientBuilder {
+        lh::ClientBuilder::ttl(this, ttl)
+    }
+    fn renewal_thread(this: lh::ClientBuilder, enabled: bool) -> lh::ClientBuilder {
+        lh::ClientBuilder::renewal_thread(this, enabled)
+    }
+    fn key_tracking(this: lh::ClientBuilder, enabled: bool) -> lh::ClientBuilder {
+        lh::ClientBuilder::key_tracking(this, enabled)
+    }
+    fn username(this: lh::ClientBuilder, username: impl Into<String>) -> lh::ClientBuilder {
+        lh::ClientBuilder::username(this, username)
+    }
+    fn password(this: lh::ClientBuilder, password: impl Into<String>) -> lh::ClientBuilder {
+        lh::ClientBuilder::password(this, password)
+    }
+    fn credentials_provider<
+        F: Future<Output = Result<lh::Credentials, E>> + Send + 'static,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    >(
+        this: lh::ClientBuilder,
+        provider: impl Fn() -> F + Send + Sync + 'static,
+    ) -> lh::ClientBuilder {
+        lh::ClientBuilder::credentials_provider(this, provider)
+    }
+    fn sentinel_credentials_provider<
+        F: Future<Output = Result<lh::Credentials, E>> + Send + 'static,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    >(
+        this: lh::ClientBuilder,
+        provider: impl Fn() -> F + Send + Sync + 'static,
+    ) -> lh::ClientBuilder {
+        lh::ClientBuilder::sentinel_credentials_provider(this, provider)
+    }
+    fn ca_certificate_file(this: lh::ClientBuilder, file: impl Into<PathBuf>) -> lh::ClientBuilder {
+        lh::ClientBuilder::ca_certificate_file(this, file)
+    }
+    fn client_certificate_files(
+        this: lh::ClientBuilder,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> lh::ClientBuilder {
+        lh::ClientBuilder::client_certificate_files(this, certificate, key)
+    }
+    fn tls_server_name(this: lh::ClientBuilder, name: impl Into<String>) -> lh::ClientBuilder {
+        lh::ClientBuilder::tls_server_name(this, name)
+    }
+    fn tls_insecure(this: lh::ClientBuilder, insecure: bool) -> lh::ClientBuilder {
+        lh::ClientBuilder::tls_insecure(this, insecure)
     }
 }
 
@@ -269,7 +333,16 @@ mod holder {
 
     fn traits(
         this: lh::Holder,
-    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
+    ) -> impl Clone
+    + Debug
+    + DeserializeOwned
+    + Eq
+    + RefUnwindSafe
+    + Send
+    + Serialize
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn fields(this: lh::Holder) {
@@ -338,6 +411,18 @@ mod lease {
     async fn while_held<T>(this: &lh::Lease, work: impl Future<Output = T>) -> lh::Result<T> {
         lh::Lease::while_held(this, work).await
     }
+    fn token(this: &lh::Lease) -> Option<lh::Token> {
+        lh::Lease::token(this)
+    }
+    fn member_token(this: &lh::Lease, name: &str) -> Option<lh::Token> {
+        lh::Lease::member_token(this, name)
+    }
+    fn loss(this: &lh::Lease) -> Option<lh::Loss> {
+        lh::Lease::loss(this)
+    }
+    fn renewal_error(this: &lh::Lease) -> Option<lh::Error> {
+        lh::Lease::renewal_error(this)
+    }
 }
 
 mod member {
@@ -391,6 +476,12 @@ mod multi_guard {
     }
     fn holds(this: &lh::MultiGuard) -> &[lh::MultiHold] {
         lh::MultiGuard::holds(this)
+    }
+    async fn run<T>(
+        this: lh::MultiGuard,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::WorkOutcome<T> {
+        lh::MultiGuard::run(this, work).await
     }
 }
 
@@ -450,6 +541,19 @@ mod multi_lock {
         work: impl AsyncFnOnce(lh::Lease) -> T,
     ) -> lh::Result<T> {
         lh::MultiLock::with(this, work).await
+    }
+    async fn try_with<T>(
+        this: &lh::MultiLock,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::MultiLock::try_with(this, work).await
+    }
+    async fn try_with_for<T>(
+        this: &lh::MultiLock,
+        wait: Duration,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::MultiLock::try_with_for(this, wait, work).await
     }
 }
 
@@ -544,6 +648,25 @@ mod mutex {
     }
     async fn holders<O: lh::fair::Order>(this: &lh::Mutex<O>) -> lh::Result<Vec<lh::Holder>> {
         send(lh::Mutex::<O>::holders(this)).await
+    }
+    fn min_hold(this: lh::Mutex, shortest: Duration) -> lh::Mutex {
+        lh::Mutex::min_hold(this, shortest)
+    }
+    fn token_ttl<O: lh::fair::Order>(this: lh::Mutex<O>, ttl: Duration) -> lh::Mutex<O> {
+        lh::Mutex::<O>::token_ttl(this, ttl)
+    }
+    async fn try_with<O: lh::fair::Order, T>(
+        this: &lh::Mutex<O>,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::Mutex::<O>::try_with(this, work).await
+    }
+    async fn try_with_for<O: lh::fair::Order, T>(
+        this: &lh::Mutex<O>,
+        wait: Duration,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::Mutex::<O>::try_with_for(this, wait, work).await
     }
 }
 
@@ -643,6 +766,22 @@ mod permit_semaphore {
     async fn delete(this: &lh::PermitSemaphore) -> lh::Result<bool> {
         send(lh::PermitSemaphore::delete(this)).await
     }
+    fn size(this: lh::PermitSemaphore, permits: u64) -> lh::PermitSemaphore {
+        lh::PermitSemaphore::size(this, permits)
+    }
+    async fn try_with<T>(
+        this: &lh::PermitSemaphore,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::PermitSemaphore::try_with(this, work).await
+    }
+    async fn try_with_for<T>(
+        this: &lh::PermitSemaphore,
+        wait: Duration,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::PermitSemaphore::try_with_for(this, wait, work).await
+    }
 }
 
 fn read_guard(value: lh::ReadGuard) -> lh::guard::Guard<lh::guard::Reading> {
@@ -706,6 +845,30 @@ mod red_lock {
     async fn force_unlock(this: &lh::RedLock) -> lh::Result<bool> {
         send(lh::RedLock::force_unlock(this)).await
     }
+    fn token_ttl(this: lh::RedLock, ttl: Duration) -> lh::RedLock {
+        lh::RedLock::token_ttl(this, ttl)
+    }
+    fn addresses(this: &lh::RedLock) -> Vec<String> {
+        lh::RedLock::addresses(this)
+    }
+    async fn try_with<T>(
+        this: &lh::RedLock,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::RedLock::try_with(this, work).await
+    }
+    async fn try_with_for<T>(
+        this: &lh::RedLock,
+        wait: Duration,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::RedLock::try_with_for(this, wait, work).await
+    }
+    async fn status_by_server(
+        this: &lh::RedLock,
+    ) -> lh::Result<Vec<(lh::Answer, Option<lh::Status>)>> {
+        send(lh::RedLock::status_by_server(this)).await
+    }
 }
 
 mod red_lock_guard {
@@ -746,6 +909,12 @@ mod red_lock_guard {
     }
     fn token(this: &lh::RedLockGuard) -> Option<lh::Token> {
         lh::RedLockGuard::token(this)
+    }
+    async fn run<T>(
+        this: lh::RedLockGuard,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::WorkOutcome<T> {
+        lh::RedLockGuard::run(this, work).await
     }
 }
 
@@ -842,6 +1011,52 @@ mod rw_lock {
     async fn holders(this: &lh::RwLock) -> lh::Result<Vec<lh::Holder>> {
         send(lh::RwLock::holders(this)).await
     }
+    fn prefer_writers(this: lh::RwLock) -> lh::RwLock {
+        lh::RwLock::prefer_writers(this)
+    }
+    fn token_ttl(this: lh::RwLock, ttl: Duration) -> lh::RwLock {
+        lh::RwLock::token_ttl(this, ttl)
+    }
+    async fn try_with_read<T>(
+        this: &lh::RwLock,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::RwLock::try_with_read(this, work).await
+    }
+    async fn try_with_read_for<T>(
+        this: &lh::RwLock,
+        wait: Duration,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::RwLock::try_with_read_for(this, wait, work).await
+    }
+    async fn try_with_write<T>(
+        this: &lh::RwLock,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::RwLock::try_with_write(this, work).await
+    }
+    async fn try_with_write_for<T>(
+        this: &lh::RwLock,
+        wait: Duration,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::Result<Option<T>> {
+        lh::RwLock::try_with_write_for(this, wait, work).await
+    }
+}
+
+mod scan {
+    use super::*;
+
+    fn traits(this: lh::Scan) -> impl Debug + Send + Sync + Unpin {
+        this
+    }
+    async fn next_page(this: &mut lh::Scan) -> lh::Result<Option<Vec<lh::Status>>> {
+        send(lh::Scan::next_page(this)).await
+    }
+    fn keys_scanned(this: &lh::Scan) -> u64 {
+        lh::Scan::keys_scanned(this)
+    }
 }
 
 mod semaphore {
@@ -913,7 +1128,16 @@ mod status {
 
     fn traits(
         this: lh::Status,
-    ) -> impl Clone + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
+    ) -> impl Clone
+    + Debug
+    + DeserializeOwned
+    + Eq
+    + RefUnwindSafe
+    + Send
+    + Serialize
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn fields(this: lh::Status) {
@@ -1026,6 +1250,17 @@ mod guard_guard {
     }
     async fn downgrade(this: lh::guard::Guard<lh::guard::Writing>) -> lh::Result<lh::ReadGuard> {
         send(lh::guard::Guard::<lh::guard::Writing>::downgrade(this)).await
+    }
+    async fn run<S: lh::guard::Side, T>(
+        this: lh::guard::Guard<S>,
+        work: impl AsyncFnOnce(lh::Lease) -> T,
+    ) -> lh::WorkOutcome<T> {
+        lh::guard::Guard::<S>::run(this, work).await
+    }
+    async fn try_upgrade(
+        this: &lh::guard::Guard<lh::guard::Reading>,
+    ) -> lh::Result<Option<lh::WriteGuard>> {
+        send(lh::guard::Guard::<lh::guard::Reading>::try_upgrade(this)).await
     }
 }
 

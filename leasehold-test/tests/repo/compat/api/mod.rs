@@ -2,7 +2,7 @@
 //!
 //! It forwards to every function with the released signature, and names every field, variant and
 //! implemented trait. The compiler is the check: additions and internal moves compile, and a
-//! breaking change does not. It was generated from the rustdoc JSON of commit f087ba1.
+//! breaking change does not. It was generated from the rustdoc JSON of each release.
 #![allow(
     dead_code,
     deprecated,
@@ -14,7 +14,11 @@
 )]
 
 mod blocking;
+mod connecting;
+mod elections;
+mod jobs;
 mod locks;
+mod spawning;
 mod testing;
 mod values;
 

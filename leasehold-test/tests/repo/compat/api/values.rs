@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold as lh;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 mod answer {
     use super::*;
@@ -50,7 +52,9 @@ mod backoff {
 mod error {
     use super::*;
 
-    fn traits(this: lh::Error) -> impl Clone + Send + Sync + Unpin + std::error::Error {
+    fn traits(
+        this: lh::Error,
+    ) -> impl Clone + From<lh::Loss> + Send + Sync + Unpin + std::error::Error {
         this
     }
     fn variants(this: lh::Error) {
@@ -125,12 +129,14 @@ mod hold_id {
         this: lh::HoldId,
     ) -> impl Clone
     + Debug
+    + DeserializeOwned
     + Display
     + FromStr<Err = lh::Error>
     + Hash
     + Ord
     + RefUnwindSafe
     + Send
+    + Serialize
     + Sync
     + Unpin
     + UnwindSafe {
@@ -151,7 +157,18 @@ mod lease_state {
 
     fn traits(
         this: lh::LeaseState,
-    ) -> impl Copy + Debug + Eq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {
+    ) -> impl Copy
+    + Debug
+    + DeserializeOwned
+    + Display
+    + Eq
+    + FromStr<Err = lh::Error>
+    + RefUnwindSafe
+    + Send
+    + Serialize
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn variants(this: lh::LeaseState) {
@@ -163,6 +180,9 @@ mod lease_state {
             _ => {}
         }
     }
+    fn as_str(this: lh::LeaseState) -> &'static str {
+        lh::LeaseState::as_str(this)
+    }
 }
 
 mod lock_kind {
@@ -170,8 +190,19 @@ mod lock_kind {
 
     fn traits(
         this: lh::LockKind,
-    ) -> impl Copy + Debug + Display + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy
+    + Debug
+    + DeserializeOwned
+    + Display
+    + Eq
+    + FromStr<Err = lh::Error>
+    + Hash
+    + RefUnwindSafe
+    + Send
+    + Serialize
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn variants(this: lh::LockKind) {
@@ -187,6 +218,25 @@ mod lock_kind {
     }
     fn as_str(this: lh::LockKind) -> &'static str {
         lh::LockKind::as_str(this)
+    }
+}
+
+mod loss {
+    use super::*;
+
+    fn traits(
+        this: lh::Loss,
+    ) -> impl Copy + Debug + Display + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
+    {
+        this
+    }
+    fn variants(this: lh::Loss) {
+        match this {
+            lh::Loss::Expired => {}
+            lh::Loss::Removed => {}
+            lh::Loss::ClientClosed => {}
+            _ => {}
+        }
     }
 }
 
@@ -247,8 +297,17 @@ mod severity {
 
     fn traits(
         this: lh::Severity,
-    ) -> impl Copy + Debug + Display + Hash + Ord + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy
+    + Debug
+    + Display
+    + FromStr<Err = lh::Error>
+    + Hash
+    + Ord
+    + RefUnwindSafe
+    + Send
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn variants(this: lh::Severity) {
@@ -269,8 +328,19 @@ mod token {
 
     fn traits(
         this: lh::Token,
-    ) -> impl Copy + Debug + Display + Hash + Ord + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy
+    + Debug
+    + DeserializeOwned
+    + Display
+    + FromStr<Err = lh::Error>
+    + Hash
+    + Ord
+    + RefUnwindSafe
+    + Send
+    + Serialize
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     const fn new(number: u64) -> lh::Token {
@@ -286,8 +356,17 @@ mod topic {
 
     fn traits(
         this: lh::Topic,
-    ) -> impl Copy + Debug + Display + Hash + Ord + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy
+    + Debug
+    + Display
+    + FromStr<Err = lh::Error>
+    + Hash
+    + Ord
+    + RefUnwindSafe
+    + Send
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn variants(this: lh::Topic) {
@@ -308,6 +387,9 @@ mod topic {
             lh::Topic::Slots => {}
             lh::Topic::Announcements => {}
             lh::Topic::Unseen => {}
+            lh::Topic::Locking => {}
+            lh::Topic::Exclusion => {}
+            lh::Topic::Tls => {}
             _ => {}
         }
     }
@@ -340,8 +422,20 @@ mod wire {
 
     fn traits(
         this: lh::Wire,
-    ) -> impl Copy + Debug + Default + Eq + Hash + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe
-    {
+    ) -> impl Copy
+    + Debug
+    + Default
+    + DeserializeOwned
+    + Display
+    + Eq
+    + FromStr<Err = lh::Error>
+    + Hash
+    + RefUnwindSafe
+    + Send
+    + Serialize
+    + Sync
+    + Unpin
+    + UnwindSafe {
         this
     }
     fn variants(this: lh::Wire) {
@@ -350,5 +444,56 @@ mod wire {
             lh::Wire::Plain => {}
             _ => {}
         }
+    }
+    fn as_str(this: lh::Wire) -> &'static str {
+        lh::Wire::as_str(this)
+    }
+}
+
+mod work_outcome {
+    use super::*;
+
+    fn is_clone<T: Clone>(this: lh::WorkOutcome<T>) -> impl Clone {
+        this
+    }
+    fn is_copy<T: Copy>(this: lh::WorkOutcome<T>) -> impl Copy {
+        this
+    }
+    fn is_debug<T: Debug>(this: lh::WorkOutcome<T>) -> impl Debug {
+        this
+    }
+    fn is_eq<T: Eq>(this: lh::WorkOutcome<T>) -> impl Eq {
+        this
+    }
+    fn is_partial_eq<T: PartialEq>(this: lh::WorkOutcome<T>) -> impl PartialEq {
+        this
+    }
+    fn is_ref_unwind_safe<T: RefUnwindSafe>(this: lh::WorkOutcome<T>) -> impl RefUnwindSafe {
+        this
+    }
+    fn is_send<T: Send>(this: lh::WorkOutcome<T>) -> impl Send {
+        this
+    }
+    fn is_sync<T: Sync>(this: lh::WorkOutcome<T>) -> impl Sync {
+        this
+    }
+    fn is_unpin<T: Unpin>(this: lh::WorkOutcome<T>) -> impl Unpin {
+        this
+    }
+    fn is_unwind_safe<T: UnwindSafe>(this: lh::WorkOutcome<T>) -> impl UnwindSafe {
+        this
+    }
+    fn variants<T>(this: lh::WorkOutcome<T>) {
+        // The enum is exhaustive, so a new variant is a breaking change.
+        match this {
+            lh::WorkOutcome::Completed(field0) => drop::<T>(field0),
+            lh::WorkOutcome::CompletedButLost(field0, field1) => {
+                drop::<(T, lh::Loss)>((field0, field1))
+            }
+            lh::WorkOutcome::Canceled(field0) => drop::<lh::Loss>(field0),
+        }
+    }
+    fn into_result<T>(this: lh::WorkOutcome<T>) -> lh::Result<T> {
+        lh::WorkOutcome::<T>::into_result(this)
     }
 }
