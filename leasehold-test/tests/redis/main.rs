@@ -9,6 +9,7 @@
 mod acl;
 mod bug_cases;
 mod capabilities;
+mod compat;
 mod connections;
 mod credentials;
 mod damaged_keys;

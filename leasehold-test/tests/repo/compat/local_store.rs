@@ -1,101 +1,26 @@
-//! Opens a local-store directory that the released CLI wrote through `write_local_store.sh`.
+//! Opens the locks and counts that release f087ba1 stored through `write_local_store.sh`.
 
-use std::fs::{self, File};
-use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::fs::File;
 use std::time::Duration;
 
-use leasehold::{Client, LockKind, Wire};
-use tempfile::TempDir;
+use leasehold::{LockKind, Wire};
 
-const FIXTURE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/repo/compat/local_store_v1"
-);
-const FIXTURE_BOOT_ID: &[u8] = b"93ab39a2-76d5-493f-8b27-da103849e36b";
+use super::fixture::Fixture;
+
+const FIXTURE: Fixture = Fixture {
+    directory: "local_store_v1",
+    boot_id: "93ab39a2-76d5-493f-8b27-da103849e36b",
+    dates: &[],
+};
 const FENCED_HOLD: &str = "ce8a6175-bc1f-4e2e-9d21-110000000000:1";
 const FENCING_TOKEN: i64 = 1_885_510_729_948_811;
 const INHERITED_HOLD: &str = "a815ddc5-c8e5-4321-8bf3-890000000000:1";
 /// The fixture's leases are 90 years long, counted from boot.
 const MIN_REMAINING: Duration = Duration::from_secs(50 * 365 * 86_400);
 
-/// A copy of the fixture.
-struct Store(TempDir);
-
-impl Store {
-    /// The store after an upgrade without a reboot, when its holds are still valid.
-    fn in_same_boot() -> Self {
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
-        Self::with_boot_id(boot_id.trim())
-    }
-
-    fn after_reboot() -> Self {
-        Self::with_boot_id("00000000-0000-0000-0000-000000000000")
-    }
-
-    fn with_boot_id(boot_id: &str) -> Self {
-        let store = Self(TempDir::new().unwrap());
-        let holds = store.path().join("holds");
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&holds)
-            .unwrap();
-        for (name, mut bytes) in files(Path::new(FIXTURE)) {
-            set_boot_id(&mut bytes, boot_id);
-            fs::write(store.path().join(name), bytes).unwrap();
-        }
-        for (name, bytes) in files(&Path::new(FIXTURE).join("holds")) {
-            fs::write(holds.join(name.replace("%3A", ":")), bytes).unwrap();
-        }
-        store
-    }
-
-    fn path(&self) -> PathBuf {
-        self.0.path().join("locks")
-    }
-
-    async fn connect(&self) -> Client {
-        Client::connect(&format!("local:{}", self.path().display()))
-            .await
-            .unwrap()
-    }
-}
-
-fn files(dir: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
-    fs::read_dir(dir)
-        .unwrap()
-        .map(Result::unwrap)
-        .filter(|entry| entry.path().is_file())
-        .map(|entry| {
-            (
-                entry.file_name().into_string().unwrap(),
-                fs::read(entry.path()).unwrap(),
-            )
-        })
-}
-
-/// Replaces the boot id in a format 1 file and updates the checksums in its two descriptors.
-fn set_boot_id(file: &mut [u8], boot_id: &str) {
-    for at in 0..file.len() {
-        if file[at..].starts_with(FIXTURE_BOOT_ID) {
-            file[at..][..FIXTURE_BOOT_ID.len()].copy_from_slice(boot_id.as_bytes());
-        }
-    }
-    for start in [0, 32] {
-        let field = |at: usize| u32::from_le_bytes(*file[start + at..].first_chunk().unwrap());
-        let (length, offset) = (field(4) as usize, field(16) as usize);
-        let payload_crc = crc32fast::hash(&file[offset..][..length]);
-        let descriptor = &mut file[start..][..32];
-        descriptor[24..28].copy_from_slice(&payload_crc.to_le_bytes());
-        let descriptor_crc = crc32fast::hash(&descriptor[..28]);
-        descriptor[28..].copy_from_slice(&descriptor_crc.to_le_bytes());
-    }
-}
-
 #[tokio::test]
 async fn stored_holds_keep_their_kind_holders_and_lease() {
-    let store = Store::in_same_boot();
+    let store = FIXTURE.in_same_boot();
     let client = store.connect().await;
     for (name, kind, holders) in [
         ("mutex", LockKind::Mutex, 1),
@@ -131,7 +56,7 @@ async fn stored_holds_keep_their_kind_holders_and_lease() {
 
 #[tokio::test]
 async fn stored_holds_exclude_new_clients() {
-    let store = Store::in_same_boot();
+    let store = FIXTURE.in_same_boot();
     let client = store.connect().await;
     assert!(client.mutex("mutex").try_lock().await.unwrap().is_none());
     assert!(
@@ -175,7 +100,7 @@ async fn stored_holds_exclude_new_clients() {
 
 #[tokio::test]
 async fn a_stored_hold_can_be_adopted_and_released() {
-    let store = Store::in_same_boot();
+    let store = FIXTURE.in_same_boot();
     let mutex = store.connect().await.mutex("fenced");
     let guard = mutex.adopt(FENCED_HOLD.parse().unwrap()).await.unwrap();
     guard.release().await.unwrap();
@@ -184,7 +109,7 @@ async fn a_stored_hold_can_be_adopted_and_released() {
 
 #[tokio::test]
 async fn a_stored_hold_file_keeps_the_lock_while_a_process_has_it_locked() {
-    let store = Store::in_same_boot();
+    let store = FIXTURE.in_same_boot();
     let hold_file = File::open(store.path().join("holds").join(INHERITED_HOLD)).unwrap();
     hold_file.lock().unwrap();
     let mutex = store.connect().await.mutex("inherited");
@@ -195,7 +120,7 @@ async fn a_stored_hold_file_keeps_the_lock_while_a_process_has_it_locked() {
 
 #[tokio::test]
 async fn stored_counts_and_fencing_tokens_survive_an_upgrade_and_a_reboot() {
-    for store in [Store::in_same_boot(), Store::after_reboot()] {
+    for store in [FIXTURE.in_same_boot(), FIXTURE.after_reboot()] {
         let client = store.connect().await;
         assert_eq!(
             client
@@ -215,7 +140,7 @@ async fn stored_counts_and_fencing_tokens_survive_an_upgrade_and_a_reboot() {
 
 #[tokio::test]
 async fn a_reboot_ends_stored_holds_and_returns_their_permits() {
-    let store = Store::after_reboot();
+    let store = FIXTURE.after_reboot();
     let client = store.connect().await;
     for name in ["mutex", "fair", "plain", "readers", "writer", "inherited"] {
         assert_eq!(client.status(name).await.unwrap(), None, "{name}");

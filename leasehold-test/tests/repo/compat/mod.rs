@@ -1,4 +1,6 @@
-//! Compatibility with the released version, commit f087ba1. See `docs/compatibility.md`.
+//! Compatibility with the releases, commits f087ba1 and 1d36195. See `docs/compatibility.md`.
 
 mod api;
+mod fixture;
+mod local_records;
 mod local_store;
