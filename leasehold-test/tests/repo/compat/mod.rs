@@ -4,3 +4,5 @@ mod api;
 mod fixture;
 mod local_records;
 mod local_store;
+mod serialized;
+mod urls;
