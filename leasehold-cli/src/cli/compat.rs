@@ -1,4 +1,4 @@
-//! Checks the command-line syntax against the released version. See `docs/compatibility.md`.
+//! Checks the command-line syntax against the releases. See `docs/compatibility.md`.
 
 use std::collections::BTreeSet;
 
