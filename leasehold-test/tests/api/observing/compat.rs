@@ -1,4 +1,4 @@
-//! The metrics of the released version. See `docs/compatibility.md`.
+//! The released metrics. See `docs/compatibility.md`.
 
 use leasehold_test::{Backend, Kind, isolated_async};
 
