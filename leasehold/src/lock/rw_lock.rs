@@ -127,8 +127,7 @@ impl RwLock {
         ///
         /// The current readers finish, and then a writer acquires the lock. Only writers need this
         /// setting: it applies to the readers of every handle and client, except those of Redisson
-        /// and Leasehold 0.1.0 (commit `f087ba1`). [`try_write`](Self::try_write) does not wait, so
-        /// it blocks nobody.
+        /// and Leasehold 0.1.0. [`try_write`](Self::try_write) does not wait, so it blocks nobody.
         ///
         /// A writer that times out or is canceled unblocks the readers at once. One that crashes,
         /// or whose future is no longer polled, blocks them for 5 seconds, or for at most 10 if

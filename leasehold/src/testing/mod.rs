@@ -1,7 +1,5 @@
 //! Helpers with which Leasehold's own tests run raw operations and inspect stores and clients.
 //! Requires the `test-util` feature.
-//!
-//! Only the items in the compatibility snapshot are stable. See `docs/compatibility.md`.
 
 mod call;
 mod client;
