@@ -72,12 +72,13 @@ pub(super) async fn a_late_release_returns_lost_and_does_not_affect_the_next_hol
         let late = short.lock().await.unwrap();
         let mutex = successor.mutex("m").fixed_lease(ms(60_000));
         let next = mutex.lock().await.unwrap();
-        let published = publish_calls(&store).await;
         let begun = Instant::now();
         let before = mutex.status().await.unwrap().unwrap();
-        assert!(matches!(late.release().await, Err(Error::Lost(_))));
-        eventually("no release is pending", async || stats(&one).owed == 0).await;
-        assert_eq!(publish_calls(&store).await, published);
+        assert_publishes_nothing(&store, async {
+            assert!(matches!(late.release().await, Err(Error::Lost(_))));
+            eventually("no release is pending", async || stats(&one).owed == 0).await;
+        })
+        .await;
         assert!(short.try_lock().await.unwrap().is_none());
         let after = mutex.status().await.unwrap().unwrap();
         assert_eq!(&after.holders[0].hold, next.hold_id());
@@ -92,12 +93,16 @@ pub(super) async fn a_late_release_returns_lost_and_does_not_affect_the_next_hol
     assert!(matches!(released, Err(Error::Lost(_))));
 }
 
-/// Counts the server's `PUBLISH` calls, or returns `None` without a server.
-async fn publish_calls(store: &Backend) -> Option<u64> {
-    match store {
-        Backend::Redis(server) => Some(server.calls("publish").await),
-        Backend::Memory(_) | Backend::Local(_) => None,
-    }
+/// Runs `work`. On a server, asserts that it publishes nothing on the channel of the lock `m`.
+async fn assert_publishes_nothing(store: &Backend, work: impl Future<Output = ()>) {
+    let Backend::Redis(server) = store else {
+        return work.await;
+    };
+    let channel = "redisson_lock__channel:{m}";
+    let mut subscriber = server.subscribe(channel).await;
+    work.await;
+    server.query::<u64>(&["PUBLISH", channel, "end"]).await;
+    assert_eq!(subscriber.next().await, "end");
 }
 
 pub(super) async fn a_renewed_lease_outlives_its_ttl(kind: Kind) {
