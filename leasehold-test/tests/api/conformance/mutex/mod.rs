@@ -21,6 +21,7 @@ macro_rules! common_mutex_tests {
             exclusion::try_lock_on_a_busy_lock_returns_none_immediately,
             exclusion::a_timed_acquire_times_out,
             exclusion::try_lock_for_acquires_a_lock_that_is_released_in_time,
+            exclusion::try_lock_for_with_a_zero_timeout_tries_once,
             exclusion::names_do_not_block_each_other,
             exclusion::names_with_hash_tags_work_like_other_names,
             waiting::a_waiter_of_the_same_client_is_woken_by_a_release,
@@ -68,7 +69,6 @@ macro_rules! client_mutex_tests {
         $run! {
             $($store)*
             exclusion::two_callers_of_one_client_exclude_each_other,
-            exclusion::try_lock_for_with_a_zero_timeout_tries_once,
             exclusion::joined_futures_of_one_task_exclude_each_other,
             lease::renewal_stops_at_max_hold,
             lease::extend_rejects_a_renewed_lease_and_a_zero_duration,
