@@ -24,8 +24,6 @@ pub enum Suite {
     Failure,
     /// `interleavings`, in `leasehold-shuttle`
     Interleavings,
-    /// `redis`
-    Redis,
 }
 
 /// Returns the suite and the module that contain the test for `fault`.
@@ -35,7 +33,6 @@ fn module(fault: Fault) -> (Suite, &'static str) {
         | Fault::PlainWithoutOwner
         | Fault::ScriptWithoutOwner
         | Fault::OneFieldForAll => (Suite::Api, "conformance::mutex"),
-        Fault::TokenIsNotSpread => (Suite::Redis, "red_lock"),
         Fault::NoTurnstile => (Suite::Interleavings, "subscriptions"),
         _ => (Suite::Failure, "planted"),
     }
@@ -95,7 +92,7 @@ fn test_name(fault: Fault) -> &'static str {
         Fault::HalfIsEnough => "redlock::half_of_the_stores_is_not_a_quorum",
         Fault::ErrorIsVote => "redlock::an_error_does_not_count_as_a_grant",
         Fault::ForgetfulVote => "redlock::a_recently_started_server_is_excluded_from_the_quorum",
-        Fault::TokenIsNotSpread => "tokens_increase_across_different_majorities",
+        Fault::TokenIsNotSpread => "redlock::tokens_increase_across_different_majorities",
         Fault::DeadWaiterStays => "memory::a_dead_waiter_expires_from_the_fair_queue",
     }
 }
@@ -127,6 +124,7 @@ pub fn assert_detected_by(suite: Suite) {
     };
     let mut runs: Vec<_> = Fault::ALL.iter().filter_map(assigned).collect();
     let faults = runs.len();
+    assert!(faults > 0, "no fault is assigned to {suite:?}");
     let controls: BTreeSet<_> = runs.iter().map(|(test, _)| test.clone()).collect();
     runs.extend(controls.into_iter().map(|test| (test, None)));
 

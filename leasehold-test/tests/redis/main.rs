@@ -40,8 +40,3 @@ mod smoke;
 mod support;
 mod tls;
 mod tracking;
-
-#[test]
-fn planted_faults_are_detected() {
-    leasehold_test::planted::assert_detected_by(leasehold_test::planted::Suite::Redis);
-}

@@ -40,3 +40,20 @@ async fn a_recently_started_server_is_excluded_from_the_quorum() {
     let refused = lock.try_lock().await;
     assert!(matches!(refused, Err(Error::NoQuorum(_))), "{refused:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn tokens_increase_across_different_majorities() {
+    let (one, two) = clients(3);
+    let ahead = one[0].counter("redisson_lock_token:{x}");
+    ahead.store(8_000_000_000_000_000).await.unwrap();
+    let lock = RedLock::new(&two, "x").fenced();
+    let mut tokens = vec![];
+    for excluded in [2, 0] {
+        let blocker = one[excluded].mutex("x").lock().await.unwrap();
+        let guard = lock.lock().await.unwrap();
+        tokens.push(guard.token().unwrap());
+        guard.release().await.unwrap();
+        blocker.release().await.unwrap();
+    }
+    assert!(tokens[0] < tokens[1], "{tokens:?}");
+}
