@@ -4,14 +4,7 @@
 //! [`interleave`], on the same request path as in production. The other stores only compile.
 // The unit tests and doctests in the sources need real threads.
 #![cfg(not(any(test, doctest)))]
-#![allow(
-    dead_code,
-    unexpected_cfgs,
-    unfulfilled_lint_expectations,
-    unused_imports,
-    clippy::all,
-    reason = "the sources are checked as leasehold"
-)]
+#![allow(warnings, reason = "the sources are checked as leasehold")]
 
 #[path = "../../leasehold/src/client/mod.rs"]
 mod client;

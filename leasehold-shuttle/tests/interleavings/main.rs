@@ -1,5 +1,10 @@
 //! The engine on the memory store, under a deterministic scheduler that also controls time. A
 //! missed wakeup deadlocks the scenario, which fails the test.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "test helpers fail by panicking"
+)]
 
 mod release;
 mod subscriptions;
@@ -24,10 +29,16 @@ fn explore(what: &str, scenario: impl AsyncFn() + Send + Sync + 'static) {
     interleave(seed, schedules, move || block_on(scenario()));
 }
 
+/// Returns a client without the slow poll, which could hide a missed wakeup.
+fn client(memory: &Memory) -> Client {
+    let client = Client::builder().memory(memory);
+    testing::set_slow_poll(&client, false);
+    client
+}
+
 fn two_clients() -> (Client, Client) {
     let memory = Memory::new();
-    let client = || Client::builder().memory(&memory);
-    (client(), client())
+    (client(&memory), client(&memory))
 }
 
 fn lock_and_release(client: &Client) -> JoinHandle<()> {

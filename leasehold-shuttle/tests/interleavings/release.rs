@@ -4,7 +4,7 @@ use leasehold_shuttle::shuttle::future::{spawn, yield_now};
 use leasehold_shuttle::shuttle::thread;
 use leasehold_shuttle::{Client, Memory, RedLock, testing};
 
-use super::{explore, lock_and_release, two_clients};
+use super::{client, explore, lock_and_release, two_clients};
 
 /// Closes `client`, and asserts that its store has no lock left.
 async fn assert_nothing_is_left(client: Client) {
@@ -55,7 +55,7 @@ fn a_canceled_call_leaves_no_lock() {
 #[test]
 fn a_red_lock_leaves_no_lock_on_any_server() {
     explore("a_red_lock_leaves_no_lock", async || {
-        let clients = [(); 3].map(|()| Client::builder().memory(&Memory::new()));
+        let clients = [(); 3].map(|()| client(&Memory::new()));
         let lock = RedLock::new(&clients, "x");
         lock.lock().await.unwrap().release().await.unwrap();
         drop(lock.lock().await.unwrap());

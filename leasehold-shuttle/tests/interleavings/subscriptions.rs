@@ -1,8 +1,10 @@
 //! The table of subscriptions.
 
 use leasehold_shuttle::shuttle::{future::block_on, thread};
-use leasehold_shuttle::{Client, Memory, Subscriber, interleave};
+use leasehold_shuttle::{Subscriber, interleave};
 use leasehold_test::Random;
+
+use super::two_clients;
 
 /// The store must get the subscribe and the unsubscribe in the order in which they happened.
 #[test]
@@ -12,9 +14,7 @@ fn a_subscribe_that_races_with_the_last_unsubscribe_gets_notifications() {
 }
 
 async fn race() {
-    let memory = Memory::new();
-    let client = || Client::builder().memory(&memory);
-    let (holder, waiter) = (client(), client());
+    let (holder, waiter) = two_clients();
     let guard = holder.mutex("x").lock().await.unwrap();
     let old = Subscriber::new(&waiter, "x").unwrap();
     let unsubscribe = thread::spawn(move || drop(old));
