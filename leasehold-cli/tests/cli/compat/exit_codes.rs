@@ -14,7 +14,7 @@ fn exit_codes_are_unchanged() {
         "status k --url redis://no:user@127.0.0.1:{}",
         fixture.server().port()
     );
-    for (code, line) in [
+    let expected = [
         (1, "status k"),
         (0, "wait k"),
         (0, "run k -- true"),
@@ -42,10 +42,8 @@ fn exit_codes_are_unchanged() {
         (69, &unreachable),
         (77, &denied),
         (1, "doctor"),
-    ] {
-        let result = leasehold(&fixture, line);
-        assert_eq!(result.code, code, "{line}: {result:?}");
-    }
+    ];
+    assert_codes(&fixture, &expected);
     for (code, script) in [
         (42, "exit 42"),
         (143, "kill -TERM $$"),
