@@ -1,4 +1,4 @@
-//! Checks of the repository: source conventions and compatibility with the released version.
+//! Checks of the repository: source conventions and compatibility with the releases.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
