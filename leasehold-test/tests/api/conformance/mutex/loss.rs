@@ -109,7 +109,7 @@ pub(super) async fn renewal_never_recreates_a_deleted_lock(kind: Kind) {
     assert_eq!(stats(&client).renewal_batches, sent);
     for (mutex, guard) in removed {
         assert!(!mutex.is_locked().await.unwrap());
-        assert_lost_at_renewal(guard.release().await);
+        assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     }
 }
 
