@@ -68,6 +68,18 @@ fn exit_codes_are_unchanged() {
 }
 
 #[test]
+fn the_exit_codes_for_server_settings_are_unchanged() {
+    let fixture = Fixture::redis_with(&["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"]);
+    let server = fixture.server();
+    server.command("ACL SETUSER app on >password ~other:* &* +@all");
+    let denied = format!(
+        "acquire k --lease 1h --url redis://app:password@127.0.0.1:{}",
+        server.port()
+    );
+    assert_codes(&fixture, &[(78, "doctor"), (77, &denied)]);
+}
+
+#[test]
 fn the_exit_code_for_a_broken_pipe_is_unchanged() {
     let fixture = Fixture::local();
     let mut status = fixture.leasehold(&["status", "k"]);

@@ -1,6 +1,7 @@
 //! The released output of `--json`.
 
 use std::fs::File;
+use std::ops::Range;
 
 use leasehold::{LockKind, Severity, Topic};
 use serde_json::{Value, json};
@@ -10,8 +11,9 @@ use crate::support::{Fixture, Process, ProcessOutput, Server, eventually};
 
 /// Returns `true` if `actual` has everything that `released` has. Objects may gain fields, and
 /// arrays elements. The strings `<string>` and `<integer>` match any value of that type, and
-/// `<optional integer>` also matches `null`.
+/// `<optional integer>` also matches `null`. The strings for times also check the unit.
 fn contains(actual: &Value, released: &Value) -> bool {
+    let is_in = |range: Range<u64>| actual.as_u64().is_some_and(|ms| range.contains(&ms));
     match (actual, released) {
         (Value::Object(actual), Value::Object(released)) => released
             .iter()
@@ -22,6 +24,8 @@ fn contains(actual: &Value, released: &Value) -> bool {
         _ if released == "<string>" => actual.is_string(),
         _ if released == "<integer>" => actual.is_u64(),
         _ if released == "<optional integer>" => actual.is_u64() || actual.is_null(),
+        _ if released == "<an hour in ms>" => is_in(3_000_000..4_000_000),
+        _ if released == "<Unix time in ms>" => is_in(10_u64.pow(12)..10_u64.pow(13)),
         _ => actual == released,
     }
 }
@@ -46,7 +50,7 @@ fn the_json_of_locks_is_unchanged() {
     let fixture = Fixture::redis();
     assert_json(&fixture, "status k", &json!({ "name": "k", "held": false }));
     let acquired = json!({
-        "name": "k", "hold": "<string>", "remaining_ms": "<integer>", "token": "<string>",
+        "name": "k", "hold": "<string>", "remaining_ms": "<an hour in ms>", "token": "<string>",
     });
     assert_json(
         &fixture,
@@ -54,12 +58,12 @@ fn the_json_of_locks_is_unchanged() {
         &acquired,
     );
     let status = json!({
-        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<integer>", "number": null,
+        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<an hour in ms>", "number": null,
         "holding": 1, "waiting": 0, "waiters": [],
         "holders": [{
             "hold": "<string>", "count": 1, "exclusive": true, "remaining_ms": null,
             "host": "<string>", "pid": "<integer>", "program": "leasehold", "label": "l",
-            "since_ms": "<integer>",
+            "since_ms": "<Unix time in ms>",
         }],
     });
     assert_json(&fixture, "status k", &status);
@@ -83,13 +87,14 @@ fn the_json_of_each_lock_kind_is_unchanged() {
         ("p", "--plain", "plain", true),
         ("s", "--permits=3", "permits", false),
     ] {
-        let acquired = json!({ "name": name, "hold": "<string>", "remaining_ms": "<integer>" });
+        let acquired =
+            json!({ "name": name, "hold": "<string>", "remaining_ms": "<an hour in ms>" });
         let acquire = format!("acquire {name} --lease 1h --label l {option}");
         assert_json(&fixture, &acquire, &acquired);
         let (remaining, holder_remaining, number) = match kind {
-            "permits" => (None, Some("<integer>"), Some("2")),
-            _ if !exclusive => (Some("<integer>"), Some("<optional integer>"), None),
-            _ => (Some("<integer>"), None, None),
+            "permits" => (None, Some("<an hour in ms>"), Some("2")),
+            _ if !exclusive => (Some("<an hour in ms>"), Some("<optional integer>"), None),
+            _ => (Some("<an hour in ms>"), None, None),
         };
         let status = json!({
             "name": name, "kind": kind, "held": true, "remaining_ms": remaining, "number": number,
@@ -97,7 +102,7 @@ fn the_json_of_each_lock_kind_is_unchanged() {
             "holders": [{
                 "hold": "<string>", "count": 1, "exclusive": exclusive,
                 "remaining_ms": holder_remaining, "host": "<string>", "pid": "<integer>",
-                "program": "leasehold", "label": "l", "since_ms": "<integer>",
+                "program": "leasehold", "label": "l", "since_ms": "<Unix time in ms>",
             }],
         });
         if kind == "plain" {
@@ -107,6 +112,12 @@ fn the_json_of_each_lock_kind_is_unchanged() {
             assert_json(&fixture, "ls", &json!([status]));
         }
     }
+}
+
+#[test]
+fn a_duration_without_a_unit_is_still_in_seconds() {
+    let acquired = json!({ "remaining_ms": "<an hour in ms>" });
+    assert_json(&Fixture::local(), "acquire k --lease 3600", &acquired);
 }
 
 #[test]
@@ -133,7 +144,7 @@ async fn the_json_of_a_red_lock_is_unchanged() {
         })
     };
     let mut status = json!({
-        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<integer>", "number": null,
+        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<an hour in ms>", "number": null,
         "holding": 1, "holders": [{ "hold": "<string>" }], "waiting": 0, "waiters": [],
     });
     let free = server("free", None, None);
@@ -154,7 +165,7 @@ async fn the_json_of_a_red_lock_is_unchanged() {
     let line = format!("{first} --url={second} --longest-lease=1h status other");
     let recent = json!({
         "address": format!("127.0.0.1:{}", volatile.port()), "state": "recently_started",
-        "status": null, "counts_in_ms": "<integer>", "error": null,
+        "status": null, "counts_in_ms": "<an hour in ms>", "error": null,
     });
     assert_json(&fixture, &line, &json!({ "servers": [recent] }));
 }
