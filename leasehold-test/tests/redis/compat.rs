@@ -133,6 +133,8 @@ async fn a_new_leader_has_the_released_format() {
             value
         );
     }
+    let ttl: i64 = server.query(&["PTTL", LEADER_KEY]).await;
+    assert!((30_000..=60_000).contains(&ttl), "{ttl}");
     let lock: BTreeMap<String, String> = server.query(&["HGETALL", "election"]).await;
     assert_eq!(lock, [(hold.to_owned(), "1".to_owned())].into());
     let token = ["GET", "redisson_lock_token:{election}"];
@@ -171,6 +173,38 @@ async fn a_new_intent_has_the_released_format() {
     };
     assert_eq!(hold, writer.unwrap().hold_id().as_str());
     assert!((before..=now_ms(&server).await).contains(&(expiry - 5000)));
+}
+
+#[tokio::test]
+async fn a_prefix_or_a_hash_tag_gives_the_released_keys() {
+    for (prefix, name, base) in [
+        ("", "a{t}b", "a{t}b"),
+        ("p:", "a", "{p:a}"),
+        ("{p}:", "a", "{p}:a"),
+    ] {
+        let server = Server::start().await;
+        let builder = long_timeouts().prefix(prefix);
+        let client = builder.connect(&server.url()).await.unwrap();
+        let exists = async |suffix: &str| {
+            let key = format!("{base}:{suffix}");
+            server.query::<bool>(&["EXISTS", &key]).await
+        };
+
+        let job = client.job(name, CENTURY);
+        job.try_run(async |_, _| ()).await.unwrap();
+        assert!(exists("leasehold_job").await, "{base}");
+
+        let leader = client.election(name).campaign(LEADER_VALUE).await.unwrap();
+        assert!(exists("leasehold_leader").await, "{base}");
+        leader.resign().await.unwrap();
+
+        let lock = client.rw_lock(name).prefer_writers();
+        let _reader = lock.read().await.unwrap();
+        tokio::select! {
+            writer = lock.write() => panic!("{writer:?}"),
+            () = eventually("the intent exists", async || exists("leasehold_writers").await) => {}
+        }
+    }
 }
 
 #[tokio::test]

@@ -108,6 +108,7 @@ async fn a_new_leader_has_the_released_format() {
     ] {
         assert_eq!(record[field], value, "{field}");
     }
+    assert!(keys["{election}:leasehold_leader"]["expires"].is_u64());
     assert_eq!(keys["election"]["value"], json!({ "hash": { hold: "1" } }));
     assert_eq!(
         keys["redisson_lock_token:{election}"]["value"]["text"],
@@ -144,7 +145,8 @@ async fn a_new_intent_has_the_released_format() {
     let (writer, intents) = tokio::join!(step("the write lock", lock.write()), read_intents);
     let expiry = &intents["value"]["sorted"][writer.unwrap().hold_id().as_str()];
     // Unix time in ms, unlike `expires`, which is counted from boot.
-    assert!(expiry.as_u64() > Some(1_577_836_800_000), "{intents}");
+    let unix_ms = 10_u64.pow(12)..10_u64.pow(13);
+    assert!(unix_ms.contains(&expiry.as_u64().unwrap()), "{intents}");
 }
 
 #[tokio::test]
