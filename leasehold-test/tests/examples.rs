@@ -14,7 +14,8 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout, Command};
 
 /// Returns the executable of an example. Cargo builds the examples for `cargo test`, but not for
-/// `cargo test --test examples`, so this checks that it is newer than its sources.
+/// `cargo test --test examples`, so this rejects one that is older than a source file. Only cargo
+/// notices a changed dependency, or an edit during the build.
 fn executable(name: &str) -> PathBuf {
     let this = std::env::current_exe().unwrap();
     let path = this.ancestors().nth(2).unwrap().join("examples").join(name);
