@@ -58,8 +58,8 @@ fn the_json_of_locks_is_unchanged() {
         &acquired,
     );
     let status = json!({
-        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<an hour in ms>", "number": null,
-        "holding": 1, "waiting": 0, "waiters": [],
+        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<an hour in ms>",
+        "number": null, "holding": 1, "waiting": 0, "waiters": [],
         "holders": [{
             "hold": "<string>", "count": 1, "exclusive": true, "remaining_ms": null,
             "host": "<string>", "pid": "<integer>", "program": "leasehold", "label": "l",
@@ -144,8 +144,9 @@ async fn the_json_of_a_red_lock_is_unchanged() {
         })
     };
     let mut status = json!({
-        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<an hour in ms>", "number": null,
-        "holding": 1, "holders": [{ "hold": "<string>" }], "waiting": 0, "waiters": [],
+        "name": "k", "kind": "mutex", "held": true, "remaining_ms": "<an hour in ms>",
+        "number": null, "holding": 1, "holders": [{ "hold": "<string>" }], "waiting": 0,
+        "waiters": [],
     });
     let free = server("free", None, None);
     let held = server("held", Some(status.clone()), None);
