@@ -29,7 +29,9 @@ impl Variant {
         VARIANT.scope(self, test).await
     }
 
-    fn current() -> Self {
+    /// Returns the variant of the running test.
+    #[must_use]
+    pub fn current() -> Self {
         VARIANT.try_get().unwrap_or(Self::Standard)
     }
 }

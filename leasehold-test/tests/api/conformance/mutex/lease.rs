@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::testing::stats;
 use leasehold::{Error, LeaseState};
-use leasehold_test::{Backend, Kind, PAST_TTL, TTL, eventually, limit};
+use leasehold_test::{Backend, Kind, PAST_TTL, TTL, Variant, eventually, limit};
 use tokio::time::Instant;
 
 use crate::timing::{LEASE, assert_held, may_have_expired};
@@ -94,11 +94,15 @@ pub(super) async fn a_late_release_returns_lost_and_does_not_affect_the_next_hol
 }
 
 /// Runs `work`. On a server, asserts that it publishes nothing on the channel of the lock `m`.
+/// This does not see the shard channels of a cluster.
 async fn assert_publishes_nothing(store: &Backend, work: impl Future<Output = ()>) {
     let Backend::Redis(server) = store else {
         return work.await;
     };
-    let channel = "redisson_lock__channel:{m}";
+    let channel = match Variant::current() {
+        Variant::Plain => "leasehold_plain:{m}",
+        _ => "redisson_lock__channel:{m}",
+    };
     let mut subscriber = server.subscribe(channel).await;
     work.await;
     server.query::<u64>(&["PUBLISH", channel, "end"]).await;
