@@ -1,9 +1,9 @@
 //! Runs the programs in `leasehold/examples`, without a server and with `LEASEHOLD_URL`.
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::process::Stdio;
-use std::{fs, io};
 
 use leasehold::Client;
 use leasehold_test::{DURABLE, Port, Server, within};
@@ -13,29 +13,15 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout, Command};
 
-/// Returns the executable of an example. Cargo builds the examples for `cargo test`, but not for
-/// `cargo test --test examples`, so this rejects one that is older than a source file. Only cargo
-/// notices a changed dependency, or an edit during the build.
+/// Returns the executable of an example. Cargo does not build the examples for this suite, so
+/// `./check examples` builds them first and then sets the variable.
 fn executable(name: &str) -> PathBuf {
-    let this = std::env::current_exe().unwrap();
-    let path = this.ancestors().nth(2).unwrap().join("examples").join(name);
     assert!(
-        is_up_to_date(&path).unwrap_or(false),
-        "the example {name} is missing or out of date: run `cargo build --workspace --examples`"
+        std::env::var_os("LEASEHOLD_EXAMPLES_BUILT").is_some(),
+        "the examples may be out of date: run this suite with `./check examples`"
     );
-    path
-}
-
-/// Compares `executable` with the sources in cargo's dep-info file, which has Makefile syntax.
-fn is_up_to_date(executable: &Path) -> io::Result<bool> {
-    let built = fs::metadata(executable)?.modified()?;
-    let rule = fs::read_to_string(executable.with_extension("d"))?.replace("\\ ", "\0");
-    for source in rule.split_whitespace().skip(1) {
-        if fs::metadata(source.replace('\0', " "))?.modified()? > built {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    let this = std::env::current_exe().unwrap();
+    this.ancestors().nth(2).unwrap().join("examples").join(name)
 }
 
 fn command(name: &str, url: Option<&str>) -> Command {
