@@ -1,6 +1,7 @@
 //! The subcommands. Each takes validated arguments and returns an exit status.
 
 mod acquire;
+mod attempt;
 mod client;
 mod count;
 mod doctor;
@@ -20,6 +21,7 @@ mod release;
 mod renew;
 mod rotation;
 mod run;
+mod runtime;
 mod session;
 mod status;
 mod status_line;
@@ -28,49 +30,24 @@ mod unlock;
 mod wait;
 mod warnings;
 
-use std::time::Duration;
-
 use leasehold::{Client, Error};
 
 use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
-use crate::output;
-use crate::signals::is_init;
-use crate::supervise::reap_orphans;
 
 use client::{dry_run_client, lock_status};
 use session::connect_within;
-
-/// How long the exit waits for the runtime to drop its tasks.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {
     let sources = config.store.sources.clone();
     warnings::install(sources.clone());
     notice::set_quiet(config.quiet);
-    // Connections must stay served while the main thread is blocked on a slow terminal.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build();
-    match runtime {
-        Ok(runtime) => {
-            if is_init() {
-                runtime.spawn(reap_orphans());
-            }
-            let result = runtime.block_on(dispatch(config));
-            let exit = result.unwrap_or_else(|error| report(error, &sources));
-            // Each command has already waited for its releases for as long as it should.
-            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-            exit
-        }
-        Err(error) => {
-            output::print_stderr(&format!("cannot start the async runtime: {error}"));
-            Exit::Internal
-        }
-    }
+    runtime::block_on(async {
+        let result = dispatch(config).await;
+        result.unwrap_or_else(|error| report(error, &sources))
+    })
 }
 
 async fn dispatch(config: Config) -> Result<Exit, CommandError> {

@@ -6,12 +6,13 @@ use leasehold::{Client, Error};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::attempt::{attempt, locks};
 use super::client::dry_run_client;
 use super::execution::execute;
 use super::hints::{self, Expected};
-use super::locks::{AnyGuard, AnyLock};
-use super::session::{Acquisition, Attempt, Cleanup, busy_message, connect_all};
-use super::{elect, flock, once_per};
+use super::locks::AnyGuard;
+use super::once_per;
+use super::session::{Acquisition, Cleanup, connect_all};
 use crate::config::{Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -73,29 +74,6 @@ async fn validate(store: &StoreConfig, task: &Run) -> Result<(), Error> {
     };
     close(clients).await;
     result
-}
-
-fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
-    match clients {
-        [client] => Ok(AnyLock::new(client, &task.locks, task.lease)),
-        several => AnyLock::red_lock(several, &task.locks, task.lease, store.longest_lease),
-    }
-}
-
-/// Acquires the lock in the way that the task's mode requires.
-async fn attempt(
-    clients: &[Client],
-    store: &StoreConfig,
-    task: &Run,
-    locks: &AnyLock,
-) -> Result<Attempt, Error> {
-    let guard = match (&task.mode, clients) {
-        (Mode::OncePer(spec), [client]) => return once_per::claim(client, task, spec).await,
-        (Mode::Elect(value), [client]) => Some(elect::campaign(client, store, task, value).await?),
-        (&Mode::Flock { explicit }, [client]) => flock::acquire(client, task, explicit).await?,
-        _ => locks.acquire(task.wait_limit).await?,
-    };
-    Ok(guard.ok_or_else(|| busy_message(&task.locks)))
 }
 
 async fn run_under_lock(

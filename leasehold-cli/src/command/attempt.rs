@@ -1,0 +1,31 @@
+//! Chooses how `run` and `elect` acquire their locks.
+
+use leasehold::{Client, Error};
+
+use super::locks::AnyLock;
+use super::session::{Attempt, busy_message};
+use super::{elect, flock, once_per};
+use crate::config::{Mode, Run, StoreConfig};
+
+pub(super) fn locks(clients: &[Client], store: &StoreConfig, task: &Run) -> Result<AnyLock, Error> {
+    match clients {
+        [client] => Ok(AnyLock::new(client, &task.locks, task.lease)),
+        several => AnyLock::red_lock(several, &task.locks, task.lease, store.longest_lease),
+    }
+}
+
+/// Acquires the lock in the way that the task's mode requires.
+pub(super) async fn attempt(
+    clients: &[Client],
+    store: &StoreConfig,
+    task: &Run,
+    locks: &AnyLock,
+) -> Result<Attempt, Error> {
+    let guard = match (&task.mode, clients) {
+        (Mode::OncePer(spec), [client]) => return once_per::claim(client, task, spec).await,
+        (Mode::Elect(value), [client]) => Some(elect::campaign(client, store, task, value).await?),
+        (&Mode::Flock { explicit }, [client]) => flock::acquire(client, task, explicit).await?,
+        _ => locks.acquire(task.wait_limit).await?,
+    };
+    Ok(guard.ok_or_else(|| busy_message(&task.locks)))
+}
