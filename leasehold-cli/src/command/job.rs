@@ -13,7 +13,7 @@ use crate::output::{
 };
 
 /// Returns a handle for reading or resetting a job, for which its period does not matter.
-pub(super) fn handle(client: &Client, name: &str) -> Job {
+fn handle(client: &Client, name: &str) -> Job {
     client.job(name, Duration::from_secs(1))
 }
 
@@ -54,8 +54,38 @@ pub(super) async fn job(client: &Client, args: &cli::Job) -> Result<Exit, Comman
     Ok(Exit::Free)
 }
 
+/// What `status` shows of a job.
+pub(super) struct Claim {
+    pub(super) until: SystemTime,
+    pub(super) last_run: Option<JobRun>,
+    pub(super) text: String,
+}
+
+/// Reads the claim of `name`, and its runs if the user may. A lock's status is complete without
+/// either, so this does not fail.
+pub(super) async fn claim(client: &Client, name: &str) -> Option<Claim> {
+    let job = handle(client, name);
+    let until = job.claimed_until().await.ok()??;
+    Some(match job.status().await {
+        Ok(status) => Claim {
+            until: status.claimed_until?,
+            text: text(&status),
+            last_run: status.last_run,
+        },
+        Err(error) => Claim {
+            until,
+            last_run: None,
+            text: format!(
+                "claimed until {}; cannot read its runs: {}",
+                format_time(until),
+                escaped(&error.to_string())
+            ),
+        },
+    })
+}
+
 /// Formats the claim, and then one line per run.
-pub(super) fn text(status: &JobStatus) -> String {
+fn text(status: &JobStatus) -> String {
     let mut text = match status.claimed_until {
         None => "no claim".to_owned(),
         Some(end) => match end.duration_since(status.now) {

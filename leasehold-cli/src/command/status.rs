@@ -16,21 +16,19 @@ pub(super) async fn status(
     json: bool,
 ) -> Result<Exit, CommandError> {
     let found = lock_status(client, lock).await?;
-    // The lock's status is complete without the claim, which the user may not be allowed to read.
-    let claim = job::handle(client, &lock.name).status().await.ok();
-    let claim = claim.filter(|job| job.claimed_until.is_some());
+    let claim = job::claim(client, &lock.name).await;
     let line = if json {
         let free = || json!({ "name": &lock.name, "held": false });
         let mut object = found.as_ref().map_or_else(free, view::json);
         if let Some(claim) = &claim {
-            object["claimed_until_ms"] = claim.claimed_until.map(job::unix_millis).into();
+            object["claimed_until_ms"] = job::unix_millis(claim.until).into();
             object["last_run"] = claim.last_run.as_ref().map(job::run_json).into();
         }
         output::json_text(&object)
     } else {
         let free = || format!("{}: free", output::escaped(&lock.name));
         let mut text = found.as_ref().map_or_else(free, view::text);
-        text.extend(claim.map(|claim| format!("\n  job: {}", job::text(&claim))));
+        text.extend(claim.map(|claim| format!("\n  job: {}", claim.text)));
         text
     };
     output::print_line(&line)?;

@@ -491,7 +491,11 @@ fn a_job_runs_and_warns_if_an_acl_denies_only_its_run_record() {
         );
     }
     let status = leasehold(&fixture, "status job");
-    assert_eq!((status.code, status.stdout.as_str()), (1, "job: free\n"));
+    let start = format!("job: free\n  job: claimed until {PERIOD_END}; cannot read its runs: ");
+    assert_eq!(status.code, 1, "{status:?}");
+    assert!(status.stdout.starts_with(&start), "{status:?}");
+    let shown = parse(&leasehold(&fixture, "status job --json"));
+    assert_eq!(shown["claimed_until_ms"], PERIOD_END_MS);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::driver::Driver;
 use super::{ActiveRun, Interrupt, Lease, MutexGuard};
@@ -274,6 +274,20 @@ impl Job {
     #[track_caller]
     pub fn status(&self) -> Result<JobStatus> {
         self.driver.call(self.inner.status())
+    }
+
+    /// Queries the store for the end of the last claimed period.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async [`claimed_until`](crate::Job::claimed_until).
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn claimed_until(&self) -> Result<Option<SystemTime>> {
+        self.driver.call(self.inner.claimed_until())
     }
 
     /// Deletes the job's claim and its recorded runs. Returns `false` if there were none.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::future::pending;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::active_run::ActiveRun;
 use super::guard::MutexGuard;
@@ -20,7 +20,8 @@ use crate::error::{Error, Result};
 use crate::model::Loss;
 use crate::model::job_plan::{Plan, Rules};
 use crate::model::job_status::{JobStatus, RunOutcome};
-use crate::model::schedule::{Period, Periods, Schedule, millis, system_time};
+use crate::model::schedule::{Period, Periods, Progress, Schedule, millis, system_time};
+use crate::op::job::Read;
 use crate::op::job_record::{Inspect, Keys, Reset};
 
 /// Work that runs once per period, however many processes try to run it.
@@ -401,14 +402,24 @@ impl Job {
     pub async fn status(&self) -> Result<JobStatus> {
         let inspect = |name| Inspect(Keys::new(&name));
         let (progress, record) = self.options.execute(inspect).await?;
-        let claim = Some(progress.claimed_until).filter(|claim| *claim > 0);
         Ok(JobStatus {
             now: system_time(progress.now),
-            claimed_until: claim.map(system_time),
+            claimed_until: claim_of(progress),
             last_run: record.last,
             previous_run: record.previous,
             last_success: record.success,
         })
+    }
+
+    /// Queries the store for the end of the last claimed period. Unlike [`status`](Self::status),
+    /// this needs no access to the run record.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Config`] if the name is invalid, or another [`Error`] if the request fails.
+    pub async fn claimed_until(&self) -> Result<Option<SystemTime>> {
+        let progress = self.options.execute(|name| Read::new(&name)).await?;
+        Ok(claim_of(progress))
     }
 
     /// Deletes the job's claim and its recorded runs, so that the current period is due again.
@@ -484,6 +495,10 @@ impl Job {
             },
         })
     }
+}
+
+fn claim_of(progress: Progress) -> Option<SystemTime> {
+    (progress.claimed_until > 0).then(|| system_time(progress.claimed_until))
 }
 
 /// Calls work whose output tells nothing about its success.
