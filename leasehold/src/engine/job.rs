@@ -314,7 +314,7 @@ impl Job<'_> {
     async fn sleep(&self, delay: Duration) -> Result<()> {
         let (shutdown, clock) = (&self.engine.shared.shutdown, self.engine.shared.clock);
         let sleep = pin!(async {
-            clock.sleep_until(clock.now().after(delay)).await;
+            clock.sleep(delay).await;
             Ok(())
         });
         shutdown.while_open(sleep).await

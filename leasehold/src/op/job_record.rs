@@ -1,6 +1,6 @@
 //! The run record of a job: a hash without a TTL, beside its claim.
 //!
-//! Each value is an ID, a space and a text that only clients interpret. The ID of a run is its
+//! Each value is an ID, a space and a payload that only clients parse. The ID of a run is its
 //! hold, which tells whether it still has the job's lock, and makes every write idempotent.
 
 use serde::{Deserialize, Serialize};

@@ -43,6 +43,10 @@ impl Clock {
         deadline == Timestamp::NEVER || self.now() < deadline
     }
 
+    pub(crate) fn sleep(self, delay: Duration) -> impl Future<Output = ()> {
+        self.sleep_until(self.now().after(delay))
+    }
+
     /// Sleeps until `deadline`.
     ///
     /// Tokio's timers stop during suspend, so [`Self::Boot`] rereads the clock periodically.

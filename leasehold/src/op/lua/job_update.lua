@@ -2,7 +2,7 @@
 -- KEYS[1]  the run record
 -- ARGV[1]  success or failure: replace the run with the value's ID | observed: keep the first value
 --          with this ID
--- ARGV[2]  the value: an ID, a space and a text
+-- ARGV[2]  the value: an ID and a payload, separated by a space
 -- reply    1
 local record, kind, value = KEYS[1], ARGV[1], ARGV[2]
 

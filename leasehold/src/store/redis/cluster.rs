@@ -381,8 +381,7 @@ impl Shared {
             } else {
                 (delay * 2).min(MAX_REFRESH_DELAY)
             };
-            let next = Clock::Boot.now().after(delay);
-            Clock::Boot.sleep_until(next).await;
+            Clock::Boot.sleep(delay).await;
         }
     }
 

@@ -113,8 +113,7 @@ impl Driver {
 
     async fn run_standby(self: Arc<Self>) {
         while let Some(timeout) = self.wake_owner() {
-            let deadline = Clock::Boot.now().after(timeout);
-            Clock::Boot.sleep_until(deadline).await;
+            Clock::Boot.sleep(timeout).await;
             // Continues without demand too, so that pushes and the end of the stream are read.
             let until_owner_runs = poll_fn(|context| {
                 let mut state = self.state.lock();

@@ -99,9 +99,7 @@ async fn dial_after(
     endpoint: Arc<Endpoint>,
     delay: Duration,
 ) -> Result<Dialled, (Arc<Endpoint>, Error)> {
-    Clock::Boot
-        .sleep_until(Clock::Boot.now().after(delay))
-        .await;
+    Clock::Boot.sleep(delay).await;
     let (sender, pushes) = mpsc::unbounded_channel();
     match endpoint.dial(Some(sender), handshake).await {
         Ok((connection, (capabilities, peer))) => Ok(Dialled {
@@ -119,9 +117,7 @@ async fn dial_after(
 /// connections.
 pub(super) async fn wait_for_demotion(connection: &Connection) {
     loop {
-        Clock::Boot
-            .sleep_until(Clock::Boot.now().after(ROLE_POLL_INTERVAL))
-            .await;
+        Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
         let role = connection.send(redis::cmd("ROLE"), Timestamp::NEVER).await;
         if role.is_ok_and(|role| is_replica(&role)) {
             return;

@@ -90,7 +90,7 @@ impl RenewalConnection {
                 Err(error) => log!(debug, "renewing on the main connection", server, error),
             }
             tokio::select! {
-                () = sleep(RETRY.delay(failures)) => {}
+                () = Clock::Boot.sleep(RETRY.delay(failures)) => {}
                 // The next proof finds out whether `main` must be replaced.
                 () = main.renewal_timed_out.notified() => is_suspect = true,
             }
@@ -120,7 +120,7 @@ impl RenewalConnection {
         let created = own.send(create, Timestamp::NEVER).await?;
         let expected = Clock::Boot.now().since(started).max(MIN_PROOF_TIME);
         let is_stalled = async {
-            sleep(expected).await;
+            Clock::Boot.sleep(expected).await;
             if !is_suspect {
                 main.renewal_timed_out.notified().await;
             }
@@ -155,14 +155,9 @@ impl RenewalConnection {
     /// it as idle, or it could fail unnoticed until a release needs it.
     async fn keep_alive(&self, main: &Connection) {
         loop {
-            sleep(PING_INTERVAL).await;
+            Clock::Boot.sleep(PING_INTERVAL).await;
             self.used.notified().await;
             let _ = main.send(redis::cmd("PING"), Timestamp::NEVER).await;
         }
     }
-}
-
-async fn sleep(delay: Duration) {
-    let deadline = Clock::Boot.now().after(delay);
-    Clock::Boot.sleep_until(deadline).await;
 }
