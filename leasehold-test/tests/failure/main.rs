@@ -8,6 +8,7 @@
     reason = "test helpers fail by panicking"
 )]
 
+mod backlog;
 mod blocked;
 mod cluster;
 mod crash;

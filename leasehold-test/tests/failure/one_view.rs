@@ -122,22 +122,6 @@ async fn a_stalled_main_connection_is_replaced_although_the_server_rejects_the_p
 }
 
 #[tokio::test]
-async fn a_backlog_on_the_only_connection_does_not_delay_a_renewal() {
-    let server = Server::start().await;
-    let proxy = Proxy::start(server.port()).await;
-    let builder = Client::builder().response_timeout(LONG).call_timeout(LONG);
-    let client = builder.connect(&proxy.url()).await.unwrap();
-    let guard = client.mutex("x").ttl(TTL * 3).lock().await.unwrap();
-    proxy.set_upstream(0);
-    proxy.set_flow(Direction::Requests, Flow::Throttled(200_000));
-    // The throttle makes this take about 10 s, which is longer than the lease.
-    let mutex = client.mutex("other");
-    let backlog = try_join_all((0..22_000).map(|_| mutex.is_locked()));
-    backlog.await.unwrap();
-    assert!(guard.lease().is_held());
-}
-
-#[tokio::test]
 async fn checks_of_a_lock_that_changes_constantly_do_not_starve_renewals() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;

@@ -130,6 +130,7 @@ impl ClientBuilder {
     /// Sets how long the client waits for the reply to a single command.
     ///
     /// Defaults to 2 seconds. After two consecutive timeouts, the client replaces the connection.
+    /// While a backlog of requests keeps getting replies, only the limits of each call apply.
     #[doc(alias = "command_timeout")]
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {

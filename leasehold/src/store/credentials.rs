@@ -306,12 +306,7 @@ impl Login {
             Error::Refused(Refusal::Tls(_)) => true,
             _ => false,
         };
-        can_change && self.has_worked()
-    }
-
-    /// Returns `true` if the client has connected before.
-    pub(crate) fn has_worked(&self) -> bool {
-        self.has_worked.load(Ordering::Relaxed)
+        can_change && self.has_worked.load(Ordering::Relaxed)
     }
 
     fn with_default_user(&self, mut credentials: Credentials) -> Credentials {

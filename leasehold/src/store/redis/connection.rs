@@ -116,6 +116,9 @@ impl Connection {
     /// Waits for a reply until `deadline`, but no longer than the response timeout. After an error,
     /// the server may have executed the request.
     ///
+    /// The response timeout does not run while a backlog moves. Otherwise a queued request, such as
+    /// a release, would lose its place each time, and might never be sent.
+    ///
     /// The timer runs on the caller's runtime, so a call times out even if the client's is blocked.
     pub(super) async fn receive<T>(
         &self,
@@ -123,18 +126,19 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<T> {
         let started = Clock::Boot.now();
-        let deadline = deadline.min(started.after(self.response_timeout));
-        let mut next_check = started;
+        let limit = |since: Timestamp| deadline.min(since.after(self.response_timeout));
+        let (mut silent_since, mut next_check) = (started, started);
         let reply = loop {
-            next_check = next_check.after(SLOW_REPLY).min(deadline);
-            match Clock::Boot.timeout_at(next_check, reply.receive()).await {
-                Some(reply) => break reply,
-                None if next_check < deadline => self.on_slow_reply.notify_one(),
-                None => {
-                    self.record_timeout(started);
-                    return Err(Error::Timeout(deadline.since(started)));
-                }
+            next_check = next_check.after(SLOW_REPLY).min(limit(silent_since));
+            if let Some(reply) = Clock::Boot.timeout_at(next_check, reply.receive()).await {
+                break reply;
             }
+            silent_since = started.max(self.queue.backlog_moved_at());
+            if next_check >= limit(silent_since) {
+                self.record_timeout(silent_since);
+                return Err(Error::Timeout(next_check.since(started)));
+            }
+            self.on_slow_reply.notify_one();
         };
         let reply = reply.map_err(|cause| {
             self.close();

@@ -264,7 +264,7 @@ impl Endpoint {
                 return Err(self.login_failed(cause, credentials.as_ref()));
             }
         };
-        let queue = RequestQueue::new(handle.clone(), io, self.login.has_worked());
+        let queue = RequestQueue::new(handle.clone(), io);
         self.login_succeeded(credentials.as_ref());
         self.history.lock().dialect = Some(handle.dialect);
         let mut tasks = JoinSet::new();

@@ -47,6 +47,7 @@ mod tls;
 mod topology;
 mod tracking;
 mod url;
+mod window;
 
 use std::sync::Arc;
 

@@ -25,13 +25,15 @@ use tokio::task::{coop, yield_now};
 
 use super::driver::{Driver, Standby};
 use super::handle::Handle;
+use super::window::Window;
+use crate::model::Timestamp;
+use crate::store::Clock;
+use crate::sync::Mutex;
 use crate::threads::is_renewal_thread;
 
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
 const MAX_BATCH: usize = 32;
-/// The number of requests in flight at which queued ones wait.
-const MAX_IN_FLIGHT: usize = 1024;
 
 /// The queue of requests to one connection. The server executes them in the order of submission,
 /// except that those of the renewal thread come first.
@@ -39,6 +41,7 @@ const MAX_IN_FLIGHT: usize = 1024;
 pub(super) struct RequestQueue {
     ordinary: mpsc::UnboundedSender<QueuedRequest>,
     urgent: mpsc::UnboundedSender<QueuedRequest>,
+    backlog_moved_at: Arc<Mutex<Timestamp>>,
     pub(super) driver: Arc<Driver>,
 }
 
@@ -73,26 +76,21 @@ impl<T> PendingReply<T> {
 
 impl RequestQueue {
     /// Creates the queue. `io` is the `redis` crate's I/O future for `handle`.
-    ///
-    /// After a reconnect, few requests are in flight at first. Otherwise the backlog that stalled
-    /// the previous connection could fill this one ahead of a renewal.
-    pub(super) fn new(
-        handle: Handle,
-        io: impl Future<Output = ()> + Send + 'static,
-        is_reconnect: bool,
-    ) -> Self {
-        let limit = if is_reconnect {
-            2 * MAX_BATCH
-        } else {
-            MAX_IN_FLIGHT
-        };
+    pub(super) fn new(handle: Handle, io: impl Future<Output = ()> + Send + 'static) -> Self {
+        let moved_at = Arc::new(Mutex::new(Clock::Boot.now()));
         let ((ordinary, queue), (urgent, first)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         Self {
             ordinary,
             urgent,
-            driver: Driver::new(run(handle, io, queue, first, limit)),
+            backlog_moved_at: Arc::clone(&moved_at),
+            driver: Driver::new(run(handle, io, queue, first, moved_at)),
         }
+    }
+
+    /// Returns when a reply last arrived while requests had to wait in the queue.
+    pub(super) fn backlog_moved_at(&self) -> Timestamp {
+        *self.backlog_moved_at.lock()
     }
 
     /// Queues a request before returning. Needs no runtime.
@@ -137,23 +135,23 @@ async fn run(
     driver: impl Future<Output = ()>,
     mut queue: mpsc::UnboundedReceiver<QueuedRequest>,
     mut urgent: mpsc::UnboundedReceiver<QueuedRequest>,
-    limit: usize,
+    backlog_moved_at: Arc<Mutex<Timestamp>>,
 ) {
     let mut driver = pin!(driver);
     let mut in_flight = InFlightBatches {
         handle,
         batches: VecDeque::new(),
-        requests: 0,
-        limit,
+        window: Window::new(Clock::Boot.now()),
     };
     let driver_waker = Arc::new(DriverWaker::default());
     let waker = Waker::from(Arc::clone(&driver_waker));
     let (mut requests, mut last_write) = (vec![], 0);
     loop {
-        let before = requests.len();
+        let (before, now) = (requests.len(), Clock::Boot.now());
+        in_flight.window.advance(now);
         while let Poll::Ready(1..) = poll!(pin!(urgent.recv_many(&mut requests, usize::MAX))) {}
         let is_full = loop {
-            let room = in_flight.room().saturating_sub(requests.len());
+            let room = in_flight.window.room().saturating_sub(requests.len());
             let Poll::Ready(1..) = poll!(pin!(queue.recv_many(&mut requests, room))) else {
                 break room == 0;
             };
@@ -173,12 +171,14 @@ async fn run(
             Poll::Ready(driver.as_mut().poll(&mut Context::from_waker(&waker)))
         };
         let is_closed = poll_fn(poll_driver).await.is_ready();
-        in_flight.deliver_replies();
+        if in_flight.deliver_replies() && is_full {
+            *backlog_moved_at.lock() = now;
+        }
         if is_closed {
             return;
         }
         // A queue that was not read to its end will not wake this task, but the driver will.
-        if !is_full || in_flight.room() == 0 {
+        if !is_full || in_flight.window.room() == 0 {
             pending!();
         }
     }
@@ -218,17 +218,10 @@ struct InFlightBatches {
     handle: Handle,
     /// Each with its number of requests.
     batches: VecDeque<(BoxFuture<'static, ()>, usize)>,
-    requests: usize,
-    /// Grows with each reply, up to [`MAX_IN_FLIGHT`].
-    limit: usize,
+    window: Window,
 }
 
 impl InFlightBatches {
-    /// Returns the number of queued requests that may be sent now.
-    fn room(&self) -> usize {
-        self.limit.saturating_sub(self.requests)
-    }
-
     fn send_all(&mut self, requests: impl Iterator<Item = QueuedRequest>) {
         let mut commands = vec![];
         for request in requests {
@@ -289,18 +282,20 @@ impl InFlightBatches {
         // The first poll hands the batch to the driver, whose channel has no limit.
         if !poll_without_waker(&mut batch) {
             self.batches.push_back((batch, requests));
-            self.requests += requests;
+            self.window.on_sent(requests);
         }
     }
 
-    fn deliver_replies(&mut self) {
+    /// Returns `true` if there were any.
+    fn deliver_replies(&mut self) -> bool {
+        let before = self.batches.len();
         while let Some((batch, requests)) = self.batches.front_mut()
             && poll_without_waker(batch)
         {
-            self.requests -= *requests;
-            self.limit = MAX_IN_FLIGHT.min(self.limit + *requests);
+            self.window.on_replies(*requests);
             self.batches.pop_front();
         }
+        self.batches.len() < before
     }
 }
 
@@ -337,7 +332,7 @@ mod tests {
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let connection = MultiplexedConnection::new_with_config(&info, client, config);
         let (handle, driver) = connection.await.unwrap();
-        let queue = RequestQueue::new(Handle::new(handle, Dialect::Resp3), driver, false);
+        let queue = RequestQueue::new(Handle::new(handle, Dialect::Resp3), driver);
         let mut owner = None;
         (queue.driver).set_owner(&tokio::runtime::Handle::current(), |task| {
             owner = Some(task);

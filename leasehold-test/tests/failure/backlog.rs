@@ -1,0 +1,39 @@
+//! More concurrent calls than the link can carry neither lose a lock nor leave one behind.
+
+use futures_util::future::{join_all, try_join_all};
+use leasehold::Client;
+use leasehold_test::proxy::{Direction, Flow};
+use leasehold_test::{LONG, Proxy, Server, TTL, long_timeouts};
+
+#[tokio::test]
+async fn a_backlog_on_the_only_connection_does_not_delay_a_renewal() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts().connect(&proxy.url()).await.unwrap();
+    let guard = client.mutex("x").ttl(TTL * 3).lock().await.unwrap();
+    proxy.set_upstream(0);
+    proxy.set_flow(Direction::Requests, Flow::Throttled(20_000));
+    // The throttle makes this take about 10 s, which is longer than the lease.
+    let mutex = client.mutex("other");
+    let backlog = try_join_all((0..2_200).map(|_| mutex.is_locked()));
+    backlog.await.unwrap();
+    assert!(guard.lease().is_held());
+}
+
+#[tokio::test]
+async fn a_release_keeps_its_place_in_a_backlog_that_outlasts_the_response_timeout() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let builder = Client::builder().call_timeout(LONG).ttl(LONG);
+    let client = builder.connect(&proxy.url()).await.unwrap();
+    let guard = client.mutex("x").lock().await.unwrap();
+    proxy.set_flow(Direction::Requests, Flow::Throttled(50_000));
+    // A counter update is not retried, so it would fail if it lost its place.
+    let counter = client.counter("calls");
+    let backlog = join_all((0..2_500).map(|_| counter.add(1)));
+    let backlog = tokio::task::coop::unconstrained(backlog);
+    let (updates, released) = tokio::join!(biased; backlog, guard.release());
+    released.unwrap();
+    assert_eq!(updates.iter().filter(|result| result.is_err()).count(), 0);
+    assert!(!server.query::<bool>(&["EXISTS", "x"]).await);
+}
