@@ -8,6 +8,7 @@ use redis::{Cmd, Pipeline, Value};
 use tokio::sync::Notify;
 
 use super::capabilities::Capabilities;
+use super::driver::Standby;
 use super::error;
 use super::pipeline::{Commands, PendingReply, RequestQueue};
 use crate::error::{Error, Result};
@@ -85,6 +86,11 @@ impl Connection {
     /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
     pub(super) fn close(&self) {
         self.queue.driver.stop();
+    }
+
+    /// Makes the current runtime take over the I/O if the client's runtime is blocked.
+    pub(super) fn stand_by(&self) -> Option<Standby> {
+        self.queue.driver.stand_by()
     }
 
     /// Queues a request before returning. Pass the result to [`Connection::receive`].

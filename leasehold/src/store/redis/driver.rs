@@ -1,8 +1,8 @@
 //! Polls the I/O of one connection, even if the runtime that it belongs to is blocked or gone.
 //!
 //! A task on the callers' runtime owns the I/O, so that their requests need no thread switch. While
-//! the renewal thread waits for a reply, it stands by, and takes over if the owner does not run.
-//! The owner takes the I/O back as soon as it runs again.
+//! the renewal thread waits for a reply or a push, it stands by, and takes over if the owner does
+//! not run. The owner takes the I/O back as soon as it runs again.
 
 use std::fmt;
 use std::future::poll_fn;

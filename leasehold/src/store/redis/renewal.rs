@@ -4,7 +4,7 @@
 //! it follows the main connection, and is used only after proving that it reaches the same server.
 //! Until then, and after a renewal times out, those requests use the main connection.
 
-use std::mem::take;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::session::{ActiveSession, Session, SessionContext};
 use super::slots::hash_tag;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
-use crate::store::{Clock, Event};
+use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -60,39 +60,55 @@ impl RenewalConnection {
         server: Arc<Endpoint>,
         context: SessionContext,
     ) {
-        let (mut failures, mut has_warned, mut is_suspect) = (0, false, false);
+        self.used.notified().await;
+        let mut failures = 0;
         loop {
-            self.used.notified().await;
-            if !main.connection.is_open() {
-                return;
+            let active = tokio::select! {
+                active = self.open_with_retries(&main, failures, &server, &context) => active,
+                never = read_pushes(&main, &*context.events) => match never {},
+            };
+            let Some(active) = active else { return };
+            *self.session.lock() = Some(Arc::clone(&active.session));
+            // The connection that carries the checks must be the one that tracks the keys.
+            context.events.on_event(Event::InvalidatedAll);
+            tokio::select! {
+                () = active.session.connection.closed() => failures = 1,
+                never = self.keep_alive(&main.connection) => match never {},
             }
-            match self
-                .open(&main, take(&mut is_suspect), &server, &context)
-                .await
-            {
-                Ok(active) => {
-                    (failures, has_warned) = (0, false);
-                    *self.session.lock() = Some(Arc::clone(&active.session));
-                    // The connection that carries the checks must be the one that tracks the keys.
-                    context.events.on_event(Event::InvalidatedAll);
-                    tokio::select! {
-                        () = active.session.connection.closed() => {}
-                        () = self.keep_alive(&main.connection) => {}
-                    }
-                    // A timeout from before the proof says nothing about `main` now.
-                    main.renewal_timed_out.notified().now_or_never();
-                    context.events.on_event(Event::InvalidatedAll);
-                }
+            // A timeout from before the proof says nothing about `main` now.
+            main.renewal_timed_out.notified().now_or_never();
+            context.events.on_event(Event::InvalidatedAll);
+        }
+    }
+
+    /// Returns `None` once `main` is closed.
+    async fn open_with_retries(
+        &self,
+        main: &Session,
+        mut failures: u32,
+        server: &Endpoint,
+        context: &SessionContext,
+    ) -> Option<ActiveSession> {
+        let (mut has_warned, mut is_suspect) = (false, false);
+        loop {
+            if failures > 0 {
+                is_suspect = tokio::select! {
+                    () = Clock::Boot.sleep(RETRY.delay(failures - 1)) => false,
+                    // The next proof finds out whether `main` must be replaced.
+                    () = main.renewal_timed_out.notified() => true,
+                };
+                self.used.notified().await;
+            }
+            if !main.connection.is_open() {
+                return None;
+            }
+            match self.open(main, is_suspect, server, context).await {
+                Ok(active) => return Some(active),
                 Err(error) if !has_warned && !error.is_retryable() => {
                     has_warned = true;
                     log!(warn, "renewing on the main connection", server, error);
                 }
                 Err(error) => log!(debug, "renewing on the main connection", server, error),
-            }
-            tokio::select! {
-                () = Clock::Boot.sleep(RETRY.delay(failures)) => {}
-                // The next proof finds out whether `main` must be replaced.
-                () = main.renewal_timed_out.notified() => is_suspect = true,
             }
             failures = failures.saturating_add(1);
         }
@@ -153,11 +169,24 @@ impl RenewalConnection {
 
     /// Pings `main` while this connection is in use. Otherwise the server or a firewall could close
     /// it as idle, or it could fail unnoticed until a release needs it.
-    async fn keep_alive(&self, main: &Connection) {
+    async fn keep_alive(&self, main: &Connection) -> Infallible {
         loop {
             Clock::Boot.sleep(PING_INTERVAL).await;
             self.used.notified().await;
             let _ = main.send(redis::cmd("PING"), Timestamp::NEVER).await;
         }
     }
+}
+
+/// Stands by on `main` while it tracks holds, so that a blocked runtime does not hide their loss.
+async fn read_pushes(main: &Session, events: &dyn EventHandler) -> Infallible {
+    let mut has_holds = events.has_tracked_holds();
+    while main.tracking.is_supported() {
+        let is_needed = *has_holds.borrow_and_update();
+        let _standby = is_needed.then(|| main.connection.stand_by());
+        if has_holds.changed().await.is_err() {
+            break;
+        }
+    }
+    std::future::pending().await
 }

@@ -30,7 +30,7 @@ pub(super) struct Session {
     /// For the requests of callers, and for those of the renewal thread.
     replication: [Replication; 2],
     pub(super) delete_if_equal: Arc<DeleteIfEqualProbe>,
-    tracking: Tracking,
+    pub(super) tracking: Tracking,
     checks: Semaphore,
     /// The main connection, if this is the renewal connection.
     main: Option<Arc<Connection>>,
@@ -103,7 +103,12 @@ impl Session {
             replication: [client, supervisor]
                 .map(|runtime| Replication::start(&connection, &mut tasks, runtime)),
             delete_if_equal: DeleteIfEqualProbe::start(&connection, &mut tasks),
-            tracking: Tracking::start(dialled.pushes, Arc::clone(&context.events), &mut tasks),
+            tracking: Tracking::start(
+                dialled.capabilities.dialect,
+                dialled.pushes,
+                Arc::clone(&context.events),
+                &mut tasks,
+            ),
             checks: Semaphore::new(MAX_CHECKED_HOLDS.into()),
             main: context.main.clone(),
             renewal_timed_out: Notify::new(),

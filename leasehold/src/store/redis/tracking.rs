@@ -31,25 +31,29 @@ pub(super) struct Tracking {
 enum State {
     Off,
     On,
-    Refused,
+    Unsupported,
 }
 
 impl Tracking {
     /// Starts the task that reports the invalidations among `pushes`.
     pub(super) fn start(
+        dialect: Dialect,
         mut pushes: UnboundedReceiver<PushInfo>,
         events: Arc<dyn EventHandler>,
         tasks: &mut JoinSet<()>,
     ) -> Self {
         let (reply, mut replies) = mpsc::unbounded_channel::<PendingReply<Value>>();
-        let state = Arc::new(Mutex::new(State::Off));
+        let state = Arc::new(Mutex::new(match dialect {
+            Dialect::Resp3 => State::Off,
+            Dialect::Resp2 | Dialect::Minimal => State::Unsupported,
+        }));
         let shared = Arc::clone(&state);
         tasks.spawn(async move {
             while let Some(mut reply) = replies.recv().await
                 && let Ok(Value::ServerError(error)) = reply.receive().await
             {
                 if error::refuses_command(&error) {
-                    *shared.lock() = State::Refused;
+                    *shared.lock() = State::Unsupported;
                     return log!(
                         debug,
                         "CLIENT TRACKING rejected; only renewals detect a loss",
@@ -66,14 +70,17 @@ impl Tracking {
         Self { state, reply }
     }
 
+    pub(super) fn is_supported(&self) -> bool {
+        *self.state.lock() != State::Unsupported
+    }
+
     /// Queues the commands that track `keys`, unless the server has rejected tracking.
     ///
     /// The renewal connection needs no report of its own writes, because each of its requests
     /// tracks its keys again. On the main connection, any request can end the tracking of a key.
     pub(super) fn track(&self, connection: &Connection, keys: &[&str], is_renewal: bool) {
-        let has_pushes = connection.capabilities.dialect == Dialect::Resp3;
         let mut state = self.state.lock();
-        if !has_pushes || *state == State::Refused {
+        if *state == State::Unsupported {
             return;
         }
         if std::mem::replace(&mut *state, State::On) == State::Off {
