@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use leasehold::{Client, Error, JobOutcome, Wire};
+use leasehold::{Client, Error, JobOutcome, RunOutcome, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{LONG, NO_SYNC_DELAY, Server, WAIT, eventually, long_timeouts, step};
 
@@ -161,4 +161,44 @@ async fn a_run_starts_only_once_its_claim_is_replicated() {
     };
     let (outcome, ()) = tokio::join!(run, delay_replication);
     assert_eq!(outcome.unwrap(), JobOutcome::Ran(CLAIMED.to_owned()));
+}
+
+#[tokio::test]
+async fn a_dropped_guard_keeps_a_repeatable_run_locked_until_its_outcome_is_stored() {
+    let (server, proxy, client) = start().await;
+    let other = Client::connect(&server.url()).await.unwrap();
+    let [job, standby] = [client, other].map(|client| client.job("x", CENTURY).attempts(2));
+    let (_, guard) = job.try_claim().await.unwrap().unwrap();
+    let update = || Trigger::script("job_update");
+    let rejected = proxy.reject(update().repeating(), "TRYAGAIN later");
+    drop(guard);
+    rejected.fired().await;
+    // This follows whatever the drop has sent.
+    assert_eq!(job.status().await.unwrap().last_run.unwrap().outcome, None);
+    proxy.clear_faults();
+    let retry = step("the release", standby.try_start_for(LONG)).await;
+    assert!(retry.unwrap().is_err());
+    assert!(standby.status().await.unwrap().last_success.is_some());
+}
+
+#[tokio::test]
+async fn a_guard_that_is_dropped_at_exit_records_its_outcome() {
+    let server = Server::start().await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    for attempts in [1, 2] {
+        let url = server.url();
+        let main = move || {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            runtime.enable_all().build().unwrap().block_on(async {
+                let job = Client::connect(&url).await.unwrap().job("x", CENTURY);
+                let _claim = job.attempts(attempts).try_claim().await.unwrap().unwrap();
+            });
+        };
+        std::thread::spawn(main).join().unwrap();
+        let job = client.job("x", CENTURY);
+        let run = job.status().await.unwrap().last_run.unwrap();
+        assert_eq!(run.outcome, Some(RunOutcome::Finished));
+        assert!(!server.query::<bool>(&["EXISTS", "x"]).await);
+        job.reset().await.unwrap();
+    }
 }

@@ -3,10 +3,12 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+
 use super::hold::Hold;
 use super::job_run::Recorder;
 use super::reentrancy::ReentrantHold;
-use super::release::{reconcile_in_background, release, release_in_background, stop_renewal};
+use super::release::{reconcile_in_background, release, release_after_run, stop_renewal};
 use super::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
@@ -102,9 +104,14 @@ impl OwnedHold {
     }
 
     async fn release_and_disarm(&mut self) -> Result<()> {
-        if let Some(run) = self.run.take() {
-            // The recorder logs a failure, and keeps trying.
-            let _ = Box::pin(run.record(&self.engine)).await;
+        if let Some(run) = &self.run
+            && let Err(error) = run.record(&self.engine).await
+        {
+            if !run.is_settled() {
+                // `Drop` retries the outcome, and then releases the mutex.
+                return self.hold.check_not_lost().and(Err(error));
+            }
+            run.warn(&error);
         }
         self.leave();
         let shared = &self.engine.shared;
@@ -157,14 +164,18 @@ impl OwnedHold {
 
 impl Drop for OwnedHold {
     fn drop(&mut self) {
-        if let Some(run) = self.run.take() {
-            run.submit(&self.engine);
-        }
+        let run = self.run.take().filter(|run| !run.is_settled());
         self.leave();
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
-            OnDrop::Release => release_in_background(&self.engine, &self.hold),
+            OnDrop::Release => release_after_run(&self.engine, &self.hold, run),
             OnDrop::Reconcile(reentrant) => reconcile_in_background(&self.engine, reentrant),
-            OnDrop::Nothing | OnDrop::Leave(_) => {}
+            OnDrop::Nothing | OnDrop::Leave(_) => {
+                if let Some(run) = run {
+                    let (reaper, shared) = (&self.engine.reaper, &self.engine.shared);
+                    let in_flight = reaper.in_flight();
+                    reaper.spawn(run.record_in_background(shared).map(|()| drop(in_flight)));
+                }
+            }
         }
     }
 }

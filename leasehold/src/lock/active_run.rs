@@ -58,11 +58,11 @@ impl ActiveRun {
     ///
     /// Returns an error if the store has not confirmed the outcome within three quarters of the
     /// remaining lease. If the run cannot be [repeated](crate::Job::attempts), the call timeout
-    /// applies too. The client retries in the background for up to one TTL.
+    /// applies too. The release of the guard retries the outcome.
     ///
     /// # Cancel safety
     ///
-    /// Once polled, the write continues in the background.
+    /// If the future is dropped after it was polled, the release of the guard records the outcome.
     pub async fn finish(self, outcome: RunOutcome) -> Result<()> {
         self.set_outcome(outcome);
         match &self.recorder {

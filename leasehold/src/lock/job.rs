@@ -284,9 +284,6 @@ impl Job {
     /// Like [`try_start`](Self::try_start), but returns the period. The guard's release records the
     /// run as [finished](RunOutcome::Finished).
     ///
-    /// With [`attempts`](Self::attempts), await the release. If you drop the guard instead, another
-    /// replica may find the mutex free before the outcome is stored, and repeat the run.
-    ///
     /// # Errors
     ///
     /// Returns the same errors as [`try_run`](Self::try_run).
