@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
 
 use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome};
+use tokio::time::{sleep, timeout};
 
 use super::locks::AnyGuard;
 use super::session::Attempt;
@@ -14,6 +15,9 @@ use crate::output::{format_duration, format_time};
 
 /// How far daylight saving time moves the clocks.
 const CLOCK_CHANGE: Duration = Duration::from_secs(3600);
+/// How long a replica that has the lock may take to claim the period.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn job(client: &Client, task: &Run, spec: &JobSpec) -> Job {
     let name = &task.locks.names[0];
@@ -56,10 +60,32 @@ pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result
                 format_duration(starts_in)
             ))
         }
-        Err(_) => Err(format!(
-            "job {name:?} is still running, or its lock was not available in this period"
-        )),
+        Err(outcome) => {
+            if let JobOutcome::Busy { next, .. } = outcome {
+                warn_unless_claimed(&job, next.start()).await;
+            }
+            Err(format!(
+                "job {name:?} is still running, or its lock was not available in this period"
+            ))
+        }
     })
+}
+
+/// Warns unless the holder of the job's busy lock claims the period that ends at `end`. That is
+/// usually another replica, which is only two requests ahead.
+async fn warn_unless_claimed(job: &Job, end: SystemTime) {
+    let claimed = async {
+        while job.claimed_until().await.ok().flatten() < Some(end) {
+            sleep(CLAIM_POLL_INTERVAL).await;
+        }
+    };
+    if timeout(CLAIM_TIMEOUT, claimed).await.is_err() {
+        warn(&format!(
+            "job {:?} has not run in this period, because an earlier run or another client holds \
+             its lock",
+            job.name()
+        ));
+    }
 }
 
 fn between(earlier: SystemTime, later: SystemTime) -> Duration {

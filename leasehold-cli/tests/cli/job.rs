@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::net::TcpListener;
 
-use leasehold_test::{Port, Server};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{Port, Proxy, Server};
 use serde_json::{Value, json};
 
 use crate::support::{Fixture, Process, ProcessOutput, SHORT_TTL, SHORT_WAIT, alive, eventually};
@@ -36,6 +37,7 @@ on_each_store![
     the_command_receives_its_period,
     a_quiet_daily_run_warns_near_the_start_of_a_period,
     a_quiet_run_warns_of_a_claim_far_ahead,
+    a_quiet_run_warns_if_a_busy_lock_leaves_its_period_without_a_run,
     a_quiet_run_warns_of_a_name_that_shares_its_claim,
 ];
 
@@ -439,6 +441,29 @@ fn a_quiet_run_warns_of_a_claim_far_ahead(fixture: &Fixture) {
     leasehold(fixture, "job job reset");
     let ran = assert_run(fixture, &hourly, "echo ran", 0);
     assert_eq!((ran.stdout.as_str(), ran.stderr.as_str()), ("ran\n", ""));
+}
+
+fn a_quiet_run_warns_if_a_busy_lock_leaves_its_period_without_a_run(fixture: &Fixture) {
+    assert_eq!(leasehold(fixture, "acquire job --lease 1h").code, 0);
+    let skipped = assert_run(fixture, &[ONCE, &["-q", "-E", "0"]].concat(), "false", 0);
+    let warning = "warning: job \"job\" has not run in this period";
+    assert!(skipped.stderr.contains(warning), "{skipped:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quiet_run_warns_if_a_signal_interrupts_its_claim() {
+    let (fixture, server) = (Fixture::local(), Server::start().await);
+    let proxy = Proxy::start(server.port()).await;
+    let claim = Trigger::script("job_claim");
+    let claim = proxy.inject(claim, Point::AfterExecution, Action::Stall);
+    let (url, log) = (proxy.url(), File::create(fixture.file("log")).unwrap());
+    let args = [&["run", "-q", "--url", &url], ONCE, &["job", "--", "true"]].concat();
+    let mut run = Process::spawn(fixture.leasehold(&args).stderr(log));
+    claim.fired().await;
+    run.signal("TERM");
+    fixture.wait_for_text("log", "canceled while it claimed its period");
+    claim.resume();
+    assert_eq!(run.wait().code, 143);
 }
 
 fn a_quiet_run_warns_of_a_name_that_shares_its_claim(fixture: &Fixture) {

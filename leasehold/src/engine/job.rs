@@ -68,6 +68,20 @@ struct Due {
     read_at: Timestamp,
 }
 
+/// Reports, when it is dropped, that the named job may have a claim without a run.
+struct CancelWarning<'a>(Option<&'a str>);
+
+impl Drop for CancelWarning<'_> {
+    fn drop(&mut self) {
+        if let Some(name) = self.0 {
+            config_warning(&format!(
+                "job {name:?} was canceled while it claimed its period, which may now count as an \
+                 abandoned run; a reset clears the claim"
+            ));
+        }
+    }
+}
+
 impl Skipped {
     fn new(planner: &Planner<'_>) -> Self {
         let (plan, (next, starts_in)) = (planner.plan(), planner.next());
@@ -226,9 +240,17 @@ impl Job<'_> {
         Ok(planner)
     }
 
+    /// Claims the period, and warns if the caller is canceled meanwhile.
+    async fn start(&self, due: Due, limit: WaitLimit) -> Result<Started> {
+        let mut warning = CancelWarning(Some(self.name()));
+        let result = self.claim(due, limit).await;
+        warning.0.take();
+        result
+    }
+
     /// Records the claim. A request without a reply may have used up the period, so a caller that
     /// can wait retries it for as long as it holds the mutex.
-    async fn start(&self, due: Due, limit: WaitLimit) -> Result<Started> {
+    async fn claim(&self, due: Due, limit: WaitLimit) -> Result<Started> {
         let Due {
             run,
             hold: mut owned,
