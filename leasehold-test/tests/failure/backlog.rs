@@ -30,7 +30,7 @@ async fn a_release_keeps_its_place_in_a_backlog_that_outlasts_the_response_timeo
     proxy.set_flow(Direction::Requests, Flow::Throttled(50_000));
     // A counter update is not retried, so it would fail if it lost its place.
     let counter = client.counter("calls");
-    let backlog = join_all((0..2_500).map(|_| counter.add(1)));
+    let backlog = join_all((0..2_500).map(|_| counter.fetch_add(1)));
     let backlog = tokio::task::coop::unconstrained(backlog);
     let (updates, released) = tokio::join!(biased; backlog, guard.release());
     released.unwrap();

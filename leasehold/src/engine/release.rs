@@ -198,7 +198,7 @@ impl BackgroundRelease {
         let span = self.shared.telemetry.release_span(&spec.name, &spec.id);
         let job_run = self.job_run.as_ref();
         let outcome = job_run.map(|run| run.record_in_background(&self.shared));
-        // Another client repeats such a run if it finds the mutex free before the outcome is stored.
+        // Another client repeats such a run if it finds the mutex free and no outcome stored.
         let must_wait = job_run.is_some_and(|run| run.may_be_repeated);
         let is_delayed = must_wait || !self.shared.store.queues_at_once(&spec.name);
         let first = FirstRequest {

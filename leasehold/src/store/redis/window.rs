@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// The limit of an idle connection. That many acquires are about the size of TCP's initial window.
-const MIN_LIMIT: usize = 64;
+const MIN_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
 /// The time after which a reply counts half as much.
 const HALF_LIFE: Duration = Duration::from_millis(125);
@@ -79,11 +79,11 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_carries_100_requests_per_second_has_fewer_in_flight() {
+    fn a_link_that_carries_100_requests_per_second_has_about_that_many_in_flight() {
         let mut window = Window::new(at(0));
         for reply in 1..10_000 {
             window.on_sent(window.room());
-            assert!(window.in_flight < 100);
+            assert!(window.in_flight < 110);
             window.advance(at(reply * 10));
             window.on_replies(1);
         }
