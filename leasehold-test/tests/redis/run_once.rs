@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use leasehold::{Client, Error, JobOutcome, RunOutcome, Wire};
+use leasehold::{Client, Credentials, Error, JobOutcome, RunOutcome, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
-use leasehold_test::{LONG, NO_SYNC_DELAY, Server, WAIT, eventually, long_timeouts, step};
+use leasehold_test::{LONG, NO_SYNC_DELAY, Server, TTL, WAIT, eventually, long_timeouts, step};
 
 /// A period that no test outlasts.
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -201,4 +201,52 @@ async fn a_guard_that_is_dropped_at_exit_records_its_outcome() {
         assert!(!server.query::<bool>(&["EXISTS", "x"]).await);
         job.reset().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_run_that_cannot_be_repeated_is_released_although_its_outcome_is_rejected() {
+    let (server, proxy, client) = start().await;
+    for is_awaited in [true, false] {
+        let job = client
+            .job("x", CENTURY)
+            .ttl(if is_awaited { TTL } else { LONG });
+        let (_, guard) = job.try_claim().await.unwrap().unwrap();
+        let _full = proxy.reject(Trigger::script("job_update").repeating(), "OOM no memory");
+        if is_awaited {
+            guard.release().await.unwrap();
+        } else {
+            let _cut = proxy.inject(Trigger::command("HDEL"), POINTS[0], Action::Disconnect);
+            drop(guard);
+        }
+        eventually("the release", async || {
+            !server.query::<bool>(&["EXISTS", "x"]).await
+        })
+        .await;
+        proxy.clear_faults();
+        eventually("the outcome", async || {
+            job.status().await.unwrap().last_success.is_some()
+        })
+        .await;
+        job.reset().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_outcome_outlasts_a_gap_in_rotating_credentials() {
+    let server = Server::start().await;
+    let user = ["ACL", "SETUSER", "app", "on", ">p", "~*", "&*", "+@all"];
+    server.query::<()>(&user).await;
+    let token = async || Ok::<_, String>(Credentials::new("p").username("app"));
+    let builder = Client::builder().credentials_provider(token).ttl(LONG);
+    let client = builder.connect(&server.url()).await.unwrap();
+    let job = client.job("x", CENTURY).attempts(2);
+    let (run, guard) = job.try_start().await.unwrap().unwrap();
+    server.query::<()>(&["ACL", "DELUSER", "app"]).await;
+    let is_final = async || job.status().await.is_err_and(|error| !error.is_retryable());
+    eventually("the rejection counts as permanent", is_final).await;
+    let finish = step("the outcome", run.finish(RunOutcome::Succeeded));
+    let (stored, ()) = tokio::join!(biased; finish, server.query::<()>(&user));
+    stored.unwrap();
+    guard.release().await.unwrap();
+    assert!(job.status().await.unwrap().last_success.is_some());
 }

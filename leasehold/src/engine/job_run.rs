@@ -5,9 +5,12 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 
+use super::exit::EXIT_TIMEOUT;
 use super::hold::Hold;
-use super::retry::retry;
+use super::reaper::InFlightGuard;
+use super::retry::Retry;
 use super::shared::Shared;
 use super::state::Engine;
 use crate::error::{Error, Result};
@@ -15,7 +18,7 @@ use crate::model::Timestamp;
 use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::schedule::millis;
 use crate::op::job_record::Update;
-use crate::store::{RequestOptions, Response};
+use crate::store::{Outcome, RequestOptions, Response};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -58,6 +61,10 @@ impl Recorder {
         }
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        !matches!(*self.state.lock(), State::Running(_))
+    }
+
     pub(super) fn is_settled(&self) -> bool {
         matches!(*self.state.lock(), State::Settled)
     }
@@ -72,24 +79,24 @@ impl Recorder {
             true => within_lease,
             false => within_lease.min(shared.call_timeout),
         };
-        self.write(shared, shared.clock.now().after(wait)).await
+        let options = RequestOptions::new(shared.clock.now().after(wait));
+        self.write(shared, options).await
     }
 
-    /// Submits the outcome before returning. The future retries it for one TTL, and logs a failure.
-    pub(super) fn record_in_background(
-        self: &Arc<Self>,
-        shared: &Arc<Shared>,
-    ) -> BoxFuture<'static, ()> {
+    /// Submits the outcome before returning, and retries it in the background for one TTL.
+    pub(super) fn record_in_background(self: &Arc<Self>, engine: &Engine) -> OutcomeWrite {
+        let (shared, now) = (&engine.shared, engine.shared.clock.now());
         let wait = shared.call_timeout.max(self.hold.max_ttl().as_duration());
-        let (this, write) = (
-            Arc::clone(self),
-            self.write(shared, shared.clock.now().after(wait)),
-        );
-        Box::pin(async move {
-            if let Err(error) = write.await {
-                this.warn(&error);
-            }
-        })
+        let (sender, ended) = watch::channel(());
+        let task = BackgroundWrite {
+            recorder: Arc::clone(self),
+            shared: Arc::clone(shared),
+            started_at: now,
+            pending: Some((engine.reaper.in_flight(), sender)),
+        };
+        let write = self.write(shared, RequestOptions::new(now.after(wait)));
+        engine.reaper.spawn(task.run(write));
+        OutcomeWrite(ended)
     }
 
     pub(super) fn warn(&self, error: &Error) {
@@ -97,28 +104,34 @@ impl Recorder {
         log!(warn, "cannot record how the job's run ended", lock, error);
     }
 
-    fn write(
-        self: &Arc<Self>,
-        shared: &Arc<Shared>,
-        deadline: Timestamp,
-    ) -> BoxFuture<'static, Result<()>> {
+    /// Submits the outcome before returning. The future retries it until the deadline.
+    fn write(self: &Arc<Self>, shared: &Arc<Shared>, options: RequestOptions) -> Write {
         let (this, shared) = (Arc::clone(self), Arc::clone(shared));
-        let options = RequestOptions::new(deadline);
-        let mut first = Some(this.submit(&shared, options.clone()));
+        let mut response = this.submit(&shared, options.clone());
         Box::pin(async move {
-            let resubmit = || this.submit(&shared, options.clone());
-            let attempt = || first.take().unwrap_or_else(resubmit);
-            let result = retry(shared.clock, deadline, attempt).await;
-            match &result {
-                Err(error) if error.is_retryable() || matches!(error, Error::Closed(_)) => {}
-                _ => *this.state.lock() = State::Settled,
-            }
+            let (store, mut retry) = (&shared.store, Retry::default());
+            let result = loop {
+                let error = match response.await {
+                    Outcome::Done(()) => break Ok(()),
+                    Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
+                };
+                let is_down = options.fail_fast && !store.queues_at_once(this.hold.name());
+                if is_down || matches!(error, Error::Closed(_)) {
+                    return Err(error);
+                }
+                if !error.is_retryable() && !store.may_accept_login_again(&error) {
+                    break Err(error);
+                }
+                retry.back_off(shared.clock, options.deadline, error)?.await;
+                response = this.submit(&shared, options.clone());
+            };
+            *this.state.lock() = State::Settled;
             result
         })
     }
 
     /// Submits the outcome once, unless it is settled. The first call ends the run.
-    pub(super) fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
+    fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
         let (is_lost, now) = (self.hold.loss().is_some(), shared.clock.now());
         let mut state = self.state.lock();
         let update = match &*state {
@@ -144,5 +157,61 @@ impl Recorder {
             ..self.run.clone()
         };
         Update::end_of(self.hold.name(), self.hold.id(), &run)
+    }
+}
+
+type Write = BoxFuture<'static, Result<()>>;
+
+/// Observes the background write of an outcome.
+pub(super) struct OutcomeWrite(watch::Receiver<()>);
+
+impl OutcomeWrite {
+    /// Waits until the write has succeeded or has been given up.
+    pub(super) async fn ended(&self) {
+        let _ = self.0.clone().changed().await;
+    }
+}
+
+struct BackgroundWrite {
+    recorder: Arc<Recorder>,
+    shared: Arc<Shared>,
+    started_at: Timestamp,
+    /// Makes `close` and the [`OutcomeWrite`] wait. `None` once the write has ended.
+    pending: Option<(InFlightGuard, watch::Sender<()>)>,
+}
+
+impl BackgroundWrite {
+    async fn run(mut self, write: Write) {
+        match write.await {
+            Ok(()) => {}
+            // The runtime may be shutting down.
+            Err(Error::Closed(_)) => return,
+            Err(error) => self.recorder.warn(&error),
+        }
+        self.pending.take();
+    }
+}
+
+/// Moves the write to the renewal thread if the client's runtime has dropped it unfinished.
+impl Drop for BackgroundWrite {
+    fn drop(&mut self) {
+        let Some(pending) = self.pending.take() else {
+            return;
+        };
+        let (recorder, shared) = (Arc::clone(&self.recorder), Arc::clone(&self.shared));
+        let is_open = !shared.store.is_disconnected() && !shared.exit.was_flushed(self.started_at);
+        let Some(runtime) = is_open.then(|| shared.store.renewal_runtime()).flatten() else {
+            return recorder.warn(&Error::Closed("the store had not confirmed the request"));
+        };
+        (self.shared.exit).wait_for(self.recorder.hold.name(), |exit| {
+            runtime.spawn(async move {
+                let mut options = RequestOptions::new(shared.clock.now().after(EXIT_TIMEOUT));
+                options.fail_fast = true;
+                if let Err(error) = recorder.write(&shared, options).await {
+                    recorder.warn(&error);
+                }
+                drop((pending, exit));
+            });
+        });
     }
 }

@@ -3,12 +3,10 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
-
 use super::hold::Hold;
 use super::job_run::Recorder;
 use super::reentrancy::ReentrantHold;
-use super::release::{reconcile_in_background, release, release_after_run, stop_renewal};
+use super::release::{reconcile_in_background, release, release_after, stop_renewal};
 use super::state::Engine;
 use crate::error::Result;
 use crate::model::Owner;
@@ -103,15 +101,27 @@ impl OwnedHold {
         this.release_and_disarm().await
     }
 
-    async fn release_and_disarm(&mut self) -> Result<()> {
-        if let Some(run) = &self.run
-            && let Err(error) = run.record(&self.engine).await
-        {
-            if !run.is_settled() {
-                // `Drop` retries the outcome, and then releases the mutex.
-                return self.hold.check_not_lost().and(Err(error));
+    /// Waits for the outcome of a job's run. After an error, only `Drop` may release the mutex.
+    async fn record(&self, run: &Arc<Recorder>) -> Result<()> {
+        if run.has_ended() {
+            if !run.may_be_repeated {
+                return Ok(());
             }
-            run.warn(&error);
+            // An earlier wait may have used most of the lease, and this one must not cause a loss.
+            stop_renewal(&self.engine, &self.hold);
+        }
+        match run.record(&self.engine).await {
+            Err(error) if run.is_settled() => run.warn(&error),
+            Err(error) if run.may_be_repeated => return self.hold.check_not_lost().and(Err(error)),
+            // `Drop` retries an unconfirmed outcome.
+            Ok(()) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    async fn release_and_disarm(&mut self) -> Result<()> {
+        if let Some(run) = &self.run {
+            self.record(run).await?;
         }
         self.leave();
         let shared = &self.engine.shared;
@@ -165,17 +175,15 @@ impl OwnedHold {
 impl Drop for OwnedHold {
     fn drop(&mut self) {
         let run = self.run.take().filter(|run| !run.is_settled());
+        // Another client repeats such a run if it finds the mutex free and no outcome stored.
+        let must_wait = run.as_ref().is_some_and(|run| run.may_be_repeated);
+        let outcome = run.map(|run| run.record_in_background(&self.engine));
+        let outcome = outcome.filter(|_| must_wait);
         self.leave();
         match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
-            OnDrop::Release => release_after_run(&self.engine, &self.hold, run),
+            OnDrop::Release => release_after(&self.engine, &self.hold, outcome),
             OnDrop::Reconcile(reentrant) => reconcile_in_background(&self.engine, reentrant),
-            OnDrop::Nothing | OnDrop::Leave(_) => {
-                if let Some(run) = run {
-                    let (reaper, shared) = (&self.engine.reaper, &self.engine.shared);
-                    let in_flight = reaper.in_flight();
-                    reaper.spawn(run.record_in_background(shared).map(|()| drop(in_flight)));
-                }
-            }
+            OnDrop::Nothing | OnDrop::Leave(_) => {}
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
+use futures_util::future::FutureExt;
 use tracing::{Instrument, Span};
 
 use super::delayed_releases::DelayedRelease;
@@ -13,7 +13,7 @@ use super::dispatch;
 use super::exit::{EXIT_TIMEOUT, warn_unreleased_lock};
 use super::hand_off::HandOff;
 use super::hold::Hold;
-use super::job_run::Recorder;
+use super::job_run::OutcomeWrite;
 use super::kind::Kind;
 use super::reaper::PendingRelease;
 use super::reentrancy::ReentrantHold;
@@ -28,7 +28,7 @@ use crate::model::lease::LossReason;
 use crate::model::{Backoff, Timestamp, Ttl};
 use crate::op::reply::Released;
 use crate::planted::{Fault, planted};
-use crate::store::{Outcome, RequestOptions, Response};
+use crate::store::{Outcome, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
 
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
@@ -131,18 +131,18 @@ async fn send_release(engine: &Engine, hold: &Hold) -> Result<()> {
 
 /// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
 pub(super) fn release_in_background(engine: &Engine, hold: &Hold) {
-    release_after_run(engine, hold, None);
+    release_after(engine, hold, None);
 }
 
-/// Like [`release_in_background`], but first records the outcome of a job's `run`.
-pub(super) fn release_after_run(engine: &Engine, hold: &Hold, run: Option<Arc<Recorder>>) {
+/// Like [`release_in_background`], but first waits for the write of a job's `outcome`.
+pub(super) fn release_after(engine: &Engine, hold: &Hold, outcome: Option<OutcomeWrite>) {
     // Count the release before the hold ends: a closed client disconnects when its last hold has
     // ended and no release is pending.
     let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
     stop_renewal(engine, hold);
     release.is_held = hold.loss().is_none();
     release.hand_off = HandOff::begin(engine, hold.spec.kind, hold.name());
-    release.job_run = run;
+    release.after = outcome;
     release.start(engine);
 }
 
@@ -164,14 +164,13 @@ struct BackgroundRelease {
     /// `false` for a rollback or a lost hold, which must not publish unless it frees the lock.
     is_held: bool,
     hand_off: Option<HandOff>,
-    job_run: Option<Arc<Recorder>>,
+    after: Option<OutcomeWrite>,
     /// `None` once the release has finished.
     pending: Option<PendingRelease>,
 }
 
 struct FirstRequest {
-    outcome: OptionFuture<BoxFuture<'static, ()>>,
-    /// `None` if it must follow the reply to `outcome`.
+    /// `None` if it must follow a job's outcome.
     response: Option<Response<Released>>,
     /// Exists if a later request can overtake this one.
     delayed: Option<DelayedRelease>,
@@ -187,26 +186,20 @@ impl BackgroundRelease {
             watchdog: Arc::clone(&engine.watchdog),
             is_held: false,
             hand_off: None,
-            job_run: None,
+            after: None,
             pending: Some(engine.reaper.pending_release()),
         }
     }
 
-    /// Submits the first request before returning, so that it precedes the caller's next acquire.
+    /// Submits the first request or counts it as delayed, so that it precedes the next acquire.
     fn start(self, engine: &Engine) {
         let (spec, deadline) = (&self.spec, self.started_at.after(self.ttl));
         let span = self.shared.telemetry.release_span(&spec.name, &spec.id);
-        let job_run = self.job_run.as_ref();
-        let outcome = job_run.map(|run| run.record_in_background(&self.shared));
-        // Another client repeats such a run if it finds the mutex free and no outcome stored.
-        let must_wait = job_run.is_some_and(|run| run.may_be_repeated);
-        let is_delayed = must_wait || !self.shared.store.queues_at_once(&spec.name);
-        let first = FirstRequest {
-            outcome: outcome.into(),
-            delayed: is_delayed.then(|| self.shared.delayed_releases.add(&spec.name)),
-            response: (!must_wait).then(|| self.submit(self.hand_off.as_ref(), deadline)),
-        };
-        let run = self.run(first, deadline, span.clone());
+        let is_delayed = self.after.is_some() || !self.shared.store.queues_at_once(&spec.name);
+        let delayed = is_delayed.then(|| self.shared.delayed_releases.add(&spec.name));
+        let submit = || self.submit(self.hand_off.as_ref(), deadline);
+        let response = self.after.is_none().then(submit);
+        let run = self.run(FirstRequest { response, delayed }, deadline, span.clone());
         engine.reaper.spawn(run.instrument(span));
     }
 
@@ -214,7 +207,9 @@ impl BackgroundRelease {
         let hand_off = self.hand_off.take();
         let (shared, spec) = (&self.shared, &self.spec);
         let requests = async {
-            first.outcome.await;
+            if let Some(outcome) = &self.after {
+                outcome.ended().await;
+            }
             let submit = || self.submit(hand_off.as_ref(), deadline);
             let response = first.response.unwrap_or_else(submit);
             let reply = self.retry(response, first.delayed, deadline).await;
@@ -336,8 +331,8 @@ impl Drop for BackgroundRelease {
         } else if let Some(pending) = unfinished
             && let Some(runtime) = shared.store.renewal_runtime()
         {
-            let run = self.job_run.take();
-            let release = release_after_shutdown(Arc::clone(shared), spec.clone(), run, pending);
+            let after = self.after.take();
+            let release = release_after_shutdown(Arc::clone(shared), spec.clone(), after, pending);
             return shared.exit.wait_for(&spec.name, |result| {
                 runtime.spawn(async move { result.send(release.await) });
             });
@@ -352,23 +347,15 @@ impl Drop for BackgroundRelease {
 async fn release_after_shutdown(
     shared: Arc<Shared>,
     spec: HoldSpec,
-    run: Option<Arc<Recorder>>,
+    after: Option<OutcomeWrite>,
     mut pending: PendingRelease,
 ) -> Result<()> {
+    if let Some(outcome) = after {
+        outcome.ended().await;
+    }
     let mut options = spec.options(shared.clock.now().after(EXIT_TIMEOUT));
     options.fail_fast = true;
     let attempt = || async {
-        if let Some(run) = &run {
-            let options = RequestOptions {
-                in_flight: Arc::default(),
-                ..options.clone()
-            };
-            match run.submit(&shared, options).await {
-                Outcome::Done(()) => {}
-                Outcome::NotExecuted(error) => run.warn(&error),
-                Outcome::Unknown(error) => return Outcome::Unknown(error),
-            }
-        }
         match dispatch::release(&shared.store, &spec, options.clone()).await {
             Outcome::NotExecuted(error) => Outcome::Done(Err(error)),
             outcome => outcome.map(Ok),
