@@ -75,14 +75,13 @@ pub(super) async fn claim(client: &Client, task: &Run, spec: &JobSpec) -> Result
 /// usually another replica, which is only two requests ahead.
 async fn warn_unless_claimed(job: &Job, end: SystemTime) {
     let claimed = async {
-        while job.claimed_until().await.ok().flatten() < Some(end) {
+        while job.claimed_until().await.ok().flatten() != Some(end) {
             sleep(CLAIM_POLL_INTERVAL).await;
         }
     };
     if timeout(CLAIM_TIMEOUT, claimed).await.is_err() {
         warn(&format!(
-            "job {:?} has not run in this period, because an earlier run or another client holds \
-             its lock",
+            "job {:?} may have no run in this period, because its lock was not available",
             job.name()
         ));
     }

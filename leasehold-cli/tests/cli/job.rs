@@ -446,7 +446,7 @@ fn a_quiet_run_warns_of_a_claim_far_ahead(fixture: &Fixture) {
 fn a_quiet_run_warns_if_a_busy_lock_leaves_its_period_without_a_run(fixture: &Fixture) {
     assert_eq!(leasehold(fixture, "acquire job --lease 1h").code, 0);
     let skipped = assert_run(fixture, &[ONCE, &["-q", "-E", "0"]].concat(), "false", 0);
-    let warning = "warning: job \"job\" has not run in this period";
+    let warning = "warning: job \"job\" may have no run in this period";
     assert!(skipped.stderr.contains(warning), "{skipped:?}");
 }
 

@@ -174,7 +174,7 @@ impl Job<'_> {
             other => other,
         };
         let grant = match planner.plan() {
-            _ if wanted.is_some_and(|wanted| wanted != planner.period) => None,
+            _ if self.has_passed(wanted, &planner) => None,
             Plan::StandBy if limit == WaitLimit::NoWait => None,
             Plan::Run(_) | Plan::StandBy => acquire(self.engine, &self.mutex, limit).await?,
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
@@ -185,7 +185,7 @@ impl Job<'_> {
             return Ok(Err(skipped));
         };
         let planner = self.read(limit).await?;
-        let is_wanted = wanted.is_none_or(|wanted| wanted == planner.period);
+        let is_wanted = !self.has_passed(wanted, &planner);
         let (Plan::Run(attempt), true) = (planner.plan(), is_wanted) else {
             // Nothing ran under the lock, and an unconfirmed release continues in the background.
             let _ = grant.hold.release().await;
@@ -212,6 +212,18 @@ impl Job<'_> {
         };
         let (hold, read_at) = (grant.hold, clock.now());
         Ok(Ok(Due { run, hold, read_at }))
+    }
+
+    /// Returns `true` if the `wanted` period is over, and warns unless it is known to be claimed.
+    fn has_passed(&self, wanted: Option<Period>, planner: &Planner<'_>) -> bool {
+        let passed = wanted.filter(|wanted| *wanted != planner.period);
+        if passed.is_some_and(|passed| passed.end != planner.progress.claimed_until) {
+            config_warning(&format!(
+                "the period of job {:?} ended during the wait, and may have had no run",
+                self.name()
+            ));
+        }
+        passed.is_some()
     }
 
     async fn read(&self, limit: WaitLimit) -> Result<Planner<'_>> {
