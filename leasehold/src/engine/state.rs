@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::client_record::RecordRefresher;
-use super::disconnect::disconnect_after_runtime;
+use super::disconnect::disconnect_after_close;
 use super::fair::Heartbeats;
 use super::kind::Kind;
 use super::reaper::Reaper;
@@ -92,16 +92,19 @@ impl Engine {
             config.renewal_thread,
             config.key_tracking,
         ));
+        let record = RecordRefresher::new(&shared, config.client_info);
+        let watchdog = Watchdog::start(&shared, &record, &subscriptions);
         // Created outside the task, because a runtime can drop a task that it has never polled.
-        let detector = ShutdownDetector(Arc::downgrade(&shared));
+        let detector = ShutdownDetector {
+            shared: Arc::downgrade(&shared),
+            watchdog: Arc::downgrade(&watchdog),
+            reaper: reaper.clone(),
+        };
         let mut alive = shared.alive.subscribe();
         reaper.spawn(async move {
             let _ = alive.changed().await;
             drop(detector);
         });
-        let record = RecordRefresher::new(&shared, config.client_info);
-        let watchdog = Watchdog::start(&shared, &record, &subscriptions);
-        disconnect_after_runtime(&shared, &watchdog, &reaper);
         Arc::new(Self {
             watchdog,
             heartbeats: Heartbeats::start(&shared, &subscriptions),
@@ -252,12 +255,25 @@ impl Engine {
 }
 
 /// Closes the client when its runtime shuts down and drops the task that owns this.
-struct ShutdownDetector(Weak<Shared>);
+struct ShutdownDetector {
+    shared: Weak<Shared>,
+    watchdog: Weak<Watchdog>,
+    reaper: Reaper,
+}
 
 impl Drop for ShutdownDetector {
     fn drop(&mut self) {
-        if let Some(shared) = self.0.upgrade() {
-            shared.shutdown.trigger(ShutdownReason::RuntimeShutDown);
+        if let Some(shared) = self.shared.upgrade() {
+            // The connections outlive the runtime, because their supervisors do not run on it.
+            if shared.shutdown.trigger(ShutdownReason::RuntimeShutDown)
+                && let Some(watchdog) = self.watchdog.upgrade()
+            {
+                drop(disconnect_after_close(
+                    &shared,
+                    &self.reaper,
+                    watchdog.holds(),
+                ));
+            }
             Arc::clone(&shared.exit).on_shutdown();
         }
     }
