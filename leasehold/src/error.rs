@@ -35,8 +35,8 @@ pub enum Error {
     /// A [`RedLock`](crate::RedLock) did not reach a quorum, for a reason other than contention.
     ///
     /// Contains the result from each server, in the order of the clients. The call acquired
-    /// nothing.
-    #[error("no quorum among {} servers{}", .0.len(), format_node_results(.0))]
+    /// nothing. [`RedLock::describe_error`](crate::RedLock::describe_error) adds their addresses.
+    #[error("{}", format_no_quorum(.0, (1..).map(|number| format!("server {number}"))))]
     NoQuorum(Arc<[Answer]>),
     /// A key or lock file contains unexpected data, or the server sent an unexpected reply.
     ///
@@ -102,11 +102,11 @@ pub enum Answer {
     Silent,
 }
 
-/// Formats each server's result on its own line.
-fn format_node_results(answers: &[Answer]) -> String {
-    let numbered = answers.iter().enumerate();
-    let line = |(index, answer): (usize, &Answer)| format!("\n  server {}: {answer}", index + 1);
-    numbered.map(line).collect()
+/// Formats each server's result on its own line, after its name.
+pub(crate) fn format_no_quorum(answers: &[Answer], names: impl Iterator<Item = String>) -> String {
+    let line = |(name, answer)| format!("\n  {name}: {answer}");
+    let lines: String = names.zip(answers).map(line).collect();
+    format!("no quorum among {} servers{lines}", answers.len())
 }
 
 /// The reason why a request or connection was rejected.

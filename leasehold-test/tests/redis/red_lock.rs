@@ -417,3 +417,32 @@ async fn invalid_settings_are_rejected_before_any_request() {
     }
     assert!(lock.try_lock().await.unwrap().is_some());
 }
+
+#[tokio::test]
+async fn a_wait_that_ends_without_a_quorum_is_an_error_with_addresses() {
+    let mut servers = servers(3, &DURABLE).await;
+    let clients = clients(&servers).await;
+    for server in &servers {
+        server.query::<()>(&["SET", "x", "token"]).await;
+    }
+    let lock = red_lock(&clients, "x").wire(Wire::Plain);
+    // This is shorter than the first wait at one server.
+    let mut wait = Box::pin(lock.try_lock_for(SECOND / 2));
+    let is_waiting = async || {
+        clients
+            .iter()
+            .any(|client| testing::stats(client).listening == 1)
+    };
+    loop {
+        tokio::select! {
+            _ = &mut wait => wait = Box::pin(lock.try_lock_for(SECOND / 2)),
+            () = eventually("a subscription", is_waiting) => break,
+        }
+    }
+    servers[1].kill();
+    servers[2].kill();
+    let text = lock.describe_error(&wait.await.unwrap_err());
+    for address in lock.addresses() {
+        assert!(text.contains(&format!("\n  {address}: ")), "{text}");
+    }
+}

@@ -133,6 +133,14 @@ impl RedLock {
         self.inner.addresses()
     }
 
+    /// Formats an error of this lock, and names its servers by address.
+    ///
+    /// See the async [`RedLock::describe_error`](crate::RedLock::describe_error).
+    #[must_use]
+    pub fn describe_error(&self, error: &Error) -> String {
+        self.inner.describe_error(error)
+    }
+
     /// Acquires the lock, waiting until a majority of the servers grant it.
     ///
     /// # Errors

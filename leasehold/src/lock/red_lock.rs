@@ -13,7 +13,7 @@ use super::status::Status;
 use super::try_with::try_with;
 use crate::engine::WaitLimit;
 use crate::engine::redlock::{self, Node, Nodes, QuorumHold};
-use crate::error::{Answer, Error, Result};
+use crate::error::{Answer, Error, Result, format_no_quorum};
 use crate::model::{ClientId, HoldId, Token, Ttl, Wire, majority};
 
 const MAX_SERVERS: usize = 9;
@@ -210,12 +210,23 @@ impl RedLock {
 
     /// Returns the address of each server, such as `cache:6379`, in the order of the clients.
     ///
-    /// Use them to name the servers of an [`Error::NoQuorum`]. They contain no credentials, and
-    /// their format may change between releases.
+    /// They contain no credentials, and their format may change between releases.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let address = |member: &Mutex| redlock::address(&member.options.engine);
         self.members.iter().map(address).collect()
+    }
+
+    /// Formats an error of this lock as `Display` does, but names each server of an
+    /// [`Error::NoQuorum`] by its [address](Self::addresses) instead of its position.
+    #[must_use]
+    pub fn describe_error(&self, error: &Error) -> String {
+        match error {
+            Error::NoQuorum(answers) if answers.len() == self.members.len() => {
+                format_no_quorum(answers, self.addresses().into_iter())
+            }
+            other => other.to_string(),
+        }
     }
 
     /// Acquires the lock, waiting until a majority of the servers grant it.
@@ -263,7 +274,8 @@ impl RedLock {
     /// # Errors
     ///
     /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
-    /// this method returns an error instead of `None`.
+    /// this method returns an error instead of `None`. Finding that out can take up to the
+    /// [per-node timeout](Self::answer_timeout) longer than `wait`, and about a second at most.
     ///
     /// # Cancel safety
     ///

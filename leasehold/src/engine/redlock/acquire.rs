@@ -4,6 +4,7 @@
 //! cannot change the result. After a failed round, the caller releases its grants and waits at one
 //! busy server. Every caller picks the same one, so the winner there usually finds the others free.
 //! While other clients are known to be waiting, a caller joins them there before its first round.
+//! One server says nothing about the others, so a wait that expires there ends with another round.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -71,7 +72,7 @@ struct QuorumAcquisition<'a> {
 
 impl QuorumAcquisition<'_> {
     async fn run(mut self) -> Result<Option<Arc<QuorumHold>>> {
-        let (mut first_grant, mut was_busy) = (None, false);
+        let mut first_grant = None;
         // A round would overtake the waiting clients, who need a notification and then a round.
         if self.timer.limit != WaitLimit::NoWait
             && let Some(contended) = self.nodes.all.iter().position(|node| node.is_contended())
@@ -83,8 +84,7 @@ impl QuorumAcquisition<'_> {
             let started = self.nodes.clock.now();
             let (mut round, timed_out) = self.run_round(first_grant.take()).await;
             if round.grants() < self.nodes.quorum()
-                && let Err(Error::NoQuorum(_)) =
-                    round.busy_nodes(was_busy && self.timer.is_expired())
+                && let Err(Error::NoQuorum(_)) = round.busy_nodes()
             {
                 Box::pin(self.finish_round(&mut round, started)).await;
             }
@@ -102,9 +102,8 @@ impl QuorumAcquisition<'_> {
                     Err(error) => Err(error),
                 }
             } else {
-                round.busy_nodes(was_busy && self.timer.is_expired())
+                round.busy_nodes()
             };
-            was_busy = busy.is_ok();
             self.roll_back(round).await;
             if self.timer.is_expired() {
                 return busy.map(|_| None);
@@ -116,9 +115,6 @@ impl QuorumAcquisition<'_> {
                         self.sleep(&SPLIT_VOTE_BACKOFF).await;
                     }
                     first_grant = self.wait_at_one_node(&busy).await;
-                    if first_grant.is_none() && self.timer.is_expired() {
-                        return Ok(None);
-                    }
                 }
                 Err(error) => {
                     self.check_outage(&error)?;
@@ -132,10 +128,11 @@ impl QuorumAcquisition<'_> {
         }
     }
 
-    /// Returns when a round that starts now times out. The first one outlasts a very short wait.
+    /// Returns when a round that starts now times out. It outlasts a wait that is about to end,
+    /// unless too few servers were reachable in the last one.
     fn round_deadline(&self) -> Timestamp {
         let deadline = self.timer.after(self.node_timeout);
-        if self.failed_rounds > 0 {
+        if self.failing_since.is_some() {
             return deadline;
         }
         let minimum = self.node_timeout.min(MIN_REQUEST_TIME);
@@ -344,10 +341,7 @@ impl Round {
 
     /// Returns the servers on which the lock is busy, or an error if the round failed for another
     /// reason.
-    ///
-    /// `cut_short` means that the previous round found the lock busy, and the caller's deadline
-    /// ended this one. Missing votes then do not indicate an outage.
-    fn busy_nodes(&self, cut_short: bool) -> Result<Vec<usize>> {
+    fn busy_nodes(&self) -> Result<Vec<usize>> {
         let busy = self
             .votes()
             .filter(|(_, vote)| matches!(vote.answer, Answer::Busy));
@@ -359,9 +353,6 @@ impl Round {
             if let Answer::Failed(closed @ Error::Closed(_)) = &vote.answer {
                 return Err(closed.clone());
             }
-        }
-        if cut_short && self.definite_votes() == self.votes().count() {
-            return Ok(busy);
         }
         let answer = |slot: &RoundSlot| slot.vote().map_or(Answer::Silent, |v| v.answer.clone());
         Err(Error::NoQuorum(self.0.iter().map(answer).collect()))
