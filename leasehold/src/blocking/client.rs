@@ -14,7 +14,7 @@ use super::{
 use crate::client::CloseReport;
 use crate::error::Result;
 use crate::lock::Status;
-use crate::model::{Examined, Owner};
+use crate::model::{Examined, HoldId, Owner};
 use crate::store::memory::Memory;
 
 /// A blocking client for one lock store, such as a Redis deployment.
@@ -289,6 +289,40 @@ impl Client {
     #[track_caller]
     pub fn force_unlock(&self, name: &str) -> Result<bool> {
         self.driver.call(self.driver.client.force_unlock(name))
+    }
+
+    /// Releases one hold of the lock named `name`, and returns `true` if it held the lock.
+    ///
+    /// See the async [`force_unlock_hold`](crate::Client::force_unlock_hold).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn force_unlock_hold(&self, name: &str, hold: &HoldId) -> Result<bool> {
+        self.driver
+            .call(self.driver.client.force_unlock_hold(name, hold))
+    }
+
+    /// Waits up to `wait` until the lock named `name` has no holder. Returns `false` on timeout.
+    ///
+    /// See the async [`wait_until_free`](crate::Client::wait_until_free).
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as the async method.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called from an async context.
+    #[track_caller]
+    pub fn wait_until_free(&self, name: &str, wait: Duration) -> Result<bool> {
+        self.driver
+            .call(self.driver.client.wait_until_free(name, wait))
     }
 
     /// Lists the held locks whose names match `pattern`, sorted by name.

@@ -1,12 +1,14 @@
 //! Administrative client methods for locks of any kind: status, list, diagnostics and force-unlock.
 
+use std::time::Duration;
+
 use super::Client;
 use crate::engine::admin;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
 use crate::lock::{Scan, Status, add_client_details};
-use crate::model::Examined;
+use crate::model::{Examined, HoldId};
 
 impl Client {
     /// Returns the status of the lock named `name`, of any kind, or `None` if it does not exist.
@@ -198,5 +200,62 @@ impl Client {
     pub async fn force_unlock(&self, name: &str) -> Result<bool> {
         let engine = self.engine();
         admin::force_unlock_any(engine, &engine.name(name)?).await
+    }
+
+    /// Releases one hold of the lock named `name`, and returns `true` if it held the lock.
+    ///
+    /// Take `hold` from a [`Status`]. Unlike [`force_unlock`](Self::force_unlock), this never
+    /// affects a client that has acquired the lock since, because the store compares the ID and
+    /// releases in one step. Other readers and permit holders keep their holds too. Redisson uses
+    /// one ID for all acquisitions of a thread, so they cannot be told apart.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Protocol`] if the key cannot be a lock, or another [`Error`] if a request
+    /// fails. The release is sent once, but it is safe to repeat the call.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the hold may or may not be released.
+    #[doc(alias = "evict")]
+    pub async fn force_unlock_hold(&self, name: &str, hold: &HoldId) -> Result<bool> {
+        let engine = self.engine();
+        admin::force_unlock_hold(engine, &engine.name(name)?, hold).await
+    }
+
+    /// Waits up to `wait` until the lock named `name`, of any kind, has
+    /// [no holder](Status::is_free). Returns `false` if it still has one.
+    ///
+    /// This acquires nothing, so the lock may be held again when the call returns, and the call
+    /// can miss a short gap between two holders. It reads the lock after each release notification,
+    /// when the TTL ends, and every 2 s. A fair mutex with waiters notifies only them.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`status`](Self::status). The call retries during an outage, and fails
+    /// if that lasts until `wait` has elapsed. The last request may take one more second.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> leasehold::Result<()> {
+    /// use std::time::Duration;
+    ///
+    /// let client = leasehold::Client::memory();
+    /// let reader = client.rw_lock("lock:catalog").read().await?;
+    /// assert!(!client.wait_until_free("lock:catalog", Duration::ZERO).await?);
+    /// drop(reader);
+    /// assert!(client.wait_until_free("lock:catalog", Duration::MAX).await?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn wait_until_free(&self, name: &str, wait: Duration) -> Result<bool> {
+        let engine = self.engine();
+        admin::wait_until_free(engine, &engine.name(name)?, wait).await
     }
 }

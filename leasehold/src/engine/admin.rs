@@ -2,6 +2,7 @@
 
 mod records;
 mod scan;
+mod wait;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,14 +10,17 @@ use std::sync::Arc;
 use super::dispatch::{self, MutexHolder};
 use super::kind::Kind;
 use super::live_check;
+use super::spec::HoldSpec;
 use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::{Examined, LockKind, Name};
+use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
+use crate::op::reply::Released;
 use crate::op::{any, permit};
-use crate::store::Store;
+use crate::store::{Outcome, RequestOptions, Store};
 
 pub(crate) use records::Records;
 pub(crate) use scan::Scanner;
+pub(crate) use wait::wait_until_free;
 
 /// Reads a lock whose kind is not known.
 pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
@@ -72,6 +76,37 @@ pub(crate) async fn force_unlock_any(engine: &Engine, name: &Name) -> Result<boo
         }
     };
     force_unlock(engine, kind, name).await
+}
+
+/// Detects the kind of a lock, and sends the release that the owner of `hold` would.
+pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldId) -> Result<bool> {
+    let found = match inspect(engine, name).await {
+        Ok(None) => return Ok(false),
+        Ok(Some(lock)) => lock.kind,
+        // Another library's plain lock looks like any string. The release compares its value.
+        Err(Error::Protocol(_)) => LockKind::Plain,
+        Err(error) => return Err(error),
+    };
+    let kinds: &[Kind] = match found {
+        LockKind::Mutex => &[Kind::Mutex],
+        LockKind::Fair => &[Kind::Fair],
+        // A Redisson thread reads and writes under one ID.
+        LockKind::ReadWrite => &[Kind::Read, Kind::Write],
+        LockKind::Permits if hold.permits().is_some() => &[Kind::Permits(1)],
+        LockKind::Permits => &[],
+        LockKind::Plain | LockKind::Number => &[Kind::Plain],
+    };
+    let (shared, mut was_held) = (&engine.shared, false);
+    for &kind in kinds {
+        let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
+        let options = RequestOptions::new(shared.call_deadline());
+        // A retry would report a hold that the first request has released as missing.
+        match dispatch::release(&shared.store, &spec, options).await {
+            Outcome::Done(reply) => was_held |= matches!(reply, Released::Freed { .. }),
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => return Err(error),
+        }
+    }
+    Ok(was_held)
 }
 
 /// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit

@@ -17,7 +17,7 @@ use crate::telemetry::WakeCause;
 use crate::telemetry::log;
 
 /// Servers round a TTL down to milliseconds.
-const TTL_RESOLUTION: Duration = Duration::from_millis(1);
+pub(super) const TTL_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// Follows the leader of one election.
 pub(crate) struct Observer {
@@ -140,7 +140,7 @@ impl Observer {
 
 /// Waits for a notification. Returns `None` when the subscription becomes active, because it has
 /// missed whatever was published between the last read and then.
-async fn next_event(subscription: &mut Subscription) -> Option<WakeCause> {
+pub(super) async fn next_event(subscription: &mut Subscription) -> Option<WakeCause> {
     if subscription.was_active() {
         return Some(subscription.notified().await);
     }

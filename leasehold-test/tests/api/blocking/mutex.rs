@@ -278,3 +278,12 @@ fn only_the_local_store_has_hold_files(fixture: &Fixture) {
     assert_eq!(guard.hand_over().unwrap(), file.is_some());
     assert_eq!(client.mutex("m").is_locked().unwrap(), file.is_some());
 }
+
+#[test]
+fn a_lock_is_free_once_its_hold_is_force_unlocked() {
+    let client = leasehold::blocking::Client::memory();
+    let guard = client.mutex("m").lock().unwrap();
+    assert!(!client.wait_until_free("m", ms(1)).unwrap());
+    assert!(client.force_unlock_hold("m", guard.hold_id()).unwrap());
+    assert!(client.wait_until_free("m", ms(1)).unwrap());
+}

@@ -114,3 +114,16 @@ pub(super) async fn force_unlock_reclaims_the_permits_of_a_semaphore(kind: Kind)
     let refused = client.force_unlock("x").await;
     assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
 }
+
+pub(super) async fn force_unlock_hold_spares_a_newer_holder(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let (one, two) = store.clients().await;
+    for wire in [Wire::Redisson, Wire::Plain] {
+        let old = one.mutex("m").wire(wire).lock().await.unwrap();
+        assert!(two.force_unlock_hold("m", old.hold_id()).await.unwrap());
+        let new = two.mutex("m").wire(wire).lock().await.unwrap();
+        assert!(!two.force_unlock_hold("m", old.hold_id()).await.unwrap());
+        assert!(matches!(old.release().await, Err(Error::Lost(_))));
+        new.release().await.unwrap();
+    }
+}

@@ -2,12 +2,16 @@
 
 mod force_unlock;
 mod status;
+mod wait;
 
 on_all_stores! {
     status::status_reports_a_mutex_and_its_holder,
     status::a_free_name_has_no_status,
     status::handles_report_permit_holders_and_fair_waiters,
     force_unlock::force_unlock_removes_a_mutex_of_either_format,
+    force_unlock::force_unlock_hold_spares_a_newer_holder,
+    wait::a_release_of_any_kind_ends_the_wait,
+    wait::an_expiry_ends_the_wait,
     force_unlock::an_invalid_name_is_rejected,
 }
 

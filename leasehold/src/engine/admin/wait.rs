@@ -1,0 +1,54 @@
+//! Waits until a lock of any kind is free, without acquiring it.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use crate::engine::observer::{TTL_RESOLUTION, next_event};
+use crate::engine::request::MIN_REQUEST_TIME;
+use crate::engine::slow_poll;
+use crate::engine::state::Engine;
+use crate::engine::subscriptions::Subscription;
+use crate::error::Result;
+use crate::model::{LockKind, Name};
+use crate::op::any::Inspect;
+use crate::store::Store;
+
+/// Returns `false` only if a reply at the end of `wait` still shows a holder.
+pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration) -> Result<bool> {
+    let (shared, clock) = (&engine.shared, engine.shared.clock);
+    let deadline = clock.now().after(wait);
+    let inspect = |store: &Store, options| store.submit(Inspect::new(name), options);
+    let wait = pin!(async {
+        let mut subscription = None;
+        loop {
+            let reply_by = deadline.max(clock.now().after(MIN_REQUEST_TIME));
+            let lock = shared.execute_until(reply_by, inspect).await?;
+            let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
+                return Ok(true);
+            };
+            if !clock.is_before(deadline) {
+                return Ok(false);
+            }
+            let channel = channel(lock.kind, name);
+            subscription.take_if(|known: &mut Subscription| known.channel() != channel);
+            let subscribe = || Subscription::new(shared, &engine.subscriptions, name, channel);
+            let subscription = subscription.get_or_insert_with(subscribe);
+            let leases = lock.holds.iter().filter_map(|hold| hold.remaining);
+            let ttl = leases.max().or(lock.remaining);
+            let expiry = ttl.map_or(Duration::MAX, |ttl| ttl + TTL_RESOLUTION);
+            let next_read = clock.now().after(expiry.min(slow_poll::interval(shared)));
+            (clock.timeout_at(next_read.min(deadline), next_event(subscription))).await;
+            subscription.mark_seen();
+        }
+    });
+    shared.shutdown.while_open(wait).await
+}
+
+fn channel(kind: LockKind, name: &Name) -> String {
+    match kind {
+        LockKind::Mutex | LockKind::Fair => name.mutex_channel(),
+        LockKind::Plain => name.plain_channel(),
+        LockKind::ReadWrite => name.rw_channel(),
+        LockKind::Permits | LockKind::Number => name.semaphore_channel(),
+    }
+}
