@@ -18,7 +18,7 @@ impl Ttl {
     /// A token counter must outlast its token's timestamp, despite rounding and small clock steps.
     const MIN_TOKEN: Duration = Duration::from_secs(1);
     /// 100 years, which is within every server's limit.
-    pub(crate) const MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+    pub(crate) const MAX: Duration = Duration::from_secs(36_525 * 24 * 3600);
 
     /// Validates the TTL of a lease that is not renewed.
     pub(crate) fn fixed(duration: Duration) -> Result<Self> {
