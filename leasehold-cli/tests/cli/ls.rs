@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::pty::Terminal;
-use crate::support::{Fixture, Process, ProcessOutput, broken_pipe, eventually};
+use crate::support::{Fixture, Process, ProcessOutput, broken_pipe, eventually, timed};
 
 /// The client that holds all locks.
 const CLIENT: &str = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11";
@@ -151,4 +151,43 @@ fn no_progress_is_shown_without_a_terminal() {
     let delay = database.interrupt_scan(Action::Delay(Duration::from_secs(1)));
     database.assert_listed(&database.start_ls().wait());
     assert!(delay.has_fired());
+}
+
+#[test]
+fn a_scan_that_reconnects_keep_restarting_is_not_retried() {
+    let database = Database::with(1, 20_000);
+    let cut = |n: usize| {
+        let scan = Trigger::command("SCAN").nth(5 * n);
+        database
+            .proxy
+            .inject(scan, Point::BeforeExecution, Action::Disconnect)
+    };
+    let _cuts = Vec::from_iter((1..=20).map(cut));
+    let (output, elapsed) = timed(|| database.start_ls().wait());
+    assert_eq!(output.code, 69, "{output:?}");
+    assert!(
+        output.stderr.contains("each reconnect restarts it"),
+        "{output:?}"
+    );
+    // `ls` retries for this long during an outage.
+    assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");
+}
+
+#[test]
+fn a_lock_whose_key_is_not_utf_8_is_reported() {
+    let fixture = Fixture::redis();
+    fixture
+        .server()
+        .command(&format!(r#"HSET "lock\xff" {CLIENT}:1 1"#));
+    fixture.server().command(r#"HSET "user\xff" name x"#);
+    let output = fixture.exec(&["ls"]);
+    assert_eq!(
+        (output.code, output.stderr.lines().count()),
+        (0, 1),
+        "{output:?}"
+    );
+    assert!(
+        output.stderr.contains(r#""lock\xff" is held"#),
+        "{output:?}"
+    );
 }

@@ -42,7 +42,7 @@ pub(crate) use event::{Event, EventHandler};
 pub(crate) use glob::glob;
 pub(crate) use local::HoldFile;
 pub(crate) use request::{InFlight, Outcome, Purpose, RequestOptions, Response};
-pub(crate) use scan::{Cursor, KeyPage, PAGE_SIZE};
+pub(crate) use scan::{Cursor, KeyPage, Masters, PAGE_SIZE};
 
 /// A back end. It is an enum so that no type parameter reaches the public API.
 #[derive(Debug)]

@@ -13,8 +13,16 @@ pub(crate) enum Cursor {
     Start,
     /// The lock files of the local store at the start, and how many of them have been read.
     Files(Arc<[PathBuf]>, usize),
-    /// The `SCAN` cursors of each Redis master that the scan has reached, by connection ID.
-    Masters(HashMap<u64, MasterCursors>),
+    Masters(Masters),
+}
+
+/// The position of a scan on Redis.
+#[derive(Debug)]
+pub(crate) enum Masters {
+    /// The `SCAN` cursors of each master that the scan has reached, by connection ID.
+    At(HashMap<u64, MasterCursors>),
+    /// Reconnects have restarted the scan too often.
+    Abandoned,
 }
 
 /// A `SCAN` cursor for hashes and one for sorted sets. Each is `None` once its scan is complete.

@@ -11,7 +11,7 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind};
 use crate::op::any::{Inspect, Inspected};
-use crate::store::{Cursor, KeyPage, Outcome, PAGE_SIZE, glob};
+use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, glob};
 use crate::sync::task;
 
 /// Limits the names of a page, each of which is repeated in several keys of its request.
@@ -44,6 +44,10 @@ impl Scanner {
             keys_scanned: 0,
             records: Records::default(),
         }
+    }
+
+    pub(crate) fn engine(&self) -> &Engine {
+        &self.engine
     }
 
     pub(crate) fn keys_scanned(&self) -> u64 {
@@ -115,6 +119,12 @@ async fn next_keys(
     let retry_until = match cursor {
         // A proxy without `SCAN` may close the connection, which also fails other requests.
         Cursor::Start => shared.clock.now(),
+        Cursor::Masters(Masters::Abandoned) => {
+            return Err(Error::unavailable(
+                "the scan cannot complete, because each reconnect restarts it; check whether a \
+                 proxy limits the lifetime of connections",
+            ));
+        }
         Cursor::Files(..) | Cursor::Masters(_) => deadline,
     };
     let attempt = move || async move {

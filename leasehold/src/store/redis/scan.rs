@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::try_join;
+use futures_util::future::{join_all, try_join};
 use redis::Value;
 
 use super::identity::Identity;
@@ -11,9 +11,10 @@ use super::session::Session;
 use super::topology::Topology;
 use super::{error, reply};
 use crate::error::{Error, Refusal, Result};
-use crate::model::{Name, Timestamp};
+use crate::model::{HoldId, Name, Timestamp};
 use crate::store::RequestOptions;
-use crate::store::scan::{Cursor, KeyPage, MasterCursors, PAGE_SIZE};
+use crate::store::scan::{Cursor, KeyPage, MasterCursors, Masters, PAGE_SIZE};
+use crate::telemetry::config_warning;
 
 /// The cursor with which a `SCAN` starts and ends.
 const START: &str = "0";
@@ -35,18 +36,18 @@ pub(super) async fn page(
         return Ok(KeyPage::only(vec![pattern.to_owned()]));
     }
     let mut masters = match cursor {
-        Cursor::Masters(masters) => masters.clone(),
-        Cursor::Start | Cursor::Files(..) => HashMap::new(),
+        Cursor::Masters(Masters::At(masters)) => masters.clone(),
+        Cursor::Start | Cursor::Files(..) | Cursor::Masters(Masters::Abandoned) => HashMap::new(),
     };
     let sessions = topology.sessions(&RequestOptions::new(deadline)).await?;
     let Some(session) = first_incomplete(&sessions, &masters) else {
         return Ok(KeyPage::only(vec![]));
     };
     if masters.len() > MAX_CONNECTIONS_PER_MASTER * sessions.len() {
-        return Err(Error::unavailable(
-            "the scan cannot complete, because each reconnect restarts it; check whether a proxy \
-             limits the lifetime of connections",
-        ));
+        return Ok(KeyPage {
+            next: Some(Cursor::Masters(Masters::Abandoned)),
+            ..KeyPage::only(vec![])
+        });
     }
     if session.connection.capabilities.identity == Identity::Proxy {
         // Its reply would not show that a shard is missing.
@@ -73,7 +74,7 @@ pub(super) async fn page(
     Ok(KeyPage {
         names,
         scanned,
-        next: has_more.then_some(Cursor::Masters(masters)),
+        next: has_more.then_some(Cursor::Masters(Masters::At(masters))),
     })
 }
 
@@ -99,7 +100,38 @@ async fn scan(
     scan.arg(cursor).arg("MATCH").arg(server_pattern(pattern));
     scan.arg("TYPE").arg(key_type).arg("COUNT").arg(PAGE_SIZE);
     let (next, keys) = parse_page(session.connection.send(scan, deadline).await?)?;
-    Ok(((next != START).then_some(next), keys))
+    let (mut names, mut binary) = (vec![], vec![]);
+    for key in keys {
+        match String::from_utf8(key) {
+            Ok(name) => names.push(name),
+            Err(error) if key_type == "hash" => binary.push(error.into_bytes()),
+            Err(_) => {}
+        }
+    }
+    join_all(
+        binary
+            .iter()
+            .map(|key| warn_if_lock(session, key, deadline)),
+    )
+    .await;
+    Ok(((next != START).then_some(next), names))
+}
+
+/// Reports another library's lock whose key no `&str` can name.
+async fn warn_if_lock(session: &Session, key: &[u8], deadline: Timestamp) {
+    let mut scan = redis::cmd("HSCAN");
+    // The pattern keeps an application's values out of the reply.
+    scan.arg(key).arg(START).arg("MATCH").arg("????????-*:*");
+    let page = session.connection.send(scan, deadline).await;
+    let (_, fields) = page.and_then(parse_page).unwrap_or_default();
+    let field = fields.first().map(|field| String::from_utf8_lossy(field));
+    if field.is_some_and(|field| HoldId::is_lock_hold(field.trim_end_matches(":write"))) {
+        config_warning(&format!(
+            "the lock \"{}\" is held but not listed, because its key is not UTF-8; inspect it with \
+             redis-cli",
+            key.escape_ascii()
+        ));
+    }
 }
 
 /// Returns a Redis pattern that matches at least what `pattern` does. In Redis, `?` matches one
@@ -117,7 +149,7 @@ fn server_pattern(pattern: &str) -> String {
 }
 
 /// Returns the next cursor and the keys of a `SCAN` reply.
-fn parse_page(page: Value) -> Result<(String, Vec<String>)> {
+fn parse_page(page: Value) -> Result<(String, Vec<Vec<u8>>)> {
     let items = match page {
         Value::Array(items) => items,
         Value::ServerError(error) => return Err(error::classify(&error, "").error),
@@ -128,9 +160,8 @@ fn parse_page(page: Value) -> Result<(String, Vec<String>)> {
             "SCAN did not return a cursor and an array of keys",
         ));
     };
-    // A key that is not valid UTF-8 cannot be a lock name.
     let name = |key: &Value| match key {
-        Value::BulkString(bytes) => String::from_utf8(bytes.clone()).ok(),
+        Value::BulkString(bytes) => Some(bytes.clone()),
         _ => None,
     };
     Ok((
