@@ -3,6 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Holder, LockKind, Status};
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
 use serde_json::{Value, json};
 
 use crate::output::{escaped, format_duration, millis};
@@ -22,10 +24,13 @@ pub(crate) fn text(status: &Status) -> String {
                 mode(status, holder),
                 describe_holder(holder)
             );
-            if let Some(remaining) = holder.remaining {
+            if let Some(remaining) = holder.remaining.filter(|_| !may_be_inherited(holder)) {
                 text += &format!(", {} left", format_duration(remaining));
             }
         }
+    }
+    for note in status.holders.iter().filter_map(inheritance) {
+        text += &format!("\n  {note}");
     }
     for waiter in &status.waiters {
         text += &format!("\n  waiter {}", describe_holder(waiter));
@@ -37,9 +42,64 @@ pub(crate) fn text(status: &Status) -> String {
 pub(crate) fn summary(status: &Status) -> String {
     let describe = |holder: &Holder| {
         let hold = || escaped(holder.hold.as_str());
-        client_info(holder).unwrap_or_else(hold)
+        client_info(holder).unwrap_or_else(hold) + &held_for(holder)
     };
     state(status, describe)
+}
+
+/// Describes the first holders in one line. Returns `None` if the lock is free.
+pub(crate) fn holders(status: &Status) -> Option<String> {
+    const SHOWN: usize = 3;
+    let first = status.holders.first()?;
+    let shown = Vec::from_iter(status.holders.iter().take(SHOWN).map(describe_holder));
+    let mut text = shown.join(" and ");
+    let others = (status.holders.len() - shown.len()) as u64 + omitted(status).unwrap_or(0);
+    text.extend((others > 0).then(|| format!(" and {others} more")));
+    text.extend(inheritance(first).map(|note| format!("; {note}")));
+    Some(text)
+}
+
+/// Returns the number of holders or permits that a truncated status does not list.
+pub(crate) fn omitted(status: &Status) -> Option<u64> {
+    let listed = match status.kind {
+        LockKind::Permits => status.holders.iter().map(|holder| holder.count).sum(),
+        _ => status.holders.len() as u64,
+    };
+    Some(status.holding.saturating_sub(listed)).filter(|count| *count > 0)
+}
+
+/// Returns `true` if a file keeps a local hold alive, and its client is not known to be running.
+pub(crate) fn may_be_inherited(holder: &Holder) -> bool {
+    let pid = holder
+        .pid
+        .and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+    holder.hold_file.is_some() && pid.is_none_or(|pid| test_kill_process(pid) == Err(Errno::SRCH))
+}
+
+/// Explains how to find the process that has inherited a local hold.
+pub(crate) fn inheritance(holder: &Holder) -> Option<String> {
+    let file = holder
+        .hold_file
+        .as_ref()
+        .filter(|_| may_be_inherited(holder))?;
+    let subject = match holder.pid {
+        Some(pid) => format!("pid {pid} is gone, but a descendant"),
+        None => "the client or a descendant".to_owned(),
+    };
+    Some(escaped(&format!(
+        "{subject} holds the lock while it has {} open; find it with fuser or lsof",
+        file.display()
+    )))
+}
+
+/// Returns the TTL of a lock, unless an inherited hold keeps it from expiring.
+pub(crate) fn remaining(status: &Status) -> Option<Duration> {
+    (status.remaining).filter(|_| !status.holders.iter().any(may_be_inherited))
+}
+
+fn held_for(holder: &Holder) -> String {
+    let age = holder.held_for.map(format_duration);
+    age.map(|age| format!(" for {age}")).unwrap_or_default()
 }
 
 fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
@@ -53,14 +113,14 @@ fn state(status: &Status, describe: impl Fn(&Holder) -> String) -> String {
                 1 => String::new(),
                 count => format!(", hold count {count}"),
             };
-            let expiry = expiry(status.remaining);
+            let expiry = expiry(remaining(status));
             format!(
                 "{} by {}{count}, {expiry}",
                 mode(status, holder),
                 describe(holder)
             )
         }
-        _ => format!("{} holders, {}", status.holding, expiry(status.remaining)),
+        _ => format!("{} holders, {}", status.holding, expiry(remaining(status))),
     };
     match status.waiting {
         0 => state,
@@ -84,12 +144,12 @@ pub(crate) fn mode(status: &Status, holder: &Holder) -> &'static str {
     }
 }
 
-/// Formats the hold ID, followed by the client's metadata if there is any.
-fn describe_holder(holder: &Holder) -> String {
-    let hold = escaped(holder.hold.as_str());
+/// Formats the hold ID, followed by the client's metadata and the hold's age if they are known.
+pub(crate) fn describe_holder(holder: &Holder) -> String {
+    let (hold, age) = (escaped(holder.hold.as_str()), held_for(holder));
     match client_info(holder) {
-        Some(client_info) => format!("{hold} ({client_info})"),
-        None => hold,
+        Some(client_info) => format!("{hold} ({client_info}){age}"),
+        None => hold + &age,
     }
 }
 
@@ -141,6 +201,8 @@ fn holder_json(holder: &Holder) -> Value {
         "program": holder.program,
         "label": holder.label,
         "since_ms": since.map(millis),
+        "held_for_ms": holder.held_for.map(millis),
+        "hold_file": holder.hold_file.as_ref().map(|path| path.to_string_lossy()),
     })
 }
 

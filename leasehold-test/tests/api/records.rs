@@ -228,3 +228,24 @@ async fn a_released_long_lease_causes_no_further_record_writes() {
     let calls = server.calls("evalsha").await - before;
     assert!(calls < 5, "{calls} calls in an idle second");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_age_of_a_hold_counts_from_its_acquisition() {
+    let client = Client::builder().memory(&Memory::new());
+    let age = async |name| {
+        let holders = client.mutex(name).holders().await.unwrap();
+        holders[0].held_for.map(|age| (age + SECOND / 2).as_secs())
+    };
+    sleep(5 * SECOND).await;
+    let _first = client.mutex("first").lock().await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(age("first").await, None, "a short hold writes nothing");
+    sleep(2 * SECOND).await;
+    assert_eq!(age("first").await, Some(3));
+    let _second = client.mutex("second").lock().await.unwrap();
+    sleep(100 * SECOND).await;
+    assert_eq!(
+        (age("first").await, age("second").await),
+        (Some(103), Some(100))
+    );
+}

@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::hold::Hold;
 use super::shared::Shared;
-use crate::model::{ClientId, Timestamp, Ttl};
-use crate::op::record::{ClientInfo, DeleteRecord, WriteRecord};
+use crate::model::{ClientId, HoldId, Timestamp, Ttl};
+use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, WriteRecord};
 use crate::store::{Outcome, RequestOptions, SharedClientInfo};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -15,6 +16,9 @@ use crate::telemetry::log;
 const MIN_TTL: Duration = Duration::from_secs(60);
 /// A shorter hold causes no refresh, so that a lock/unlock cycle stays at two requests.
 const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
+/// The age at which the client's oldest hold causes a refresh, if the record lacks it. Other holds
+/// wait for a regular refresh, so this adds at most one request per such period.
+const RECORDED_AGE: Duration = Duration::from_secs(2);
 /// The maximum number of characters in a host or program name.
 const MAX_NAME_LEN: usize = 64;
 
@@ -48,6 +52,24 @@ fn record_ttl(wanted: Duration) -> Ttl {
 pub(super) struct ActivePeriod {
     pub(super) since: Timestamp,
     pub(super) max_ttl: Ttl,
+    /// When the oldest of the current holds was acquired.
+    pub(super) oldest: Timestamp,
+}
+
+/// What a refresh needs to know of the current holds.
+#[derive(Debug)]
+pub(super) struct HoldSummary {
+    pub(super) max_ttl: Ttl,
+    /// Up to [`MAX_AGES`] holds, oldest first.
+    pub(super) oldest: Vec<Arc<Hold>>,
+}
+
+/// A hold that stays in the store without this client.
+#[derive(Debug)]
+struct Detached {
+    id: HoldId,
+    acquired_at: Timestamp,
+    expiry: Timestamp,
 }
 
 /// Decides when the record must be written again. The watchdog's task does the writing.
@@ -67,6 +89,25 @@ struct State {
     rejected: bool,
     /// Until when detached holds may exist in the store.
     needed_until: Timestamp,
+    /// Up to [`MAX_AGES`] of those holds.
+    detached: Vec<Detached>,
+    /// When the ages were last written.
+    ages_at: Option<Timestamp>,
+}
+
+impl State {
+    /// Returns the ages to write, oldest first. A detached hold that this client has adopted again
+    /// is thus first listed with its full age.
+    fn ages(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<(HoldId, Duration)> {
+        let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
+        (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
+        self.ages_at = Some(now);
+        let mut all = Vec::from_iter(holds.iter().map(|hold| (hold.created_at, hold.id())));
+        all.extend((self.detached.iter()).map(|hold| (hold.acquired_at, &hold.id)));
+        all.sort_unstable();
+        let oldest = all.into_iter().take(MAX_AGES);
+        oldest.map(|(at, id)| (id.clone(), now.since(at))).collect()
+    }
 }
 
 impl RecordRefresher {
@@ -78,6 +119,8 @@ impl RecordRefresher {
             ttl,
             rejected: false,
             needed_until: now,
+            detached: vec![],
+            ages_at: None,
         });
         let shared = Arc::clone(shared);
         Arc::new(Self {
@@ -93,10 +136,12 @@ impl RecordRefresher {
         let earliest = active.map_or(now, |active| active.since.after(MIN_HOLD_TIME));
         let detached = (now < state.needed_until).then(|| state.needed_until.since(now));
         let needed = active.map(|active| active.max_ttl);
+        let unrecorded = active.filter(|active| Some(active.oldest) > state.ages_at);
+        let aged = unrecorded.map_or(Timestamp::NEVER, |active| active.oldest.after(RECORDED_AGE));
         match needed.max(detached.map(record_ttl)) {
             Some(_) if state.rejected => Timestamp::NEVER,
             Some(needed) if needed > state.ttl => now.max(earliest),
-            Some(_) => state.next_refresh.max(earliest),
+            Some(_) => state.next_refresh.min(aged).max(earliest),
             None => Timestamp::NEVER,
         }
     }
@@ -108,25 +153,36 @@ impl RecordRefresher {
         state.next_refresh = self.shared.clock.now().after(state.ttl.period());
     }
 
-    /// Keeps the record for a detached hold that expires at `expiry`.
-    pub(super) fn keep_until(&self, expiry: Timestamp) {
+    /// Keeps the record until a detached hold expires.
+    pub(super) fn keep_for(&self, hold: &Hold) {
+        let expiry = hold.expires_at();
         let mut state = self.state.lock();
         state.needed_until = state.needed_until.max(expiry);
+        if state.detached.len() < MAX_AGES {
+            state.detached.push(Detached {
+                id: hold.id().clone(),
+                acquired_at: hold.created_at,
+                expiry,
+            });
+        }
     }
 
-    /// Writes the record so that it lasts for at least `max_ttl`. A failed write is not retried
+    /// Writes the record so that it lasts for the longest TTL. A failed write is not retried
     /// before the next refresh.
-    pub(super) async fn refresh(&self, max_ttl: Ttl) {
+    pub(super) async fn refresh(&self, HoldSummary { max_ttl, oldest }: HoldSummary) {
         let now = self.shared.clock.now();
-        {
+        let ages = {
             let mut state = self.state.lock();
             state.ttl = record_ttl(max_ttl.as_duration().max(state.needed_until.since(now)));
             state.next_refresh = now.after(state.ttl.period());
             self.info.set_ttl(state.ttl);
-        }
-        let Some(record) = self.info.record() else {
+            state.ages(&oldest, now)
+        };
+        drop(oldest);
+        let Some(mut record) = self.info.record() else {
             return;
         };
+        record.ages = ages;
         let mut options = self.shared.renewal_options(self.shared.call_deadline());
         options.track = false;
         match self.shared.store.submit(record, options).await {
@@ -152,6 +208,7 @@ impl RecordRefresher {
             store.submit(DeleteRecord::of(&record), options).await;
         } else {
             record.ttl = record_ttl(needed);
+            record.ages = self.state.lock().ages(&[], now);
             store.submit(record, options).await;
         }
     }

@@ -34,7 +34,7 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
     }
     drop(submitting);
     for hold in &holds {
-        engine.record.keep_until(hold.expires_at());
+        engine.record.keep_for(hold);
         // A concurrent `close` must not hide a hold from the call that disconnects.
         if is_first {
             engine.watchdog.unwatch(hold);

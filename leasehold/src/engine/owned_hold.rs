@@ -161,7 +161,7 @@ impl OwnedHold {
 
     fn detach(&self) {
         self.hold.detach();
-        self.engine.record.keep_until(self.hold.expires_at());
+        self.engine.record.keep_for(&self.hold);
         stop_renewal(&self.engine, &self.hold);
     }
 

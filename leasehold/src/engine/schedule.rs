@@ -5,9 +5,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::client_record::ActivePeriod;
+use super::client_record::{ActivePeriod, HoldSummary};
 use super::hold::Hold;
 use crate::model::{Name, Timestamp, Ttl};
+use crate::op::record::MAX_AGES;
 
 /// A hold is renewed at most this much too early in order to join a batch.
 pub(super) const MAX_EARLY_RENEWAL: Duration = Duration::from_secs(5);
@@ -64,8 +65,12 @@ impl Schedule {
 
     pub(super) fn insert(&mut self, hold: &Arc<Hold>, now: Timestamp) {
         let (key, due, max_ttl) = (key(hold), hold.due(), hold.max_ttl());
-        let since = now;
-        let active = self.active.get_or_insert(ActivePeriod { since, max_ttl });
+        let (since, oldest) = (now, hold.created_at);
+        let active = self.active.get_or_insert(ActivePeriod {
+            since,
+            max_ttl,
+            oldest,
+        });
         active.max_ttl = active.max_ttl.max(max_ttl);
         if let Some((_, Some(old))) = self.watched.insert(key, (Arc::clone(hold), Some(due))) {
             self.by_due_time.remove(&(old, key));
@@ -91,19 +96,19 @@ impl Schedule {
         if self.is_tracked(hold) {
             self.tracked.remove(&(hold.name().clone(), key(hold)));
         }
-        if self.watched.is_empty() {
-            self.active = None;
-        }
+        let first = self.active.zip(self.watched.keys().next());
+        self.active = first.map(|(active, &(oldest, _))| ActivePeriod { oldest, ..active });
     }
 
-    /// Returns the longest TTL of the current holds. `insert` only ever raises the cached value.
-    pub(super) fn recompute_max_ttl(&mut self) -> Ttl {
+    /// Describes the current holds, and updates the cached TTL, which `insert` only ever raises.
+    pub(super) fn summarize(&mut self) -> HoldSummary {
         let max_ttl = self.holds().map(|hold| hold.max_ttl()).max();
         let max_ttl = max_ttl.unwrap_or(Ttl::DEFAULT);
         if let Some(active) = &mut self.active {
             active.max_ttl = max_ttl;
         }
-        max_ttl
+        let oldest = self.holds().take(MAX_AGES).cloned().collect();
+        HoldSummary { max_ttl, oldest }
     }
 
     /// Makes every hold uncertain and due.

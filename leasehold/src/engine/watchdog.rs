@@ -180,8 +180,8 @@ impl Watchdog {
         let mut schedule = self.schedule.lock();
         let mut refresh_at = self.record.due(schedule.active, now);
         if record_refresh.is_empty() && refresh_at <= now {
-            let (record, ttl) = (Arc::clone(&self.record), schedule.recompute_max_ttl());
-            record_refresh.spawn(async move { record.refresh(ttl).await });
+            let (record, holds) = (Arc::clone(&self.record), schedule.summarize());
+            record_refresh.spawn(async move { record.refresh(holds).await });
         }
         if !record_refresh.is_empty() {
             refresh_at = Timestamp::NEVER;

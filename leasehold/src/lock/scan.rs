@@ -50,7 +50,7 @@ impl Scan {
         let mut page = Vec::with_capacity(locks.len());
         for (name, lock) in locks {
             let mut status = Status::from_any(name, lock);
-            status.set_clients(self.0.records());
+            status.set_clients(self.0.engine(), self.0.records());
             page.push(status);
         }
         Ok(Some(page))

@@ -91,6 +91,8 @@ struct HolderFields {
     program: Option<String>,
     label: Option<String>,
     since_ms: Option<u64>,
+    held_for_ms: Option<u64>,
+    hold_file: Option<String>,
 }
 
 impl Serialize for Holder {
@@ -106,6 +108,8 @@ impl Serialize for Holder {
             program: self.program.clone(),
             label: self.label.clone(),
             since_ms: self.since.and_then(since_epoch).map(millis),
+            held_for_ms: self.held_for.map(millis),
+            hold_file: (self.hold_file.as_ref()).map(|path| path.display().to_string()),
         };
         fields.serialize(serializer)
     }
@@ -125,6 +129,8 @@ impl<'de> Deserialize<'de> for Holder {
             program: fields.program,
             label: fields.label,
             since: fields.since_ms.and_then(to_time),
+            held_for: fields.held_for_ms.map(Duration::from_millis),
+            hold_file: fields.hold_file.map(Into::into),
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Status snapshots of locks, semaphores, latches and counters, and of their holders.
 
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use super::options::LockOptions;
@@ -112,7 +113,10 @@ impl Status {
     }
 
     /// Copies the client details of the holders and waiters from `records`.
-    pub(super) fn set_clients(&mut self, records: &Records) {
+    pub(super) fn set_clients(&mut self, engine: &Engine, records: &Records) {
+        for holder in &mut self.holders {
+            holder.held_for = records.age(engine, &holder.hold);
+        }
         for holder in self.holders.iter_mut().chain(&mut self.waiters) {
             if let Some(record) = records.get(&holder.hold) {
                 holder.set_client(record);
@@ -168,6 +172,13 @@ pub struct Holder {
     pub label: Option<String>,
     /// When the client connected, by the store's clock. It may have acquired the lock later.
     pub since: Option<SystemTime>,
+    /// How long ago the client acquired the lock, if it has
+    /// [recorded that](crate::manual::operations#identifying-clients-and-holders).
+    #[doc(alias = "age")]
+    pub held_for: Option<Duration>,
+    /// On the local store, the file of a hold that does not expire while any process has that file
+    /// open. This may be a process that has [inherited](crate::MutexGuard::hold_file) it.
+    pub hold_file: Option<PathBuf>,
 }
 
 impl Holder {
@@ -182,6 +193,8 @@ impl Holder {
             program: None,
             label: None,
             since: None,
+            held_for: None,
+            hold_file: None,
         }
     }
 
@@ -205,7 +218,7 @@ pub(crate) async fn add_client_details(engine: &Engine, statuses: &mut [Status])
     let mut records = Records::default();
     records.load(engine, clients).await?;
     for status in statuses {
-        status.set_clients(&records);
+        status.set_clients(engine, &records);
     }
     Ok(())
 }

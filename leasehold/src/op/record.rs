@@ -1,15 +1,18 @@
 //! Client records, which identify a client to operators. No lock depends on them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
-use crate::model::{ClientId, Now, Ttl};
+use crate::model::{ClientId, HoldId, Now, Ttl};
 
 /// The fields of a record, in the order in which they are sent and read.
 const FIELDS: [&str; 5] = ["host", "pid", "program", "label", "since"];
 /// The most characters that are read from a field, since another program may have written it.
 const MAX_FIELD_LEN: usize = 256;
+/// The most holds whose age a record has.
+pub(crate) const MAX_AGES: usize = 100;
 
 /// A client's description of itself.
 #[derive(Debug)]
@@ -29,6 +32,8 @@ pub(crate) struct WriteRecord {
     /// The client's start time in Unix ms, once the store has reported it.
     pub(crate) since: Option<u64>,
     pub(crate) ttl: Ttl,
+    /// How long ago each hold was acquired. If this is empty, the stored ages are kept.
+    pub(crate) ages: Vec<(HoldId, Duration)>,
 }
 
 impl WriteRecord {
@@ -38,7 +43,13 @@ impl WriteRecord {
             info: Arc::new(info),
             since: None,
             ttl,
+            ages: vec![],
         }
+    }
+
+    fn ages_field(&self) -> Option<String> {
+        let entry = |(hold, age): &(HoldId, Duration)| format!("{hold}={}", age.as_millis());
+        (!self.ages.is_empty()).then(|| Vec::from_iter(self.ages.iter().map(entry)).join(" "))
     }
 
     fn values(&self, since: &str) -> [String; 5] {
@@ -73,6 +84,9 @@ impl Operation for WriteRecord {
         out.number(self.ttl.as_millis());
         let [host, pid, program, label, _] = self.values("");
         out.text(host).text(pid).text(program).text(label);
+        if let Some(ages) = self.ages_field() {
+            out.text(ages);
+        }
     }
 
     fn parse(raw: Raw) -> Result<Option<u64>> {
@@ -85,6 +99,10 @@ impl Operation for WriteRecord {
         let since = self.since.or(stored).unwrap_or(now.epoch_ms);
         for (field, value) in FIELDS.iter().zip(self.values(&since.to_string())) {
             state.set_field(&self.key, field, value)?;
+        }
+        if let Some(ages) = self.ages_field() {
+            state.set_field(&self.key, "ages", ages)?;
+            state.set_field(&self.key, "ages_at", now.epoch_ms.to_string())?;
         }
         state.extend_ttl(&self.key, self.ttl.as_millis(), now.mono_ms);
         Ok(Some(since))
@@ -141,19 +159,37 @@ pub(crate) struct Record {
     pub(crate) label: Option<String>,
     /// The client's start time in Unix ms, by the store's clock.
     pub(crate) since: Option<u64>,
+    /// How long each hold had lasted when the record was read.
+    pub(crate) ages: Vec<(HoldId, Duration)>,
+}
+
+/// Parses the stored ages, their time and the current time. Skips what is malformed.
+fn current_ages(mut fields: impl Iterator<Item = String>) -> Option<Vec<(HoldId, Duration)>> {
+    let (ages, written, now) = (fields.next()?, fields.next()?, fields.next()?);
+    let elapsed = now
+        .parse::<u64>()
+        .ok()?
+        .saturating_sub(written.parse().ok()?);
+    let parse = |entry: &str| {
+        let (hold, age) = entry.split_once('=')?;
+        let age = elapsed.checked_add(age.parse().ok()?)?;
+        Some((HoldId::found(hold), Duration::from_millis(age)))
+    };
+    Some(ages.split(' ').take(MAX_AGES).filter_map(parse).collect())
 }
 
 impl Record {
     fn of(fields: impl IntoIterator<Item = String>) -> Self {
         let bounded = |text: String| text.chars().take(MAX_FIELD_LEN).collect::<String>();
-        let mut fields = fields.into_iter().map(bounded);
-        let mut next = || fields.next().filter(|text| !text.is_empty());
+        let mut fields = fields.into_iter();
+        let mut next = || fields.next().map(bounded).filter(|text| !text.is_empty());
         Self {
             host: next(),
             pid: next().and_then(|pid| pid.parse().ok()),
             program: next(),
             label: next(),
             since: next().and_then(|since| since.parse().ok()),
+            ages: current_ages(fields).unwrap_or_default(),
         }
     }
 }
@@ -174,10 +210,10 @@ impl Operation for ReadRecord {
         Ok(Record::of(fields))
     }
 
-    fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Record> {
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Record> {
         let hash = state.hash(&self.0)?;
-        Ok(Record::of(
-            FIELDS.map(|field| hash.get(field).cloned().unwrap_or_default()),
-        ))
+        let fields = FIELDS.into_iter().chain(["ages", "ages_at"]);
+        let values = fields.map(|field| hash.get(field).cloned().unwrap_or_default());
+        Ok(Record::of(values.chain([now.epoch_ms.to_string()])))
     }
 }

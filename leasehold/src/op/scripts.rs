@@ -155,7 +155,10 @@ scripts! {
         fragments!(probe_hash),
         include_str!("lua/record_delete.lua"),
     ];
-    RECORD_READ = "record_read": [fragments!(probe_hash), include_str!("lua/record_read.lua")];
+    RECORD_READ = "record_read": [
+        fragments!(errors, probe_hash, time, format),
+        include_str!("lua/record_read.lua"),
+    ];
     COUNT_READ = "count_read": [
         fragments!(damaged, integer, float, number),
         include_str!("lua/count_read.lua"),

@@ -2,26 +2,34 @@
 
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 
 use crate::engine::state::Engine;
 use crate::error::Result;
-use crate::model::{ClientId, HoldId};
+use crate::model::{ClientId, HoldId, Timestamp};
 use crate::op::record::{ReadRecord, Record};
 use crate::store::{Outcome, PAGE_SIZE, RequestOptions};
 
 /// A larger cache drops the records that the next call does not need.
 const MAX_CACHED: usize = 10_000;
 
-/// The client records that have been read so far.
+/// The client records that have been read so far, each with the time of its reply.
 #[derive(Debug, Default)]
-pub(crate) struct Records(HashMap<ClientId, Record>);
+pub(crate) struct Records(HashMap<ClientId, (Record, Timestamp)>);
 
 impl Records {
     /// Returns the record of the client of `hold`, if it has been [loaded](Self::load).
     pub(crate) fn get(&self, hold: &HoldId) -> Option<&Record> {
-        self.0.get(&ClientId::of(hold)?)
+        Some(&self.0.get(&ClientId::of(hold)?)?.0)
+    }
+
+    /// Returns how long ago `hold` was acquired, if its client has recorded that.
+    pub(crate) fn age(&self, engine: &Engine, hold: &HoldId) -> Option<Duration> {
+        let (record, read_at) = self.0.get(&ClientId::of(hold)?)?;
+        let (_, age) = record.ages.iter().find(|(id, _)| id == hold)?;
+        Some(*age + engine.shared.clock.now().since(*read_at))
     }
 
     /// Reads the records of those `clients` that are not cached, pipelined and without retries.
@@ -35,7 +43,10 @@ impl Records {
             let reads = join_all(clients.iter().map(|client| read(engine, *client)));
             let reads = pin!(async { Ok(reads.await) });
             let records = engine.shared.shutdown.while_open(reads).await?;
-            self.0.extend(records.into_iter().flatten());
+            let now = engine.shared.clock.now();
+            for (client, record) in records.into_iter().flatten() {
+                self.0.insert(client, (record, now));
+            }
         }
         Ok(())
     }

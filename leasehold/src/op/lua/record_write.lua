@@ -6,9 +6,11 @@
 -- ARGV[4]  process ID
 -- ARGV[5]  program
 -- ARGV[6]  label, or empty
+-- ARGV[7]  optional: the ages of holds, which are stored with the current time
 -- reply    a string: the start time, empty if the ACL denies TIME
 local record = KEYS[1]
 local since, ttl, host, pid, program, label = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+local ages = ARGV[7]
 
 local failure = probe_hash(record)
 if failure then
@@ -31,5 +33,9 @@ if is_error(extended) then
     -- Do not leave a record that never expires.
     redis.call('hdel', record, 'host', 'pid', 'program', 'label', 'since')
     return extended
+end
+local now = ages and redis.pcall('time')
+if now and not is_error(now) then
+    redis.pcall('hset', record, 'ages', ages, 'ages_at', format_integer(to_millis(now)))
 end
 return since
