@@ -1,7 +1,6 @@
 //! The errors that end a subcommand, and how they are reported.
 
 use std::io::ErrorKind;
-use std::sync::OnceLock;
 
 use leasehold::{Error, RedLock};
 
@@ -12,15 +11,27 @@ use crate::output;
 /// A message that describes invalid input. The process prints it and exits with 64.
 pub(crate) type UsageError = String;
 
-/// The addresses of the RedLock's servers, which the library's errors identify only by position.
-static SERVERS: OnceLock<Vec<String>> = OnceLock::new();
-
 /// An error that prevents a subcommand from completing.
 #[derive(Debug)]
 pub(crate) enum CommandError {
     Library(Error),
+    /// A quorum error, and its description with the addresses of the servers.
+    NoQuorum(Error, String),
     /// A write to stdout or another system call failed.
     Io(std::io::Error),
+}
+
+impl CommandError {
+    /// Names the servers of `lock` by address.
+    pub(crate) fn with_addresses(self, lock: &RedLock) -> Self {
+        match self {
+            Self::Library(error @ Error::NoQuorum(_)) => {
+                let description = lock.describe_error(&error);
+                Self::NoQuorum(error, description)
+            }
+            other => other,
+        }
+    }
 }
 
 impl From<Error> for CommandError {
@@ -43,11 +54,6 @@ pub(crate) fn exit_after_print(printed: std::io::Result<()>) -> Exit {
     }
 }
 
-/// Makes [`report`] name the servers of `lock` by address. A process has one list of servers.
-pub(crate) fn name_servers(lock: &RedLock) {
-    SERVERS.get_or_init(|| lock.addresses());
-}
-
 /// Prints `error` on stderr and returns its exit status.
 pub(crate) fn report(error: CommandError, sources: &Sources) -> Exit {
     if let CommandError::Io(error) = &error
@@ -57,22 +63,12 @@ pub(crate) fn report(error: CommandError, sources: &Sources) -> Exit {
         return Exit::Signal(rustix::process::Signal::PIPE.as_raw());
     }
     let (message, exit) = match error {
-        CommandError::Library(error) => (describe(&error, sources), Exit::from(&error)),
+        CommandError::Library(error) => (sources.describe(&error), Exit::from(&error)),
+        CommandError::NoQuorum(error, text) => (sources.translate(&text), Exit::from(&error)),
         CommandError::Io(error) => (format!("I/O error: {error}"), Exit::Internal),
     };
     // A RedLock error has one line per server.
-    message.lines().for_each(output::print_stderr);
+    let hint = sources.password_hint().filter(|_| exit == Exit::Denied);
+    output::print_stderr_lines(message.lines().chain(hint));
     exit
-}
-
-fn describe(error: &Error, sources: &Sources) -> String {
-    let (Error::NoQuorum(answers), Some(addresses)) = (error, SERVERS.get()) else {
-        return sources.describe(error);
-    };
-    let mut message = format!("no quorum among {} servers", answers.len());
-    for (address, answer) in addresses.iter().zip(answers.iter()) {
-        let line = format!("{address}: {}", sources.translate(&answer.to_string()));
-        message += &format!("\n  {}", output::escaped(&line));
-    }
-    message
 }

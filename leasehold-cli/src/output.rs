@@ -13,14 +13,19 @@ const MAX_SHOWN: usize = 256;
 /// Prints one escaped line on stderr, prefixed with the program name. Abbreviates long quoted
 /// values. Ignores write errors.
 pub(crate) fn print_stderr(line: &str) {
-    let _ = writeln!(io::stderr(), "leasehold: {}", escaped(&shortened(line)));
+    print_stderr_lines([line]);
+}
+
+/// Prints the lines with one write, so that other processes cannot write in between.
+pub(crate) fn print_stderr_lines<'a>(lines: impl IntoIterator<Item = &'a str>) {
+    let format = |line| format!("leasehold: {}\n", escaped(&shortened(line)));
+    let text: String = lines.into_iter().map(format).collect();
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// Prints one line on stdout and flushes it.
 pub(crate) fn print_line(line: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    writeln!(out, "{line}")?;
-    out.flush()
+    print(format!("{line}\n").as_bytes())
 }
 
 /// Writes `page` to stdout and flushes it.

@@ -37,26 +37,63 @@ pub(crate) fn manual(subcommand: Option<&str>) -> Exit {
     exit_after_print(page.and_then(|page| output::print(&page)))
 }
 
+/// The variables that `run` and `elect` set, apart from the connection options.
+const EXPORTED: &[(&str, &str)] = &[
+    (
+        "LEASEHOLD_NAME",
+        "Set for CMD: the lock names, one per line",
+    ),
+    ("LEASEHOLD_HOLD", "Set for CMD: the hold IDs, one per line"),
+    (
+        "LEASEHOLD_TOKEN",
+        "Set for CMD: the fencing tokens, or the term of a leader",
+    ),
+    (
+        "LEASEHOLD_PERIOD_START, LEASEHOLD_PERIOD_END",
+        "Set for CMD: the period of run --once-per, in UTC",
+    ),
+];
+
 fn main_page(command: clap::Command) -> io::Result<Vec<u8>> {
     let mut page = Vec::new();
-    let mut codes = Roff::new();
-    codes.control("SH", ["EXIT STATUS"]);
-    for (code, meaning) in exit::rows() {
-        codes.control("TP", []);
-        codes.text([bold(code)]);
-        codes.text([roman(meaning)]);
-    }
-    let variables = environment(&command);
-    let man = Man::new(command);
+    let man = Man::new(with_synopsis(command.clone()));
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;
     man.render_synopsis_section(&mut page)?;
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
     man.render_subcommands_section(&mut page)?;
-    variables.to_writer(&mut page)?;
-    codes.to_writer(&mut page)?;
+    exit_status().to_writer(&mut page)?;
+    environment(&command).to_writer(&mut page)?;
+    see_also(&["flock", "leasehold-run"]).to_writer(&mut page)?;
     Ok(page)
+}
+
+/// Uses the usage line of the help, because clap_mangen would list options without their values.
+fn with_synopsis(mut command: clap::Command) -> clap::Command {
+    let usage = command.render_usage().to_string();
+    command.override_usage(usage.trim_start_matches("Usage: ").to_owned())
+}
+
+fn exit_status() -> Roff {
+    let mut section = Roff::new();
+    section.control("SH", ["EXIT STATUS"]);
+    for (code, meaning) in exit::rows() {
+        section
+            .control("TP", [])
+            .text([bold(code)])
+            .text([roman(meaning)]);
+    }
+    section
+}
+
+fn see_also(pages: &[&str]) -> Roff {
+    let references = (pages.iter()).flat_map(|page| [roman(", "), bold(*page), roman("(1)")]);
+    let mut section = Roff::new();
+    section
+        .control("SH", ["SEE ALSO"])
+        .text(Vec::from_iter(references.skip(1)));
+    section
 }
 
 fn environment(command: &clap::Command) -> Roff {
@@ -76,6 +113,12 @@ fn environment(command: &clap::Command) -> Roff {
             entry(&name.to_string_lossy(), &format!("Default for --{long}"));
         }
     }
+    if ["leasehold", "run", "elect"].contains(&command.get_name()) {
+        for (name, meaning) in EXPORTED {
+            entry(name, meaning);
+        }
+        entry("SHELL", "The shell for run -c");
+    }
     section
 }
 
@@ -87,7 +130,10 @@ fn subcommand_page(command: clap::Command) -> io::Result<Vec<u8>> {
     let command = command
         .after_long_help(None::<&str>)
         .after_help(None::<&str>);
-    Man::new(command).source(source).render(&mut page)?;
+    let man = Man::new(with_synopsis(command.clone())).source(source);
+    man.render(&mut page)?;
+    exit_status().to_writer(&mut page)?;
+    environment(&command).to_writer(&mut page)?;
     if let Some(examples) = examples {
         let mut section = Roff::new();
         section.control("SH", ["EXAMPLES"]).control("nf", []);
@@ -96,5 +142,6 @@ fn subcommand_page(command: clap::Command) -> io::Result<Vec<u8>> {
         }
         section.control("fi", []).to_writer(&mut page)?;
     }
+    see_also(&["flock", "leasehold"]).to_writer(&mut page)?;
     Ok(page)
 }

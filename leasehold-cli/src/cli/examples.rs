@@ -69,7 +69,10 @@ pub(super) const WAIT: &str = "Examples:
 
 pub(super) const UNLOCK: &str = "Examples:
   # Remove a lock that a crashed script left behind
-  leasehold unlock lock:backup --force";
+  leasehold unlock lock:backup --force
+
+  # Evict the holder that `status` showed, but not a newer one
+  leasehold unlock lock:backup --force --hold \"$hold\"";
 
 pub(super) const ELECT: &str = "Examples:
   # Run a scheduler on one host, while the others stand by

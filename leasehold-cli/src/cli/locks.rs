@@ -15,7 +15,7 @@ pub(crate) struct Run {
     /// Lock names
     ///
     /// Several locks are acquired together, all or none. They must be of the same kind, and their
-    /// order does not matter.
+    /// order does not matter. A name is only a string: unlike flock(1), `run` locks no file.
     #[arg(required = true, value_name = "NAME", hide_short_help = true)]
     pub(crate) names: Vec<String>,
 
@@ -94,7 +94,7 @@ pub(crate) struct FlockArgs {
     /// Acquire an exclusive lock (the default)
     ///
     /// Acquires a mutex or, if the name is in use as a read-write lock, its write lock. Without
-    /// -x, `run` waits for a read-write lock only if a holder used -s or -x. Of -s and -x, the
+    /// -x, `run` waits until that lock is free, and always acquires a mutex. Of -s and -x, the
     /// last one applies.
     #[arg(
         short = 'x',
@@ -169,7 +169,8 @@ pub(crate) struct WaitArgs {
     ///
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
-    /// and after 30s if the server becomes unreachable later.
+    /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69
+    /// at most 2s after TIME if the server does not reply.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]

@@ -7,6 +7,7 @@ mod election;
 mod examples;
 mod job;
 mod locks;
+mod names;
 mod parse;
 mod redact;
 mod sources;
@@ -23,10 +24,11 @@ pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, S
 pub(crate) use election::{ELECT_USAGE, Elect, Leader};
 pub(crate) use job::{Job, JobAction, JobArgs, Period};
 pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
+pub(crate) use names::MAX_LOCKS;
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
-use values::{address_mapping, duration};
+use values::{address_mapping, duration, log_level};
 
 /// The top-level help. It groups the subcommands, because one line for each would not fit a screen.
 const HELP_TEMPLATE: &str = "\
@@ -52,6 +54,7 @@ Options:
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, after_long_help = crate::exit::TABLE)]
 #[command(help_template = HELP_TEMPLATE, after_help = examples::first(examples::RUN))]
+#[command(max_term_width = 80)]
 #[command(mut_subcommands(examples::add_to_short_help))]
 pub(crate) struct Cli {
     #[command(flatten)]
@@ -235,6 +238,14 @@ pub(crate) struct Global {
     )]
     pub(crate) replicas: Option<u32>,
 
+    /// Print the library's events on stderr, down to LEVEL
+    ///
+    /// `warn` shows failed renewals and lost connections, `debug` also each acquisition and
+    /// release, and `trace` each renewal.
+    #[arg(long, global = true, value_name = "LEVEL", env = "LEASEHOLD_LOG")]
+    #[arg(value_parser = log_level(), ignore_case = true, hide_short_help = true)]
+    pub(crate) log: Option<tracing::Level>,
+
     #[arg(skip)]
     pub(crate) sources: Sources,
 }
@@ -316,7 +327,7 @@ pub(crate) enum Command {
 
     /// Force-unlock a lock, regardless of its holder
     ///
-    /// For a RedLock, repeat --url for each server.
+    /// Prints the holders that it has evicted. For a RedLock, repeat --url for each server.
     #[command(after_long_help = examples::UNLOCK)]
     Unlock(Unlock),
 
@@ -433,7 +444,8 @@ pub(crate) struct Status {
     ///
     /// Fields: name, held and, if the lock exists, kind, remaining_ms, holding (the number of
     /// holders), holders, waiting, waiters, number. Each holder and waiter has hold, count,
-    /// exclusive, remaining_ms, host, pid, program, label, since_ms. Unknown values are null.
+    /// exclusive, remaining_ms, host, pid, program, label, since_ms (when the client connected),
+    /// held_for_ms, hold_file. Unknown values are null.
     #[arg(long)]
     pub(crate) json: bool,
 
@@ -450,7 +462,8 @@ pub(crate) struct Wait {
     ///
     /// TIME is a duration such as 500ms, 10s or 1h30m, or a number of seconds. It includes retries
     /// of the initial connection. Without --wait, leasehold fails immediately if it cannot connect,
-    /// and after 30s if the server becomes unreachable later.
+    /// and after 30s if the server becomes unreachable later. With it, leasehold exits with 69
+    /// at most 2s after TIME if the server does not reply.
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
@@ -505,6 +518,14 @@ pub(crate) struct Unlock {
     /// client acquires the lock.
     #[arg(long)]
     pub(crate) force: bool,
+
+    /// Evict only this hold, as shown by `status`
+    ///
+    /// A client that has acquired the lock since keeps it. Exits with 76 if no given ID holds the
+    /// lock. Repeat the option for several readers, or for the servers of a RedLock, each of which
+    /// has its own ID.
+    #[arg(long, value_name = "ID", value_delimiter = '\n')]
+    pub(crate) hold: Vec<String>,
 
     #[command(flatten)]
     pub(crate) format: Format,

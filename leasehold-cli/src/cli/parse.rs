@@ -12,15 +12,9 @@ use leasehold::StoreUrl;
 use super::redact::{may_contain_password, redacted};
 use super::sources::Sources;
 use super::values::{duration, with_cleaning};
-use super::{Cli, Global};
-use crate::input::{clean, warn_if_unclean};
-use crate::output::{abbreviated, escaped, print_stderr};
-
-/// Programs that run another command, and so belong after the `--` of `run`.
-const WRAPPERS: &[&str] = &[
-    "chronic", "doas", "env", "exec", "ionice", "nice", "nohup", "runuser", "setsid", "su", "sudo",
-    "time", "timeout", "xargs",
-];
+use super::{Cli, Global, names};
+use crate::input::clean;
+use crate::output::{abbreviated, escaped};
 
 impl Cli {
     /// Replaces [`clap::Parser::try_parse`], adding the checks of this module.
@@ -30,6 +24,9 @@ impl Cli {
         let matches = command
             .try_get_matches_from_mut(args)
             .map_err(|error| redact(name_variable(error, args)))?;
+        if let Some(("run" | "elect", subcommand)) = matches.subcommand() {
+            names::check_limits(subcommand).map_err(|message| usage(&message))?;
+        }
         let mut cli = Self::from_arg_matches(&matches)?;
         cli.global.sources = Sources::new(&command, &matches);
         if args.get(1).and_then(|first| first.to_str()) != matches.subcommand_name() {
@@ -39,24 +36,9 @@ impl Cli {
             reject_split_values(args, run)?;
         }
         if let Some((_, subcommand)) = matches.subcommand() {
-            warn_of_names(subcommand);
+            names::warn(subcommand);
         }
         Ok(cli)
-    }
-}
-
-/// Warns of lock names that are valid, but probably not what the user meant.
-fn warn_of_names(matches: &ArgMatches) {
-    let values = |id| matches.try_get_many::<String>(id).ok().flatten();
-    let names = ["name", "names"].into_iter().filter_map(values).flatten();
-    for (position, name) in names.enumerate() {
-        warn_if_unclean(name, || format!("the name {:?}", redacted(name)));
-        if position > 0 && WRAPPERS.contains(&name.as_str()) {
-            print_stderr(&format!(
-                "warning: {name:?} is used as a lock name; put it after -- to run it, or before \
-                 the other names to silence this warning"
-            ));
-        }
     }
 }
 

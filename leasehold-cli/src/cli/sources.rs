@@ -64,7 +64,11 @@ const SUBJECTS: &[(&str, &[&str])] = &[
 
 /// The source of each global option that is set, by its long name.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sources(BTreeMap<String, String>);
+pub(crate) struct Sources {
+    by_option: BTreeMap<String, String>,
+    /// An enclosing `run` seems to have supplied the URL, so it cannot have a password.
+    pub(crate) is_url_inherited: bool,
+}
 
 impl Sources {
     pub(super) fn new(command: &Command, matches: &ArgMatches) -> Self {
@@ -80,17 +84,28 @@ impl Sources {
             }
             Some((long.to_owned(), source))
         });
-        Self(sources.collect())
+        Self {
+            by_option: sources.collect(),
+            is_url_inherited: false,
+        }
+    }
+
+    /// Returns a likely reason why the server has denied access.
+    pub(crate) fn password_hint(&self) -> Option<&'static str> {
+        self.is_url_inherited.then_some(
+            "the enclosing `leasehold run` or `elect` removes the password from LEASEHOLD_URL; \
+             give it --url-file or LEASEHOLD_URL_FILE, which nested commands inherit",
+        )
     }
 
     /// Records a source that clap does not resolve: that of `url`, or of the local store's `dir`.
     pub(crate) fn insert(&mut self, setting: &str, source: String) {
-        self.0.insert(setting.to_owned(), source);
+        self.by_option.insert(setting.to_owned(), source);
     }
 
     /// Returns the flag or variable that set the option `long`, followed by its file, if any.
     pub(crate) fn of(&self, long: &str) -> String {
-        let source = self.0.get(long).cloned();
+        let source = self.by_option.get(long).cloned();
         source.unwrap_or_else(|| format!("--{long}"))
     }
 
@@ -122,7 +137,7 @@ impl Sources {
     fn of_subject(&self, message: &str) -> Option<String> {
         let mentions = |subject| split_quoted(message).any(|(text, _)| text.contains(subject));
         let (_, options) = SUBJECTS.iter().find(|(subject, _)| mentions(*subject))?;
-        let source = |long: &&str| self.0.get(*long).cloned();
+        let source = |long: &&str| self.by_option.get(*long).cloned();
         let sources: Vec<_> = options.iter().filter_map(source).collect();
         if sources.is_empty() {
             source(&"url")

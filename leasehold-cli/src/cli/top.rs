@@ -19,8 +19,8 @@ pub(super) const EXAMPLES: &str = "Examples:
 /// Shows the same locks as `ls`. Press / to filter, s to sort by the next column, S to reverse the
 /// order, Enter for details, u to force-unlock, r to refresh and q to quit.
 ///
-/// Before a force-unlock, top asks for confirmation and checks that the lock has no new holder. The
-/// check is a separate request, so a client that acquires the lock right after it loses the lock.
+/// Before a force-unlock, top asks for confirmation and checks that the lock has no new holder. If
+/// the lock is shared, a client that joins right after that check loses the lock too.
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// Glob pattern for lock names

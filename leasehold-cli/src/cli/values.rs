@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use clap::builder::{
     BoolishValueParser, NonEmptyStringValueParser, OsStringValueParser, PossibleValue,
-    TypedValueParser,
+    PossibleValuesParser, TypedValueParser,
 };
 use clap::{Arg, Command, Error, value_parser};
+use tracing::Level;
 
 use crate::input::{clean, clean_path, is_padding, is_quote};
 use crate::output::shortened;
 
-/// Makes the options of `command` and its subcommands accept padded and quoted values.
+/// Makes the options of `command` and its subcommands accept padded and quoted values, and lets
+/// those of flock(1) be repeated.
 ///
 /// The prefix and the lock names are left alone, because they select the key.
 pub(super) fn with_cleaning(command: Command) -> Command {
@@ -24,6 +26,12 @@ pub(super) fn with_cleaning(command: Command) -> Command {
         "tls_server_name" | "hold" => arg.value_parser(Cleaned(NonEmptyStringValueParser::new())),
         "insecure" | "sharded_pubsub" => arg.value_parser(Cleaned(BoolishValueParser::new())),
         "replicas" => arg.value_parser(Cleaned(value_parser!(u32))),
+        // As in flock(1), the last one applies.
+        "wait" | "no_wait" | "conflict_exit_code" | "shared" | "exclusive" | "close"
+        | "verbose" | "quiet" => {
+            let id = arg.get_id().clone();
+            arg.overrides_with(id)
+        }
         _ => arg,
     });
     command.mut_subcommands(with_cleaning)
@@ -54,6 +62,11 @@ impl<P: TypedValueParser> TypedValueParser for Cleaned<P> {
 fn file(path: PathBuf) -> Result<PathBuf, &'static str> {
     let path = Some(clean_path(path)).filter(|path| !path.as_os_str().is_empty());
     path.ok_or("expected a file name")
+}
+
+pub(super) fn log_level() -> impl TypedValueParser<Value = Level> {
+    let levels = PossibleValuesParser::new(["error", "warn", "info", "debug", "trace"]);
+    Cleaned(levels.try_map(|level| level.parse::<Level>()))
 }
 
 /// Parses `FROM=TO`.

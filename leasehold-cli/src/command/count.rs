@@ -9,7 +9,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::dry_run_client;
-use super::{notice, progress};
+use super::deadline::Deadline;
+use super::{busy, notice, progress};
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -28,8 +29,16 @@ pub(super) async fn count(
     task: &Count,
     wait_limit: WaitLimit,
 ) -> Result<Exit, CommandError> {
+    let deadline = Deadline::start(wait_limit);
+    let verified = async {
+        let outcome = execute(client, task, wait_limit).await?;
+        if let Outcome::Busy(_) = outcome {
+            busy::check_available(client, std::slice::from_ref(&task.name), deadline).await?;
+        }
+        Ok(outcome)
+    };
     let outcome = tokio::select! {
-        outcome = execute(client, task, wait_limit) => outcome?,
+        outcome = deadline.limit(verified) => outcome?,
         never = show_progress(client, task) => match never {},
     };
     match outcome {

@@ -5,26 +5,24 @@
 //! The caller therefore waits as the kind that it found: for the write lock if it is exclusive, and
 //! for the mutex if it is shared. A shared caller releases that mutex at once and starts over.
 //!
-//! Version 0.1.0 exits with 65 if a plain `run` finds a read-write lock. To keep that result for
-//! existing scripts, a plain `run` waits only for holders whose label shows `-s` or `-x`. It has no
-//! such label itself, so it polls for the mutex instead of taking the write lock.
+//! A `run` with neither `-s` nor `-x` always takes the mutex, so that clients that know only
+//! mutexes can wait for it. It waits until a read-write lock is free, and starts over.
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, Holder, LockKind, Member, MultiLock};
-use tokio::time::{Instant, sleep};
+use leasehold::{Client, Error, LockKind, Member, MultiLock};
+use tokio::time::Instant;
 
+use super::deadline::Deadline;
 use super::locks::{AnyGuard, AnyLock};
-use crate::config::{FLOCK_SUFFIXES, Kind, Run, WaitLimit};
+use crate::config::{Kind, Run, WaitLimit};
 
 /// How often to retry a rejected request if no lock has changed its kind. Either the holder has
 /// left in the meantime, or the error has another cause.
 const MAX_RETRIES: u32 = 10;
-/// How often a plain `run` retries while it waits for a read-write lock.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often it retries if a holder has no client record. A record that expired during a long wait
-/// is written again a second after the acquisition.
-const MAX_RECORD_RETRIES: u32 = 30;
+/// How long to wait for a name to be free before requesting it again. It may have become a mutex
+/// that passes from one waiter to the next.
+const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// Acquires the locks. Returns `None` if one is still busy when the wait limit expires.
 pub(super) async fn acquire(
@@ -33,7 +31,8 @@ pub(super) async fn acquire(
     explicit: bool,
 ) -> Result<Option<AnyGuard>, Error> {
     let (start, shared) = (Instant::now(), task.locks.kind == Kind::Read);
-    let (mut other_kind, mut retries, mut record_retries) = (vec![], 0, 0);
+    let (mut other_kind, mut retries) = (vec![], 0);
+    let deadline = Deadline::start(task.wait_limit);
     loop {
         let locks = locks(client, task, &other_kind);
         let error = match locks.acquire(task.wait_limit.after(start.elapsed())).await {
@@ -46,26 +45,23 @@ pub(super) async fn acquire(
             Err(error @ Error::Protocol(_)) => error,
             result => return result,
         };
-        let Some(found) = find_other_kind(client, &task.locks.names, shared).await? else {
-            return Err(error);
+        let names = match find_other_kind(client, &task.locks.names, shared).await {
+            Err(error) if error.is_retryable() && task.wait_limit != WaitLimit::NoWait => continue,
+            found => found?.ok_or_else(|| error.clone())?,
         };
-        let names = Vec::from_iter(found.iter().map(|(name, _)| *name));
-        let mut holders = found.iter().flat_map(|(_, holders)| holders);
         if explicit && names != other_kind {
             (other_kind, retries) = (names, 0);
-        } else if !explicit && holders.clone().any(used_flock_option) {
-            match task.wait_limit.after(start.elapsed()) {
-                WaitLimit::Unbounded => sleep(POLL_INTERVAL).await,
-                WaitLimit::Timeout(wait) if !wait.is_zero() => sleep(wait.min(POLL_INTERVAL)).await,
+        } else if !explicit && let Some(name) = names.first() {
+            let wait = match task.wait_limit.after(start.elapsed()) {
+                WaitLimit::Unbounded => MAX_WAIT,
+                WaitLimit::Timeout(wait) if !wait.is_zero() => wait.min(MAX_WAIT),
                 _ => return Ok(None),
+            };
+            match client.wait_until_free(name, wait).await {
+                Err(error) if !error.is_retryable() || deadline.has_expired() => return Err(error),
+                // The next request outlasts an outage, or reports it.
+                _ => retries = 0,
             }
-            (retries, record_retries) = (0, 0);
-        } else if !explicit
-            && record_retries < MAX_RECORD_RETRIES
-            && holders.any(|holder| holder.pid.is_none())
-        {
-            sleep(POLL_INTERVAL).await;
-            record_retries += 1;
         } else if retries < MAX_RETRIES {
             retries += 1;
         } else {
@@ -91,13 +87,13 @@ fn locks(client: &Client, task: &Run, other_kind: &[&String]) -> AnyLock {
     AnyLock::multi(MultiLock::of(spec.names.iter().map(member)), task.lease)
 }
 
-/// Returns the names and holders of the mutexes if the caller is `shared`, and otherwise of the
+/// Returns the names of the mutexes if the caller is `shared`, and otherwise of the
 /// read-write locks. Returns `None` if a key is neither.
 async fn find_other_kind<'a>(
     client: &Client,
     names: &'a [String],
     shared: bool,
-) -> Result<Option<Vec<(&'a String, Vec<Holder>)>>, Error> {
+) -> Result<Option<Vec<&'a String>>, Error> {
     let mut found = vec![];
     for name in names {
         let status = match client.status(name).await {
@@ -111,12 +107,7 @@ async fn find_other_kind<'a>(
             LockKind::ReadWrite => !shared,
             _ => return Ok(None),
         };
-        found.extend(is_other.then_some((name, status.holders)));
+        found.extend(is_other.then_some(name));
     }
     Ok(Some(found))
-}
-
-fn used_flock_option(holder: &Holder) -> bool {
-    let label = holder.label.as_deref().unwrap_or_default();
-    FLOCK_SUFFIXES.iter().any(|suffix| label.ends_with(suffix))
 }

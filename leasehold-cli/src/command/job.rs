@@ -13,7 +13,7 @@ use crate::output::{
 };
 
 /// Returns a handle for reading or resetting a job, for which its period does not matter.
-fn handle(client: &Client, name: &str) -> Job {
+pub(super) fn handle(client: &Client, name: &str) -> Job {
     client.job(name, Duration::from_secs(1))
 }
 

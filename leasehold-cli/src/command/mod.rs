@@ -2,8 +2,10 @@
 
 mod acquire;
 mod attempt;
+mod busy;
 mod client;
 mod count;
+mod deadline;
 mod doctor;
 mod elect;
 mod execution;
@@ -31,6 +33,7 @@ mod wait;
 mod warnings;
 
 use leasehold::{Client, Error};
+use tokio::time::timeout;
 
 use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
 use crate::error::{CommandError, report};
@@ -42,7 +45,7 @@ use session::connect_within;
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {
     let sources = config.store.sources.clone();
-    warnings::install(sources.clone());
+    warnings::install(sources.clone(), config.log);
     notice::set_quiet(config.quiet);
     runtime::block_on(async {
         let result = dispatch(config).await;
@@ -78,7 +81,11 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
     let (names, expected) = hints::expected_by(&request);
     let result = execute(&client, request, wait_limit).await;
     let result = hints::add_hints(&client, &names, expected, result).await;
-    client.close().await;
+    if matches!(wait_limit, WaitLimit::Timeout(_)) {
+        let _ = timeout(deadline::CLOSE_TIMEOUT, client.close()).await;
+    } else {
+        client.close().await;
+    }
     result
 }
 
@@ -93,7 +100,7 @@ async fn execute(
         Request::Wait(task) => wait::wait(client, task, wait_limit).await,
         Request::Renew(task) => renew::renew(client, task).await,
         Request::Release { lock, hold } => release::release(client, &lock, hold).await,
-        Request::Unlock { lock } => unlock::unlock(client, &lock).await,
+        Request::Unlock { lock, holds } => unlock::unlock(client, &lock, &holds).await,
         Request::Job(args) => job::job(client, &args).await,
         Request::Count(task) => count::count(client, &task, wait_limit).await,
     }

@@ -9,19 +9,19 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::client::too_many_urls;
+use super::deadline::CLOSE_TIMEOUT;
 use super::session::connect_all;
 use super::{hints, unlock, wait};
 use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
-use crate::error::{self, CommandError};
+use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{escaped, json_text, print_line, print_stderr};
+use crate::view;
 
 use snapshot::Snapshot;
 
 /// How long a server may take to connect and reply, if the subcommand does not retry.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait for the clients to close. They hold no lock.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 /// The name that `doctor` reads. It never creates the key.
 const PROBE_NAME: &str = "leasehold:doctor";
 
@@ -33,13 +33,19 @@ pub(super) async fn execute(store: &StoreConfig, request: Request) -> Result<Exi
     let open = |lock: &LockRef| red_lock(&clients, store, &lock.name, lock.plain);
     let result = match &request {
         Request::Status { lock, json } => status(store, open(lock), *json).await,
-        Request::Unlock { lock } => force_unlock(store, open(lock), lock).await,
+        Request::Unlock { lock, holds } if holds.is_empty() => {
+            force_unlock(store, open(lock), lock).await
+        }
+        Request::Unlock { lock, holds } => evict(store, &clients, lock, holds).await,
         Request::Wait(task) if !task.semaphore => {
             wait::wait_for_red_lock(&open(&task.lock), task).await
         }
         _ => Err(too_many_urls(store).into()),
     };
-    let result = add_hints(&clients, &request, result).await;
+    let mut result = add_hints(&clients, &request, result).await;
+    if let Some(lock) = request.lock() {
+        result = result.map_err(|error| error.with_addresses(&open(lock)));
+    }
     close(clients).await;
     result
 }
@@ -83,18 +89,55 @@ async fn force_unlock(
     let was_held = lock.force_unlock().await?;
     // A server can reply to the read and still reject the deletion.
     let after = Snapshot::read(&lock).await?;
+    let mut evicted = vec![];
     for (before, server) in snapshot.servers.iter().zip(&after.servers) {
         let [old, new] = [before, server].map(|server| {
             let status = server.held.as_ref()?;
             status.holders.first().map(|holder| &holder.hold)
         });
         if server.has_replied() && (new.is_none() || (before.has_replied() && new != old)) {
+            let holder = before.held.as_ref().and_then(view::holders);
+            evicted.extend(holder.map(|holder| server.at(&holder)));
             continue;
         }
         let line = server.line(&store.sources);
         print_stderr(&format!("warning: the key may remain on {line}"));
     }
-    unlock::print_outcome(target, was_held)
+    unlock::print_outcome(target, was_held, &evicted)
+}
+
+/// Evicts `holds` from the servers that have one of them.
+async fn evict(
+    store: &StoreConfig,
+    clients: &[Client],
+    target: &LockRef,
+    holds: &[String],
+) -> Result<Exit, CommandError> {
+    let lock = red_lock(clients, store, &target.name, target.plain).answer_timeout(REPLY_TIMEOUT);
+    let snapshot = Snapshot::read(&lock).await?;
+    if !snapshot.has_majority_of_replies() {
+        return Err(snapshot.no_quorum().into());
+    }
+    let (mut evicted, mut failure) = (vec![], None);
+    for (server, client) in snapshot.servers.iter().zip(clients) {
+        let line = match &server.held {
+            Some(status) => match unlock::evict(client, status, holds).await {
+                Ok(holders) => {
+                    evicted.extend(holders.iter().map(|holder| server.at(holder)));
+                    continue;
+                }
+                Err(error) => format!("{}: {}", server.address, failure.insert(error)),
+            },
+            None if server.has_replied() => continue,
+            None => server.line(&store.sources),
+        };
+        print_stderr(&format!("warning: the key may remain on {line}"));
+    }
+    if let Some(error) = failure.filter(|_| evicted.is_empty()) {
+        return Err(error.into());
+    }
+    let state = Snapshot::read(&lock).await.map(|after| after.verdict());
+    unlock::print_evicted(target, &evicted, state)
 }
 
 /// Checks for `doctor` whether the servers make a RedLock that tolerates the failure of one.
@@ -119,7 +162,6 @@ pub(super) async fn check_servers(store: &StoreConfig) -> Result<(), Error> {
 fn red_lock(clients: &[Client], store: &StoreConfig, name: &str, plain: bool) -> RedLock {
     let wire = if plain { Wire::Plain } else { Wire::Redisson };
     let lock = RedLock::new(clients, name).wire(wire);
-    error::name_servers(&lock);
     match store.longest_lease {
         Some(longest_lease) => lock.longest_lease(longest_lease),
         None => lock,

@@ -5,14 +5,15 @@ use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::{Client, Error};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::client::{builder, connect};
+use super::deadline::{CLOSE_TIMEOUT, Deadline, OVERRUN, no_reply};
 use super::locks::{AnyGuard, AnyLock};
 use super::rotation::follow_url_file;
-use super::{notice, progress};
+use super::{busy, notice, progress};
 use crate::config::{Kind, LockSpec, StoreConfig, WaitLimit};
-use crate::error::name_servers;
+use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::Signals;
@@ -47,6 +48,7 @@ pub(super) async fn connect_all(
 /// Connects, and returns the remaining wait limit.
 ///
 /// Retries only if the wait has a timeout. Otherwise a mistyped address would block forever.
+/// A very short wait is extended, so that it can still acquire a free lock.
 pub(super) async fn connect_within(
     store: &StoreConfig,
     label: &str,
@@ -56,23 +58,26 @@ pub(super) async fn connect_within(
         return Ok((connect(store, label).await?, wait_limit));
     };
     let start = Instant::now();
-    let mut reported = false;
+    let mut last_error = None;
     loop {
-        let result = connect(store, label).await;
+        let allowed = wait.max(OVERRUN).saturating_sub(start.elapsed());
+        let Ok(result) = timeout(allowed, connect(store, label)).await else {
+            return Err(last_error.unwrap_or_else(|| no_reply(&store.address(), start)));
+        };
         let remaining = wait.saturating_sub(start.elapsed());
         match result {
             Ok(client) => return Ok((client, WaitLimit::Timeout(remaining))),
             Err(error) if remaining.is_zero() || !error.is_retryable() => return Err(error),
-            Err(error) if !reported => {
+            Err(error) if last_error.is_none() => {
+                last_error = Some(error.clone());
                 let error = store.sources.describe(&error);
                 print_stderr(&format!(
                     "{error}; retrying for {}",
                     format_duration(remaining)
                 ));
             }
-            Err(_) => {}
+            Err(error) => last_error = Some(error),
         }
-        reported = true;
         sleep(CONNECT_RETRY_DELAY.min(remaining)).await;
     }
 }
@@ -107,23 +112,56 @@ impl Acquisition<'_> {
         attempt: impl Future<Output = Result<Attempt, Error>>,
         signals: &mut Signals,
         cleanup: &mut Cleanup,
-    ) -> Result<Result<AnyGuard, Exit>, Error> {
-        if let AnyLock::RedLock(lock) = self.locks {
-            name_servers(lock);
-        }
-        let attempt = tokio::select! {
+    ) -> Result<Result<AnyGuard, Exit>, CommandError> {
+        let result = tokio::select! {
             biased;
             number = signals.interrupted() => {
                 cleanup.signalled = true;
                 return Ok(Err(Exit::Signal(number)));
             }
-            attempt = attempt => attempt?,
+            result = self.complete(attempt) => result,
             never = self.show_progress() => match never {},
         };
+        if matches!(self.wait_limit, WaitLimit::Timeout(_)) && !matches!(result, Ok(Ok(_))) {
+            // A hold that is not rolled back by then expires with its lease.
+            cleanup.deadline = Some(Instant::now() + CLOSE_TIMEOUT);
+        }
+        let attempt = result.map_err(|error| match self.locks {
+            AnyLock::RedLock(lock) => CommandError::from(error).with_addresses(lock),
+            _ => error.into(),
+        })?;
         Ok(attempt.map_err(|message| {
             notice::print(&message);
             self.busy
         }))
+    }
+
+    /// Runs `attempt` within the wait limit. Verifies a busy result, and adds the holders to it.
+    async fn complete(
+        &self,
+        attempt: impl Future<Output = Result<Attempt, Error>>,
+    ) -> Result<Attempt, Error> {
+        let deadline = Deadline::start(self.wait_limit);
+        let message = match deadline.limit(attempt).await? {
+            Ok(guard) => return Ok(Ok(guard)),
+            Err(message) => message,
+        };
+        // A RedLock has just asked all of its servers.
+        if let [client] = self.clients {
+            let check = busy::check_available(client, &self.spec.names, deadline);
+            deadline.limit(check).await?;
+        }
+        let holders = async { Ok(timeout(OVERRUN, self.holders()).await.ok().flatten()) };
+        let holders = deadline.limit(holders).await.ok().flatten();
+        Ok(Err(busy::with_holders(message, holders)))
+    }
+
+    async fn holders(&self) -> Option<String> {
+        match self.locks {
+            _ if notice::is_quiet() => None,
+            AnyLock::RedLock(lock) => busy::red_lock_holders(lock).await,
+            _ => busy::holders(&self.clients[0], &self.spec.refs()).await,
+        }
     }
 
     async fn show_progress(&self) -> Infallible {

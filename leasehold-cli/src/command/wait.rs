@@ -8,10 +8,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::client::lock_status;
 use super::locks::OUTAGE_TIMEOUT;
 use super::red_lock::snapshot::Snapshot;
-use super::{notice, progress};
+use super::{busy, notice, progress};
 use crate::config::{LockRef, Wait, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
+use crate::view;
 
 /// The delay after the first poll. It doubles after each poll.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -24,21 +25,23 @@ pub(super) async fn wait(
     task: Wait,
     wait_limit: WaitLimit,
 ) -> Result<Exit, CommandError> {
-    let mut semaphore = task.semaphore;
+    let (mut semaphore, mut holders) = (task.semaphore, None);
     let is_free = async |deadline: Option<Instant>| {
         let status = poll(client, &task.lock, deadline).await?;
+        holders = status.as_ref().and_then(view::holders);
         check_free(&task, &mut semaphore, status)
     };
     let free = tokio::select! {
         free = poll_until_free(wait_limit, is_free) => free?,
         never = progress::show_progress(client, std::slice::from_ref(&task.lock)) => match never {},
     };
-    Ok(finish(&task, free))
+    let holders = holders.map(|holders| format!("holder: {holders}"));
+    Ok(finish(&task, free, holders))
 }
 
 /// Waits until the lock is free on a majority of the servers that count toward the quorum.
 pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exit, CommandError> {
-    let mut outage = None;
+    let (mut outage, mut holders) = (None, None);
     // The per-node timeout limits each poll.
     let is_free = async |_: Option<Instant>| {
         let snapshot = Snapshot::read(lock).await?;
@@ -47,6 +50,7 @@ pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exi
         }
         // A server that started recently is reachable, so it does not end an unlimited wait.
         outage = (!snapshot.is_busy()).then(|| snapshot.no_quorum());
+        holders = snapshot.holders();
         Ok(snapshot.is_free())
     };
     let free = tokio::select! {
@@ -55,20 +59,21 @@ pub(super) async fn wait_for_red_lock(lock: &RedLock, task: &Wait) -> Result<Exi
     };
     match outage {
         Some(error) if !free => Err(error.into()),
-        _ => Ok(finish(task, free)),
+        _ => Ok(finish(task, free, holders)),
     }
 }
 
 /// Returns the exit status, and reports a wait that has expired.
-fn finish(task: &Wait, free: bool) -> Exit {
+fn finish(task: &Wait, free: bool, holders: Option<String>) -> Exit {
     if free {
         return Exit::Success;
     }
-    notice::print(&if task.semaphore {
+    let message = if task.semaphore {
         format!("semaphore {:?} has no available permits", task.lock.name)
     } else {
         format!("lock {:?} is still held", task.lock.name)
-    });
+    };
+    notice::print(&busy::with_holders(message, holders));
     task.busy
 }
 
@@ -85,8 +90,9 @@ async fn poll_until_free(
     };
     let mut interval = MIN_POLL_INTERVAL;
     loop {
+        let result = is_free(deadline).await;
         let is_final = deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        match is_free(deadline).await {
+        match result {
             Ok(true) => return Ok(true),
             Ok(false) if is_final => return Ok(false),
             Ok(false) => last_reply = Instant::now(),

@@ -1,26 +1,34 @@
-//! Prints the library's configuration warnings on stderr.
+//! Prints the library's configuration warnings on stderr and, with `--log`, its other events.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::io::{IsTerminal, stderr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
-use tracing::{Event, Metadata, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::cli::Sources;
 use crate::output;
 
 const TARGET: &str = "leasehold::config";
+/// The most lines that are kept while a [`Deferred`] exists.
+const MAX_DEFERRED: usize = 10_000;
 
 /// The warnings that are not printed yet, while a [`Deferred`] exists.
 static DEFERRED: Mutex<Option<Vec<String>>> = Mutex::new(None);
 
 /// Starts printing warnings. Each is printed once, however often the command retries connecting.
-pub(super) fn install(sources: Sources) {
+pub(super) fn install(sources: Sources, log: Option<Level>) {
     let printed = Mutex::default();
     // This fails only if a subscriber is already installed.
-    let _ = tracing::subscriber::set_global_default(Printer { sources, printed });
+    let _ = tracing::subscriber::set_global_default(Printer {
+        sources,
+        log,
+        printed,
+    });
 }
 
 /// Prints a warning of the CLI in the same way.
@@ -59,27 +67,57 @@ fn deferred() -> MutexGuard<'static, Option<Vec<String>>> {
     DEFERRED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn print(line: String) {
+    match deferred().as_mut() {
+        Some(lines) if lines.len() >= MAX_DEFERRED => {}
+        Some(lines) => lines.push(line),
+        None => output::print_stderr(&line),
+    }
+}
+
 struct Printer {
     sources: Sources,
+    log: Option<Level>,
     printed: Mutex<BTreeSet<String>>,
 }
 
 impl Subscriber for Printer {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && metadata.target() == TARGET
+        let target = metadata.target();
+        let is_logged = target.starts_with("leasehold") && Some(*metadata.level()) <= self.log;
+        metadata.is_event() && (target == TARGET || is_logged)
     }
 
     fn event(&self, event: &Event<'_>) {
-        event.record(&mut |_: &Field, message: &dyn Debug| {
-            let line = self.sources.translate(&format!("warning: {message:?}"));
-            let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
-            if printed.insert(line.clone()) {
-                match deferred().as_mut() {
-                    Some(lines) => lines.push(line),
-                    None => output::print_stderr(&line),
-                }
-            }
+        let (mut message, mut fields) = (String::new(), vec![]);
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "message" => message = format!("{value:?}"),
+            name => fields.push(format!(" {name}={value:?}")),
         });
+        // The CLI validates its settings on an in-memory store.
+        if fields.iter().any(|field| field == " store=\"memory\"") {
+            return;
+        }
+        let (text, metadata) = (
+            self.sources.translate(&(message + &fields.concat())),
+            event.metadata(),
+        );
+        if metadata.target() != TARGET {
+            #[expect(clippy::disallowed_methods, reason = "only people read this time")]
+            let now = humantime::format_rfc3339_millis(SystemTime::now());
+            let line = format!("{now} {} {text}", metadata.level());
+            // A redirected log does not disturb a full-screen view.
+            if stderr().is_terminal() {
+                print(line);
+            } else {
+                output::print_stderr(&line);
+            }
+            return;
+        }
+        let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
+        if printed.insert(text.clone()) {
+            print(format!("warning: {text}"));
+        }
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -8,10 +8,6 @@ use crate::cli;
 use crate::error::UsageError;
 use crate::exit::Exit;
 
-/// The most locks that `run` accepts. Their hold files must fit into one `SCM_RIGHTS` message to
-/// the supervisor.
-pub(crate) const MAX_LOCKS: usize = 64;
-
 /// An existing lock. Its kind is detected, but another library's plain lock requires `--plain`.
 #[derive(Clone, Debug)]
 pub(crate) struct LockRef {
@@ -75,12 +71,6 @@ impl LockSpec {
         }
         if names.len() > 1 && matches!(kind, Kind::Permit(_)) {
             return Err(format!("--permits takes one name, got {}", names.len()));
-        }
-        if names.len() > MAX_LOCKS {
-            return Err(format!(
-                "`run` takes at most {MAX_LOCKS} lock names, got {}",
-                names.len()
-            ));
         }
         let locks = Self {
             names,

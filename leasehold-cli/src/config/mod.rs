@@ -12,11 +12,12 @@ mod store;
 mod tls;
 pub(crate) mod url_file;
 
+pub(crate) use crate::cli::MAX_LOCKS;
 pub(crate) use counts::{Count, CountOp};
 pub(crate) use job::{JobSpec, Periods};
 use lock::busy_exit;
-pub(crate) use lock::{Kind, LeaseMode, LockRef, LockSpec, MAX_LOCKS, Wait, WaitLimit};
-pub(crate) use run::{FLOCK_SUFFIXES, Mode, Run};
+pub(crate) use lock::{Kind, LeaseMode, LockRef, LockSpec, Wait, WaitLimit};
+pub(crate) use run::{Mode, Run};
 pub(crate) use store::StoreConfig;
 
 use crate::cli::{self, Cli, JobAction, SemaphoreAction};
@@ -29,6 +30,7 @@ pub(crate) struct Config {
     pub(crate) store: StoreConfig,
     pub(crate) task: Task,
     pub(crate) quiet: bool,
+    pub(crate) log: Option<tracing::Level>,
 }
 
 #[derive(Debug)]
@@ -52,7 +54,7 @@ pub(crate) enum Request {
     Wait(Wait),
     Renew(Renew),
     Release { lock: LockRef, hold: HoldId },
-    Unlock { lock: LockRef },
+    Unlock { lock: LockRef, holds: Vec<String> },
     Count(Count),
     Job(cli::Job),
 }
@@ -68,7 +70,7 @@ impl Request {
     /// Returns the lock that the request refers to, if any.
     pub(crate) fn lock(&self) -> Option<&LockRef> {
         match self {
-            Self::Status { lock, .. } | Self::Release { lock, .. } | Self::Unlock { lock } => {
+            Self::Status { lock, .. } | Self::Release { lock, .. } | Self::Unlock { lock, .. } => {
                 Some(lock)
             }
             Self::Wait(wait) => Some(&wait.lock),
@@ -101,6 +103,7 @@ impl TryFrom<Cli> for Config {
     type Error = UsageError;
 
     fn try_from(cli: Cli) -> Result<Self, UsageError> {
+        let log = cli.global.log;
         let store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
         let quiet = cli.command.is_quiet();
         let task = match cli.command {
@@ -115,7 +118,12 @@ impl TryFrom<Cli> for Config {
         if let Task::Run(run) = &task {
             run.check_store(&store)?;
         }
-        Ok(Self { store, task, quiet })
+        Ok(Self {
+            store,
+            task,
+            quiet,
+            log,
+        })
     }
 }
 
@@ -146,6 +154,7 @@ impl TryFrom<cli::Command> for Request {
             },
             cli::Command::Unlock(unlock) if unlock.force => Self::Unlock {
                 lock: LockRef::new(unlock.name, &unlock.format),
+                holds: unlock.hold,
             },
             cli::Command::Unlock(_) => {
                 return Err(

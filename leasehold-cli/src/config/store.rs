@@ -11,6 +11,7 @@ use super::url_file;
 use crate::cli::{Global, Sources, redacted};
 use crate::error::UsageError;
 use crate::input::{clean_path, warn_if_unclean};
+use crate::output::print_stderr;
 
 const DIR_VARIABLE: &str = "LEASEHOLD_DIR";
 const URL_VARIABLE: &str = "LEASEHOLD_URL";
@@ -59,6 +60,9 @@ impl StoreConfig {
         // An enclosing `run --insecure` marks its URLs, so that other servers are still verified.
         let inherited = variable(URL_VARIABLE).filter(|_| !has_url_flag && file.is_some());
         tls.insecure |= inherited == Some(exported(&parsed, true));
+        if !has_url_flag {
+            warn_of_ignored_url(&variable, &parsed);
+        }
         let distributed = !parsed.is_empty() && !parsed.iter().any(StoreUrl::is_local);
         // CMD would resolve a relative `local:` path in the file against its own directory.
         let is_relative = |(url, text): (&StoreUrl, &String)| {
@@ -66,18 +70,15 @@ impl StoreConfig {
         };
         let file = file.filter(|_| !parsed.iter().zip(&urls).any(is_relative));
         let mut sources = global.sources;
+        sources.is_url_inherited = source == URL_VARIABLE
+            && variable("LEASEHOLD_HOLD").is_some()
+            && distributed
+            && !parsed.iter().any(StoreUrl::has_password);
         if !urls.is_empty() {
             sources.insert("url", source.clone());
         }
-        let is_default_directory = |url: &StoreUrl| url.without_passwords() == "local:";
         let directory = variable(DIR_VARIABLE).map(PathBuf::from);
-        if let Some(directory) = directory.as_ref().map(|path| path.to_string_lossy())
-            && !directory.is_empty()
-            && parsed.iter().all(is_default_directory)
-        {
-            sources.insert("dir", DIR_VARIABLE.to_owned());
-            warn_of_value(DIR_VARIABLE, &directory);
-        }
+        check_directory(directory.as_deref(), &parsed, &mut sources);
         for directory in urls.iter().filter_map(|url| url.strip_prefix("local:")) {
             warn_of_value(&format!("{source}: the directory"), directory);
         }
@@ -111,6 +112,16 @@ impl StoreConfig {
                 sources,
             }),
         }
+    }
+
+    /// Names the first store in a message. Omits the user name, which may be a misplaced password.
+    pub(crate) fn address(&self) -> String {
+        let Some(url) = self.parsed.first() else {
+            return "the local store".to_owned();
+        };
+        let url = url.without_passwords().to_string_lossy();
+        let base = url.split('?').next().unwrap_or_default();
+        base.rsplit('@').next().unwrap_or_default().to_owned()
     }
 
     /// Returns the notice that no URL is configured, so the local store in `directory` is used.
@@ -201,6 +212,35 @@ fn select_urls(
     Ok((urls, None, URL_VARIABLE.to_owned()))
 }
 
+/// Records `LEASEHOLD_DIR` as a source if it selects the store, and warns of stray characters.
+fn check_directory(directory: Option<&Path>, urls: &[StoreUrl], sources: &mut Sources) {
+    if let Some(directory) = directory.map(Path::to_string_lossy)
+        && !directory.is_empty()
+        && urls.iter().all(|url| url.without_passwords() == "local:")
+    {
+        sources.insert("dir", DIR_VARIABLE.to_owned());
+        warn_of_value(DIR_VARIABLE, &directory);
+    }
+}
+
+/// Warns if `LEASEHOLD_URL` names other stores than the file that overrides it.
+fn warn_of_ignored_url(variable: impl Fn(&str) -> Option<OsString>, used: &[StoreUrl]) {
+    let ignored = variable(URL_FILE_VARIABLE).and_then(|_| variable(URL_VARIABLE));
+    let Some(ignored) = ignored.filter(|text| !text.is_empty()) else {
+        return;
+    };
+    let is_same =
+        |a: &StoreUrl, b: &StoreUrl| a.shares_server_with(b) && a.database() == b.database();
+    let ignored = url_file::split(&ignored.to_string_lossy()).and_then(|urls| parse(&urls));
+    let is_used = |url: &StoreUrl| used.iter().any(|other| is_same(url, other));
+    if !ignored.is_ok_and(|urls| urls.len() == used.len() && urls.iter().all(is_used)) {
+        print_stderr(&format!(
+            "warning: {URL_VARIABLE} is ignored, because {URL_FILE_VARIABLE} is set and names \
+             another store; unset one of them, or use --url"
+        ));
+    }
+}
+
 fn warn_of_value(source: &str, value: &str) {
     warn_if_unclean(value, || format!("{source} {:?}", redacted(value)));
 }
@@ -283,6 +323,7 @@ mod tests {
             sharded_pubsub: None,
             replicas: None,
             longest_lease: None,
+            log: None,
             sources: Sources::default(),
         };
         let variable = |name: &str| {

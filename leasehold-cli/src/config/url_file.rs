@@ -99,6 +99,11 @@ pub(super) fn clean_all(urls: &[impl AsRef<str>]) -> Result<Vec<String>, String>
         url if url.len() > MAX_URL_KIB << 10 => {
             Err(format!("a URL is longer than {MAX_URL_KIB} KiB"))
         }
+        url if is_ambiguous(url) => Err(
+            "the text after \" #\" contains an @, so it may be a comment or part of a password; \
+             put a comment on its own line, and in a password write # as %23"
+                .to_owned(),
+        ),
         url => Ok(url.to_owned()),
     };
     urls.iter().map(|url| clean(url.as_ref())).collect()
@@ -113,6 +118,13 @@ fn clean_url(text: &str) -> &str {
     let is_comment =
         |url: &&str| !text[url.len()..].contains('@') && !clean(text).parse().is_ok_and(is_server);
     clean(before_comment(text).filter(is_comment).unwrap_or(text))
+}
+
+/// Returns `true` if `url` is invalid, and [`clean_url`] has kept what may be a comment. Guessing
+/// could send part of a password to the wrong host.
+fn is_ambiguous(url: &str) -> bool {
+    before_comment(url).is_some_and(|before| url[before.len()..].contains('@'))
+        && url.parse::<StoreUrl>().is_err()
 }
 
 fn is_server(url: StoreUrl) -> bool {

@@ -38,6 +38,12 @@ const SAME: &[(&str, i32, &str)] = &[
     ("$LOCK f -c '$LOCK -s --timeout 1.5 -E 9 f -c true'", 9, ""),
     ("$LOCK -s f -c '$LOCK --wait 1.5 -E 9 f -c true'", 9, ""),
     ("$LOCK -o f -c '$LOCK -n -E 9 f -c true'", 9, ""),
+    ("$LOCK -n -n -x -e -o -o f $SEP echo a", 0, "a\n"),
+    (
+        "$LOCK f -c '$LOCK -ss -w 600 -w 1.5 -E 8 -E 9 f -c true'",
+        9,
+        "",
+    ),
     ("$LOCK --close -w 30 f $SEP echo a", 0, "a\n"),
 ];
 
@@ -116,6 +122,7 @@ fn a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode(fixture: &Fixture
         ("fair", &["-s"]),
         ("read", &["-x"]),
         ("write", &["-x"]),
+        ("read", &[]),
     ] {
         let acquired = fixture.exec(&["acquire", "job", "--kind", kind, "--lease", "1h"]);
         let waiter = fixture.run(options, "test -e released && rm released");
@@ -187,33 +194,38 @@ fn an_explicit_kind_still_rejects_the_other_kind(fixture: &Fixture) {
 }
 
 #[test]
-fn a_plain_run_waits_only_for_read_write_holders_that_used_a_flock_option() {
-    let nested = "$LEASEHOLD status job; $LEASEHOLD run -w 1500ms job -- true";
+fn a_label_does_not_change_how_a_plain_run_waits() {
+    let nested = "$LEASEHOLD status job; $LEASEHOLD run -n job -- true";
     for fixture in [Fixture::local(), Fixture::redis()] {
-        let result = fixture.run(&["--kind", "read"], nested).wait();
-        assert_eq!(result.code, 65, "{result:?}");
-        let result = fixture.run(&["-s", "--label", "scan"], nested).wait();
-        assert_eq!(result.code, 75, "{result:?}");
-        assert!(result.stdout.contains("scan (shared)"), "{result:?}");
+        for (kind, label, shown) in [
+            ("--kind=read", "scan", "(scan,"),
+            ("--kind=write", "scan (shared)", "(scan (shared),"),
+            ("-s", "scan", "(scan (shared),"),
+        ] {
+            let result = fixture.run(&[kind, "--label", label], nested).wait();
+            assert_eq!(result.code, 75, "{result:?}");
+            assert!(result.stdout.contains(shown), "{result:?}");
+        }
     }
 }
 
 #[test]
-fn a_plain_run_waits_for_the_record_of_a_shared_holder_to_return() {
+fn a_plain_run_waits_for_a_shared_holder_without_a_record_and_takes_a_mutex() {
     let fixture = Fixture::redis();
-    let _holder = fixture.run(&["-s"], "echo $LEASEHOLD_HOLD > hold; exec sleep 60");
-    let hold = fixture.wait_for_file("hold");
-    let record = format!("leasehold:client:{}", hold.split(':').next().unwrap());
     let server = fixture.server();
-    assert_eq!(server.command(&format!("RENAME {record} saved")), "+OK\r\n");
-    server.command("CONFIG RESETSTAT");
-    let plain = fixture.run(&["-n"], "true");
-    eventually("a status request", || {
-        server.command("INFO commandstats").contains("cmdstat_llen")
+    server.command("ACL SETUSER default resetkeys ~*job*");
+    let mut holder = fixture.run(&["-s"], "echo > started; exec sleep 60");
+    fixture.wait_for_file("started");
+    assert_eq!(fixture.run(&["-n"], "true").wait().code, 75);
+    let plain = fixture.run(&[], "$LEASEHOLD status job --json");
+    eventually("a subscription", || {
+        server
+            .command("PUBSUB CHANNELS")
+            .contains("redisson_rwlock")
     });
-    server.command(&format!("RENAME saved {record}"));
+    holder.signal("TERM");
     let result = plain.wait();
-    assert_eq!(result.code, 75, "{result:?}");
+    assert!(result.stdout.contains(r#""kind":"mutex""#), "{result:?}");
 }
 
 #[test]

@@ -4,10 +4,10 @@ use crate::support::{Fixture, Process};
 
 const MANUAL: &str = include_str!("../../../leasehold/src/manual/the_command.md");
 
-/// Returns the output for a terminal of 80 columns.
+/// Returns the output without a terminal.
 fn output(args: &[&str]) -> String {
     let fixture = Fixture::local();
-    let result = Process::spawn(fixture.leasehold(args).env("COLUMNS", "80")).wait();
+    let result = Process::spawn(fixture.leasehold(args).env_remove("COLUMNS")).wait();
     assert_eq!(result.code, 0, "{args:?}: {result:?}");
     result.stdout
 }
@@ -117,8 +117,25 @@ fn long_help_and_man_pages_have_examples_and_connection_options() {
 }
 
 #[test]
-fn the_main_man_page_lists_the_environment_variables() {
-    assert!(output(&["man"]).contains("LEASEHOLD_CACERT"));
+fn every_man_page_has_the_standard_sections() {
+    let pages = subcommands()
+        .into_iter()
+        .map(|name| output(&["man", &name]));
+    for page in pages.chain([output(&["man"])]) {
+        for part in [
+            ".SH \"EXIT STATUS\"",
+            ".SH ENVIRONMENT",
+            "Default for \\-\\-cacert",
+            ".SH \"SEE ALSO\"",
+        ] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+        let synopsis = page.split(".SH ").nth(2).unwrap();
+        assert!(
+            synopsis.contains("OPTIONS") && !synopsis.contains("url"),
+            "{synopsis}"
+        );
+    }
 }
 
 #[test]

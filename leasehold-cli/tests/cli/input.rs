@@ -1,6 +1,7 @@
 //! Files and variables as people save and type them.
 
 mod messages;
+mod misreading;
 mod pem;
 mod urls;
 mod values;

@@ -70,7 +70,8 @@ fn unlock_removes_each_kind_of_lock_but_not_a_number() {
         fixture.server().command(&state);
         let unlocked = fixture.exec(&["unlock", "job", "--force"]);
         assert_eq!(
-            unlocked.stdout, "job: was held; it is free now\n",
+            unlocked.stdout.lines().next(),
+            Some("job: was held; it is free now"),
             "{unlocked:?}"
         );
         assert!(fixture.is_free("job"));
@@ -356,7 +357,7 @@ fn a_kind_mismatch_names_the_existing_kind(fixture: &Fixture) {
     let found = "; \"job\" is a read-write lock";
     for (options, hint) in [
         (
-            &["run", "job", "-n", "--", "true"][..],
+            &["run", "job", "--kind=mutex", "--", "true"][..],
             "; use --kind read or --kind write\n",
         ),
         (

@@ -25,6 +25,8 @@ mod input;
 mod job;
 mod kinds;
 mod ls;
+mod on_call;
+mod outages;
 mod plain_and_fencing;
 mod pty;
 mod red_lock;

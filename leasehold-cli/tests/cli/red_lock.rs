@@ -275,11 +275,18 @@ async fn status_wait_and_unlock_tolerate_a_minority_of_failed_servers() {
         assert_eq!(status["servers"][1]["address"], address(&servers[1]));
         assert_eq!(status["servers"][1]["status"]["held"], true);
         let output = expect(&servers, &with_format(&["wait", "-w", SHORT_WAIT, "x"]), 75);
-        assert_eq!(output.stderr, "leasehold: lock \"x\" is still held\n");
+        let busy = "leasehold: lock \"x\" is still held; holder: ";
+        assert!(output.stderr.starts_with(busy), "{output:?}");
+        assert_eq!(output.stderr.matches("backup").count(), 1, "{output:?}");
 
         let waiter = start_logged(&fixture, &servers, &with_format(&["wait", "x"]));
         let output = expect(&servers, &with_format(&["unlock", "--force", "x"]), 0);
-        assert_eq!(output.stdout, "x: was held; it is free now\n");
+        assert!(
+            output
+                .stdout
+                .starts_with("x: was held; it is free now\n  evicted "),
+            "{output:?}"
+        );
         assert_states(&output.stderr, &servers[..1], &[failure]);
         assert_eq!(waiter.wait().code, 0);
         assert_eq!(status_json(&servers, format, 1)["held"], false);
@@ -362,4 +369,56 @@ async fn addresses_contain_no_password() {
         assert!(text.contains(&address(&servers[2])), "{text}");
         assert!(!text.contains("hunter"), "{text}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quorum_that_is_lost_during_a_wait_is_not_reported_as_busy() {
+    let (fixture, mut servers) = (Fixture::local(), start_three_servers().await);
+    for server in servers.chunks(1) {
+        expect(server, &["acquire", "x", "--lease=1h"], 0);
+    }
+    let run = ["run", "-q", "-E0", "-w6", "x", "--", "true"];
+    let waiter = Process::spawn(&mut command(&fixture, &servers, &run));
+    leasehold_test::eventually("a subscription", async || {
+        let mut channels = vec![];
+        for server in &servers {
+            channels.extend(server.query::<Vec<String>>(&["PUBSUB", "CHANNELS"]).await);
+        }
+        !channels.is_empty()
+    })
+    .await;
+    servers[1].kill();
+    servers[2].pause();
+    let output = waiter.wait();
+    assert_eq!(output.code, 69, "{output:?}");
+    assert_states(no_quorum(&output), &servers, &["", REFUSED, ""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_different_clients_are_told_apart() {
+    let servers = start_three_servers().await;
+    let [one, two] = [0, 1].map(|index| {
+        let output = expect(&servers[index..=index], &["acquire", "x", "--lease=1h"], 0);
+        output.stdout.trim().to_owned()
+    });
+    let status = expect(&servers, &["status", "x"], 0).stdout;
+    assert!(status.contains("nobody has a majority"), "{status}");
+    assert_states(&status, &servers, &[&one, &two, "free"]);
+    // A slow server is left out of the message.
+    eventually("a busy message with both holders", || {
+        let busy = expect(&servers, &["run", "-n", "x", "--", "true"], 75).stderr;
+        busy.contains(&one) && busy.contains(&two)
+    });
+    let unlock = ["unlock", "x", "--force", "--hold", &one];
+    assert!(
+        expect(&servers, &unlock, 0)
+            .stdout
+            .contains(&format!("evicted {one}"))
+    );
+    expect(&servers, &unlock, 76);
+    assert_states(
+        &expect(&servers, &["status", "x"], 1).stdout,
+        &servers,
+        &["free", &two, "free"],
+    );
 }

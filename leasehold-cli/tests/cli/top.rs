@@ -174,6 +174,15 @@ impl Seed<'_> {
         }
     }
 
+    /// Records that the only hold of a client is this old.
+    fn age(&self, hold: &str, seconds: u32) {
+        self.send(&format!(
+            "EVAL \"redis.call('hset', KEYS[1], 'ages', '{hold}={seconds}000', 'ages_at', \
+             redis.call('time')[1] .. '000')\" 1 leasehold:client:{}",
+            hold.trim_end_matches(":1")
+        ));
+    }
+
     fn reader(&self, name: &str, hold: &str, ttl_seconds: u32) {
         self.send(&format!("HSET {name} mode read"));
         self.mutex(name, hold, ttl_seconds);

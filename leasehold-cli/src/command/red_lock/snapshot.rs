@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use leasehold::{Answer, Error, RedLock, Status};
+use leasehold::{Answer, Error, Holder, RedLock, Status};
 use serde_json::{Value, json};
 
 use crate::cli::Sources;
-use crate::output::{format_duration, millis};
+use crate::output::{escaped, format_duration, millis};
 use crate::view;
 
 #[derive(Debug)]
@@ -104,13 +104,60 @@ impl Snapshot {
         delaying.join("; ")
     }
 
+    fn all_holders(&self) -> impl Iterator<Item = &Holder> {
+        self.servers.iter().filter_map(Server::holder)
+    }
+
+    /// Qualifies a majority of keys that is not known to be that of one client.
+    fn doubt(&self) -> &'static str {
+        let largest = |matches: fn(Option<bool>) -> bool| {
+            let keys = |one| {
+                self.all_holders()
+                    .filter(|other| matches(is_same_client(one, other)))
+                    .count()
+            };
+            let known = self.all_holders().filter(|holder| holder.pid.is_some());
+            known
+                .map(keys)
+                .max()
+                .or_else(|| self.all_holders().map(keys).max())
+                .unwrap_or(0)
+        };
+        let possible = largest(|same| same != Some(false));
+        if largest(|same| same == Some(true)) >= self.quorum() {
+            ""
+        } else if possible >= self.quorum() {
+            ", possibly by different clients"
+        } else if self.servers.iter().all(Server::has_replied) {
+            ", but by different clients; nobody has a majority"
+        } else {
+            ", but by different clients; the replies show nobody with a majority"
+        }
+    }
+
+    /// Describes each client that has a key, for a busy message.
+    pub(crate) fn holders(&self) -> Option<String> {
+        let mut distinct: Vec<&Holder> = vec![];
+        for holder in self.all_holders() {
+            if !distinct
+                .iter()
+                .any(|other| is_same_client(holder, other) == Some(true))
+            {
+                distinct.push(holder);
+            }
+        }
+        let holders = Vec::from_iter(distinct.into_iter().map(view::describe_holder));
+        (!holders.is_empty()).then(|| format!("holder: {}", holders.join(" and ")))
+    }
+
     /// Formats the verdict of `status`.
     pub(crate) fn verdict(&self) -> String {
         let total = self.servers.len();
         if self.is_free() {
             format!("free on {} of {total} servers", self.count(Server::is_free))
         } else if self.held().is_some() {
-            format!("held on {} of {total} servers", self.count(Server::is_held))
+            let (held, doubt) = (self.count(Server::is_held), self.doubt());
+            format!("held on {held} of {total} servers{doubt}")
         } else {
             format!("unknown ({})", self.counts())
         }
@@ -127,7 +174,25 @@ impl Snapshot {
     }
 }
 
+/// Compares the holders on two servers. Returns `None` if that needs a missing client record: a
+/// Leasehold process has another hold ID on each server.
+fn is_same_client(one: &Holder, other: &Holder) -> Option<bool> {
+    if one.hold == other.hold {
+        return Some(true);
+    }
+    Some(one.pid? == other.pid? && one.host == other.host)
+}
+
 impl Server {
+    fn holder(&self) -> Option<&Holder> {
+        self.held.as_ref()?.holders.first()
+    }
+
+    /// Appends this server's address to the description of a holder.
+    pub(super) fn at(&self, holder: &str) -> String {
+        format!("{holder} at {}", escaped(&self.address))
+    }
+
     fn is_free(&self) -> bool {
         matches!(self.answer, Answer::Free)
     }
@@ -151,7 +216,12 @@ impl Server {
             None if self.is_free() => "free".to_owned(),
             None => sources.translate(&self.answer.to_string()),
         };
-        format!("{}: {state}", self.address)
+        // The summary has the hold ID only if nothing else identifies the holder.
+        let described = self
+            .holder()
+            .filter(|holder| view::client_info(holder).is_some());
+        let hold = described.map(|holder| format!(", hold {}", holder.hold));
+        format!("{}: {state}{}", self.address, hold.unwrap_or_default())
     }
 
     /// Formats a short form of [`line`](Self::line), unless the lock is free on this server.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::LockKind;
 use tokio::time::Instant;
 
-use super::lock::{Lock, short_name};
+use super::lock::{Lock, short_duration, short_name};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Column {
@@ -18,16 +18,18 @@ pub(super) enum Column {
     Label,
     Ttl,
     Waiters,
+    Held,
 }
 
 impl Column {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Name,
         Self::Kind,
         Self::Holder,
         Self::Label,
         Self::Ttl,
         Self::Waiters,
+        Self::Held,
     ];
 
     pub(super) fn next(self) -> Self {
@@ -42,6 +44,7 @@ impl Column {
             Self::Label => "LABEL",
             Self::Ttl => "TTL",
             Self::Waiters => "WAITERS",
+            Self::Held => "HELD",
         }
     }
 
@@ -49,19 +52,22 @@ impl Column {
         let status = &lock.status;
         match self {
             Self::Name => short_name(&status.name),
-            Self::Kind => status.kind.to_string(),
+            Self::Kind => lock.kind().to_owned(),
             Self::Holder => lock.holder(),
             Self::Label => lock.label(),
             Self::Ttl => lock.countdown(lock.ttl()),
             Self::Waiters if status.kind == LockKind::Fair => status.waiting.to_string(),
             // The store does not record the waiters of other kinds.
             Self::Waiters => "-".to_owned(),
+            Self::Held => {
+                (lock.held_for(Instant::now())).map_or_else(|| "-".to_owned(), short_duration)
+            }
         }
     }
 
     /// Returns `true` if [`sort`](Self::sort) puts the largest value first.
     pub(super) fn is_descending(self) -> bool {
-        self == Self::Waiters
+        matches!(self, Self::Waiters | Self::Held)
     }
 
     /// Sorts locks that are in the order of their names. Ties keep that order.
@@ -76,6 +82,7 @@ impl Column {
             }),
             Self::Ttl => locks.sort_by_cached_key(|lock| left(lock)),
             Self::Waiters => locks.sort_by_key(|lock| Reverse(lock.status.waiting)),
+            Self::Held => locks.sort_by_cached_key(|lock| Reverse(lock.held_for(now))),
         }
     }
 }

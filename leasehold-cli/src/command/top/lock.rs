@@ -5,7 +5,9 @@ use std::time::Duration;
 use leasehold::{Holder, LockKind, Status};
 use tokio::time::Instant;
 
+use super::purpose::Purpose;
 use crate::output::escaped;
+use crate::view;
 
 /// The number of characters at each end of a name that the table and the filter use. This limits
 /// the work for a page of very long names, which would otherwise delay input.
@@ -13,14 +15,18 @@ const NAME_END: usize = 500;
 
 pub(super) struct Lock {
     pub(super) status: Status,
+    pub(super) purpose: Purpose,
     read_at: Instant,
     /// The text that a filter is matched against, in lower case.
     searchable: String,
 }
 
 impl Lock {
-    pub(super) fn new(status: Status, read_at: Instant) -> Self {
-        let mut fields = vec![short_name(&status.name), status.kind.to_string()];
+    pub(super) fn new(status: Status, purpose: Purpose, read_at: Instant) -> Self {
+        let mut fields = vec![short_name(&status.name), kind(&status, &purpose).to_owned()];
+        if let Purpose::Election(leader) = &purpose {
+            fields.push(escaped(&leader.value));
+        }
         for client in status.holders.iter().chain(&status.waiters) {
             let details = [&client.label, &client.program].into_iter().flatten();
             fields.extend(details.map(|detail| escaped(detail)));
@@ -29,6 +35,7 @@ impl Lock {
         Self {
             searchable: fields.join("\n").to_lowercase(),
             status,
+            purpose,
             read_at,
         }
     }
@@ -53,15 +60,34 @@ impl Lock {
             [] => "-".to_owned(),
             [only] => identify(only),
             [first, others @ ..] => {
-                // Permits are counted in `holding`, and one holder may have several.
-                let listed: u64 = self.status.holders.iter().map(|holder| holder.count).sum();
-                let omitted = self.status.holding.saturating_sub(listed);
+                let omitted = view::omitted(&self.status).unwrap_or(0);
                 format!("{} +{}", identify(first), others.len() as u64 + omitted)
             }
         }
     }
 
+    pub(super) fn kind(&self) -> &'static str {
+        kind(&self.status, &self.purpose)
+    }
+
+    /// Returns how long `holder` has held the lock at `now`, if it still does.
+    pub(super) fn age(&self, holder: &Holder, now: Instant) -> Option<Duration> {
+        Some(holder.held_for? + now.duration_since(self.read_at))
+    }
+
+    /// Returns the age of the oldest hold whose age is known.
+    pub(super) fn held_for(&self, now: Instant) -> Option<Duration> {
+        let holders = self.status.holders.iter();
+        holders.filter_map(|holder| self.age(holder, now)).max()
+    }
+
+    /// Returns the value of a leader, or else the label of the first holder.
     pub(super) fn label(&self) -> String {
+        if let Purpose::Election(leader) = &self.purpose
+            && !leader.value.is_empty()
+        {
+            return short_name(&leader.value);
+        }
         let first = self.status.holders.first();
         let label = first.and_then(|holder| holder.label.as_deref());
         label.map(escaped).unwrap_or_default()
@@ -70,8 +96,8 @@ impl Lock {
     /// Returns the TTL when the lock was read. For a semaphore, it is that of the next permit.
     pub(super) fn ttl(&self) -> Option<Duration> {
         match self.status.kind {
-            LockKind::Permits => self.status.holders.iter().filter_map(|h| h.remaining).min(),
-            _ => self.status.remaining,
+            LockKind::Permits => self.status.holders.iter().filter_map(own_ttl).min(),
+            _ => view::remaining(&self.status),
         }
     }
 
@@ -92,6 +118,19 @@ impl Lock {
     }
 }
 
+/// Returns the TTL of a hold that expires by itself.
+pub(super) fn own_ttl(holder: &Holder) -> Option<Duration> {
+    holder.remaining.filter(|_| !view::may_be_inherited(holder))
+}
+
+fn kind(status: &Status, purpose: &Purpose) -> &'static str {
+    match purpose {
+        Purpose::Lock => status.kind.as_str(),
+        Purpose::Election(_) => "election",
+        Purpose::Job(_) => "job",
+    }
+}
+
 /// Escapes a name, and omits its middle if it is very long.
 pub(super) fn short_name(name: &str) -> String {
     let head = name.char_indices().nth(NAME_END);
@@ -106,6 +145,7 @@ pub(super) fn short_name(name: &str) -> String {
 /// Formats the host and pid of a client, or the hold ID if they are unknown.
 fn identify(client: &Holder) -> String {
     match (&client.host, client.pid) {
+        (_, Some(pid)) if view::may_be_inherited(client) => format!("descendant of pid {pid}"),
         (Some(host), Some(pid)) => format!("{} pid {pid}", escaped(host)),
         _ => escaped(client.hold.as_str()),
     }

@@ -4,12 +4,14 @@ mod column;
 mod draw;
 mod keys;
 mod lock;
+mod purpose;
 mod refresh;
 mod screen;
 mod snapshot;
 mod state;
 mod table;
 mod unlock;
+mod width;
 
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
@@ -31,6 +33,7 @@ use crate::output::print_stderr;
 use crate::signals::{Caught, Signals};
 
 use keys::Action;
+use purpose::Purpose;
 use refresh::Update;
 use screen::Screen;
 use state::{Notice, State};
@@ -165,7 +168,9 @@ impl App<'_> {
         // The next scan of a large database may take minutes to reach this lock.
         match &outcome {
             Outcome::Unlocked | Outcome::Free => snapshot.remove(name),
-            Outcome::NewHolder(status) => snapshot.insert(status.clone(), Instant::now()),
+            Outcome::NewHolder(status) => {
+                snapshot.insert(status.clone(), Purpose::Lock, Instant::now());
+            }
             Outcome::NotRead(_) | Outcome::Failed(_) => {}
         }
         let notice = match outcome {

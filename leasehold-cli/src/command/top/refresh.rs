@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::purpose::{self, Purpose};
 use crate::cli::Top;
 
 /// The pause after a page, as a multiple of its duration. Requests take a tenth of the time.
@@ -21,7 +22,7 @@ const MAX_FAILURES: u32 = 10;
 
 pub(super) enum Update {
     Page {
-        locks: Vec<Status>,
+        locks: Vec<(Status, Purpose)>,
         /// The number of keys that this scan has covered.
         keys: u64,
         at: Instant,
@@ -40,19 +41,21 @@ pub(super) async fn run(client: Client, args: Top, now: Arc<Notify>, updates: Se
         let requested = Instant::now();
         let page = scan.next_page().await;
         failures = if page.is_ok() { 0 } else { failures + 1 };
-        let mut pause = (requested.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE);
         let update = match page {
             Ok(Some(locks)) => Update::Page {
-                locks,
-                keys: scan.keys_scanned(),
                 at: Instant::now(),
+                locks: purpose::add_to(&client, locks).await,
+                keys: scan.keys_scanned(),
             },
             Ok(None) => Update::Finished { started },
-            Err(error) => {
-                pause = pause.max(RETRY_DELAY);
-                Update::Failed(error)
-            }
+            Err(error) => Update::Failed(error),
         };
+        let min_pause = if failures > 0 {
+            RETRY_DELAY
+        } else {
+            Duration::ZERO
+        };
+        let pause = (requested.elapsed() * PAUSE_FACTOR).clamp(min_pause, MAX_PAUSE);
         let is_finished = matches!(update, Update::Finished { .. });
         if updates.send(update).await.is_err() {
             return;

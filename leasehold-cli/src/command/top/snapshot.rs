@@ -4,22 +4,25 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use leasehold::Status;
-use ratatui::text::Span;
 use tokio::time::Instant;
 
 use super::column::Column;
 use super::lock::Lock;
+use super::purpose::Purpose;
+use super::width::width;
 
 /// Limits memory even if the locks have long names or many holders.
 const MAX_BYTES: usize = 128_000_000;
+const MAX_OVERFLOW_BYTES: usize = MAX_BYTES / 4;
 
 #[derive(Default)]
 pub(super) struct Snapshot {
     /// Each lock by name, with the number of the last scan that found it.
     locks: BTreeMap<String, (Rc<Lock>, u64)>,
     limit: usize,
-    /// Whether `locks` may contain some that the current scan has not found yet.
-    has_unconfirmed: bool,
+    /// The locks that did not fit. They replace those that the current scan does not find again.
+    overflow: BTreeMap<String, Lock>,
+    overflow_bytes: usize,
     bytes: usize,
     /// The number of the current scan.
     scan: u64,
@@ -65,9 +68,14 @@ impl Snapshot {
         self.truncated_in.is_some_and(|scan| scan + 1 >= self.scan)
     }
 
-    pub(super) fn add_page(&mut self, locks: Vec<Status>, keys_scanned: u64, read_at: Instant) {
-        for status in locks {
-            self.insert(status, read_at);
+    pub(super) fn add_page(
+        &mut self,
+        locks: Vec<(Status, Purpose)>,
+        keys_scanned: u64,
+        read_at: Instant,
+    ) {
+        for (status, purpose) in locks {
+            self.insert(status, purpose, read_at);
         }
         self.has_page = true;
         self.keys_scanned = keys_scanned;
@@ -76,8 +84,12 @@ impl Snapshot {
 
     /// Removes the locks that the scan did not find.
     pub(super) fn finish_scan(&mut self, started: Instant) {
-        self.drop_unconfirmed();
-        self.has_unconfirmed = true;
+        self.locks.retain(|_, (_, scan)| *scan == self.scan);
+        self.bytes = self.locks().map(|lock| lock.size()).sum();
+        self.overflow_bytes = 0;
+        for lock in std::mem::take(&mut self.overflow).into_values() {
+            self.list(lock);
+        }
         self.scan += 1;
         self.changed = true;
         self.has_page = true;
@@ -85,19 +97,26 @@ impl Snapshot {
         self.error = None;
     }
 
-    pub(super) fn insert(&mut self, status: Status, read_at: Instant) {
+    pub(super) fn insert(&mut self, status: Status, purpose: Purpose, read_at: Instant) {
         self.remove(&status.name);
-        let lock = Lock::new(status, read_at);
-        if self.is_full(&lock) && std::mem::take(&mut self.has_unconfirmed) {
-            // Locks of the previous scan, which may be gone, must not displace those of this one.
-            self.drop_unconfirmed();
+        let lock = Lock::new(status, purpose, read_at);
+        let has_room = self.overflow.len() < self.limit && self.overflow_bytes < MAX_OVERFLOW_BYTES;
+        // The first scan has nothing to replace.
+        if self.is_full(&lock) && self.scan > 0 && has_room {
+            self.overflow_bytes += lock.size();
+            self.overflow.insert(lock.status.name.clone(), lock);
+        } else {
+            self.list(lock);
         }
+    }
+
+    fn list(&mut self, lock: Lock) {
         if self.is_full(&lock) {
             self.truncated_in = Some(self.scan);
             return;
         }
-        for (width, column) in self.widths.iter_mut().zip(Column::ALL) {
-            *width = Span::raw(column.text(&lock)).width().max(*width);
+        for (widest, column) in self.widths.iter_mut().zip(Column::ALL) {
+            *widest = width(&column.text(&lock)).max(*widest);
         }
         self.bytes += lock.size();
         let name = lock.status.name.clone();
@@ -108,12 +127,8 @@ impl Snapshot {
         self.len() >= self.limit || self.bytes + new.size() > MAX_BYTES
     }
 
-    fn drop_unconfirmed(&mut self) {
-        self.locks.retain(|_, (_, scan)| *scan == self.scan);
-        self.bytes = self.locks().map(|lock| lock.size()).sum();
-    }
-
     pub(super) fn remove(&mut self, name: &str) {
+        self.overflow.remove(name);
         if let Some((lock, _)) = self.locks.remove(name) {
             self.bytes -= lock.size();
         }
@@ -125,14 +140,29 @@ impl Snapshot {
 mod tests {
     use super::*;
 
+    async fn find(snapshot: &mut Snapshot, name: &str) {
+        let mutex = leasehold::Client::memory().mutex(name);
+        let _guard = mutex.lock().await.unwrap();
+        let status = mutex.status().await.unwrap().unwrap();
+        snapshot.add_page(vec![(status, Purpose::Lock)], 1, Instant::now());
+    }
+
     #[tokio::test]
-    async fn released_locks_do_not_count_toward_the_limit() {
-        let (client, mut snapshot) = (leasehold::Client::memory(), Snapshot::new(1));
-        for name in ["old", "new"] {
-            let _guard = client.mutex(name).lock().await.unwrap();
-            snapshot.add_page(client.list(name).await.unwrap(), 1, Instant::now());
+    async fn a_full_list_keeps_its_rows_while_a_lock_is_replaced() {
+        let mut snapshot = Snapshot::new(3);
+        for (scan, names) in ["a b old", "new a b"].into_iter().enumerate() {
+            for name in names.split(' ') {
+                find(&mut snapshot, name).await;
+                assert!(scan == 0 || snapshot.len() == 3, "{name}");
+            }
             snapshot.finish_scan(Instant::now());
-            assert!(snapshot.get(name).is_some() && !snapshot.is_truncated());
+            assert!(names.split(' ').all(|name| snapshot.get(name).is_some()));
+            assert!(!snapshot.is_truncated());
         }
+        for name in ["extra", "a", "b", "new"] {
+            find(&mut snapshot, name).await;
+        }
+        snapshot.finish_scan(Instant::now());
+        assert!(snapshot.is_truncated() && snapshot.len() == 3);
     }
 }

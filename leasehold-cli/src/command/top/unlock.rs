@@ -2,6 +2,8 @@
 
 use leasehold::{Client, Error, Holder, Status};
 
+use crate::command::unlock::sole_holder;
+
 pub(super) enum Outcome {
     Unlocked,
     Free,
@@ -13,21 +15,30 @@ pub(super) enum Outcome {
 }
 
 /// Returns the name of the lock, and the outcome.
-///
-/// The check and the force-unlock are separate requests. A client that acquires the lock between
-/// them loses it.
 pub(super) async fn run(client: Client, confirmed: Status) -> (String, Outcome) {
     let outcome = match client.status(&confirmed.name).await {
         Err(error) => Outcome::NotRead(error),
         Ok(Some(current)) if has_new_holder(&confirmed, &current) => Outcome::NewHolder(current),
-        Ok(Some(current)) if !current.is_free() => match client.force_unlock(&current.name).await {
+        Ok(Some(current)) if !current.is_free() => match evict(&client, &current).await {
             Ok(true) => Outcome::Unlocked,
-            Ok(false) => Outcome::Free,
+            Ok(false) => match client.status(&current.name).await {
+                Ok(Some(newer)) if !newer.is_free() => Outcome::NewHolder(newer),
+                Ok(_) => Outcome::Free,
+                Err(error) => Outcome::NotRead(error),
+            },
             Err(error) => Outcome::Failed(error),
         },
         Ok(_) => Outcome::Free,
     };
     (confirmed.name, outcome)
+}
+
+/// A client that has joined a shared lock since `status` was read loses it too.
+async fn evict(client: &Client, status: &Status) -> Result<bool, Error> {
+    match sole_holder(status) {
+        Some(holder) => client.force_unlock_hold(&status.name, &holder.hold).await,
+        None => client.force_unlock(&status.name).await,
+    }
 }
 
 fn has_new_holder(confirmed: &Status, current: &Status) -> bool {

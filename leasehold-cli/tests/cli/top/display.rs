@@ -76,6 +76,7 @@ fn each_column_can_be_sorted_in_both_directions() {
         ("s", "TTL▲", ["schema", "deploy", "uploads", "backup"]),
         ("S", "TTL▼", ["backup", "uploads", "deploy", "schema"]),
         ("s", "WAITERS▼", ["deploy", "backup", "schema", "uploads"]),
+        ("s", "HELD▼", ["backup", "deploy", "schema", "uploads"]),
         ("s", "NAME▲", ["backup", "deploy", "schema", "uploads"]),
     ] {
         top.press(key);
@@ -211,4 +212,36 @@ fn the_screen_has_no_password_and_a_warning_is_printed_again_on_exit() {
     top.press("q");
     assert_eq!(top.wait_for_exit(), "0");
     assert!(!shows(&top.wait_for("leasehold: warning:"), "sesame"));
+}
+
+#[test]
+fn elections_and_jobs_are_shown_as_such_with_their_age() {
+    let fixture = Fixture::redis();
+    let script = "echo $LEASEHOLD_TOKEN > term; exec sleep 60";
+    let _leader = fixture.start(&["elect", "--value=web1:80", "boss", "--", "sh", "-c", script]);
+    let _job = fixture.run(&["--once-per=1h"], "exec sleep 60");
+    let mut top = Top::start(&fixture, OFTEN);
+    top.wait_for("boss election");
+    top.wait_for("web1:80");
+    let has_age =
+        |line: &String| line.starts_with("job job") && line.contains(" - ") && line.ends_with('s');
+    top.wait_until(|screen| lines(screen).iter().any(has_age));
+    top.press("k");
+    top.wait_for_selection("boss");
+    top.press(ENTER);
+    top.wait_for(&format!("Term {}", fixture.wait_for_file("term")));
+    top.wait_for("Held for");
+}
+
+#[test]
+fn names_of_disputed_width_are_drawn_and_erased_completely() {
+    let fixture = Fixture::redis();
+    let (seed, top) = (Seed(&fixture), Top::start(&fixture, OFTEN));
+    seed.mutex("a", OTHER, 0);
+    for name in ["नमस्ते:1", "สำนัก:2", "ﾊﾟﾝ:3", "لا:4"] {
+        seed.mutex(name, OTHER, 0);
+        top.wait_for(&format!("{name} mutex"));
+        seed.send(&format!("DEL {name}"));
+        top.wait_for_names(&["a"]);
+    }
 }

@@ -41,6 +41,17 @@ fn seed_demo(seed: &Seed<'_>) {
     let backup = seed.client("db1", 7719, "nightly backup");
     let migration = seed.client("db2", 15_804, "add order index");
     let scheduler = seed.client("cron1", 1288, "scheduler");
+    for (hold, seconds) in [
+        (&web1, 3),
+        (&web2, 8),
+        (&worker1, 95),
+        (&ci, 388),
+        (&backup, 1_050),
+        (&migration, 11_400),
+        (&scheduler, 890),
+    ] {
+        seed.age(hold, seconds);
+    }
     seed.mutex("lock:backup", &backup, 6_150);
     for reader in [&web3, &web1, &web2] {
         seed.reader("lock:catalog", reader, 28);

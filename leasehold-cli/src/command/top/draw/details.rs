@@ -6,10 +6,12 @@ use leasehold::{Holder, LockKind};
 use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
+use tokio::time::Instant;
 
 use super::text::{ACCENT, BOLD, DIM, PLAIN, draw_lines, number, wrap};
-use crate::command::top::lock::Lock;
-use crate::output::escaped;
+use crate::command::top::lock::{Lock, own_ttl, short_duration};
+use crate::command::top::purpose::Purpose;
+use crate::output::{escaped, format_time};
 use crate::view;
 
 /// The width of the field names.
@@ -42,7 +44,15 @@ struct Page {
 impl Page {
     fn lock(&mut self, lock: &Lock) {
         let status = &lock.status;
-        self.field("Kind", Some(status.kind));
+        self.field("Kind", Some(lock.kind()));
+        match &lock.purpose {
+            Purpose::Lock => {}
+            Purpose::Election(leader) => {
+                self.field("Value", Some(&leader.value));
+                self.field("Term", Some(leader.term));
+            }
+            Purpose::Job(until) => self.field("Period end", Some(format_time(*until))),
+        }
         self.field("TTL", Some(lock.countdown(lock.ttl())));
         self.field("Available", status.number.as_ref());
         let is_permits = status.kind == LockKind::Permits;
@@ -56,11 +66,16 @@ impl Page {
         for (holder, position) in status.holders.iter().zip(1..) {
             self.heading(&format!("Holder {position}"));
             self.client(holder);
+            self.field(
+                "Held for",
+                lock.age(holder, Instant::now()).map(short_duration),
+            );
+            self.field("Hold file", view::inheritance(holder));
             let is_rw = status.kind == LockKind::ReadWrite;
             self.field("Mode", is_rw.then(|| view::mode(status, holder)));
             let count = if is_permits { "Permits" } else { "Hold count" };
             self.field(count, Some(holder.count));
-            self.field("TTL", holder.remaining.map(|ttl| lock.countdown(Some(ttl))));
+            self.field("TTL", own_ttl(holder).map(|ttl| lock.countdown(Some(ttl))));
         }
         for (waiter, position) in status.waiters.iter().zip(1..) {
             self.heading(&format!("Waiter {position}"));

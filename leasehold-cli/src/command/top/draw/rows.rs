@@ -14,6 +14,8 @@ use crate::command::top::table::Table;
 const GAP: &str = "  ";
 /// Fits every countdown, so that the column does not move.
 const TTL_WIDTH: usize = 8;
+/// Fits every age.
+const HELD_WIDTH: usize = 7;
 
 pub(super) fn draw(
     frame: &mut Frame<'_>,
@@ -77,6 +79,7 @@ fn style(column: Column, lock: &Lock) -> Style {
 fn layout(snapshot: &Snapshot, available: usize) -> Vec<(Column, usize)> {
     let wanted = |column: Column| match column {
         Column::Ttl => TTL_WIDTH,
+        Column::Held => HELD_WIDTH,
         _ => snapshot.widths[column as usize].max(column.title().len() + 1),
     };
     let is_shown = |column: &Column| match column {
@@ -85,7 +88,7 @@ fn layout(snapshot: &Snapshot, available: usize) -> Vec<(Column, usize)> {
         Column::Holder => available >= 36,
         Column::Waiters => available >= 50,
         Column::Kind => available >= 62,
-        Column::Label => available >= 74,
+        Column::Label | Column::Held => available >= 74,
     };
     let shown = Column::ALL.into_iter().filter(is_shown);
     let mut layout: Vec<_> = shown.map(|c| (c, wanted(c).min(available))).collect();
@@ -95,7 +98,7 @@ fn layout(snapshot: &Snapshot, available: usize) -> Vec<(Column, usize)> {
     let excess = |&&mut (column, width): &&mut (Column, usize)| match column {
         Column::Name => width * 2,
         Column::Holder | Column::Label => width * 3,
-        Column::Kind | Column::Ttl | Column::Waiters => 0,
+        Column::Kind | Column::Ttl | Column::Waiters | Column::Held => 0,
     };
     for _ in available..total {
         if let Some((_, width)) = layout.iter_mut().max_by_key(excess) {
@@ -114,7 +117,9 @@ fn line(layout: &[(Column, usize)], cell: impl Fn(Column) -> (String, Style)) ->
         let text = clip(&text, columns);
         let padding = Span::raw(" ".repeat(columns.saturating_sub(width(&text))));
         match column {
-            Column::Ttl | Column::Waiters => [GAP.into(), padding, Span::styled(text, style)],
+            Column::Ttl | Column::Waiters | Column::Held => {
+                [GAP.into(), padding, Span::styled(text, style)]
+            }
             _ => [GAP.into(), Span::styled(text, style), padding],
         }
     });

@@ -3,7 +3,9 @@
 use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
+
+pub(super) use crate::command::top::width::width;
 
 // Only the terminal's own palette is used, without the colors that are hard to read on white or on
 // black. Color is never the only indication of a state.
@@ -14,10 +16,6 @@ pub(super) const ACCENT: Style = Style::new().cyan().bold();
 pub(super) const GOOD: Style = Style::new().green();
 pub(super) const BUSY: Style = Style::new().magenta().bold();
 pub(super) const BAD: Style = Style::new().red().bold();
-
-pub(super) fn width(text: &str) -> usize {
-    Span::raw(text).width()
-}
 
 /// Returns the length in bytes of the leading `chars` that fit into `columns`.
 fn fitting(chars: impl Iterator<Item = char>, mut columns: usize) -> usize {
@@ -30,7 +28,7 @@ fn fitting(chars: impl Iterator<Item = char>, mut columns: usize) -> usize {
 
 /// Shortens `text` to `columns`. Keeps both ends, because names often differ only in their suffix.
 pub(super) fn clip(text: &str, columns: usize) -> String {
-    if fitting(text.chars(), columns) == text.len() {
+    if width(text) <= columns {
         return text.to_owned();
     }
     let Some(columns) = columns.checked_sub(1) else {
@@ -66,7 +64,7 @@ pub(super) fn draw_lines<'a>(
     lines: impl IntoIterator<Item = Line<'a>>,
 ) {
     for (row, line) in area.rows().zip(lines) {
-        frame.render_widget(line, row);
+        frame.buffer_mut().set_line(row.x, row.y, &line, row.width);
     }
 }
 

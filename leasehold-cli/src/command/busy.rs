@@ -1,0 +1,68 @@
+//! Checks that a lock was busy and not unreachable, and names its holders.
+
+use std::time::Duration;
+
+use leasehold::{Client, Error, RedLock, Refusal};
+use tokio::task::JoinSet;
+
+use super::client::lock_status;
+use super::deadline::Deadline;
+use super::red_lock::snapshot::Snapshot;
+use crate::config::LockRef;
+use crate::view;
+
+/// How long an unresponsive server of a RedLock may delay the message.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Fails if the wait has expired and the store cannot serve `names` now.
+///
+/// A waiter sleeps until it is notified, so it may not have noticed that the server stopped.
+pub(super) async fn check_available(
+    client: &Client,
+    names: &[String],
+    deadline: Deadline,
+) -> Result<(), Error> {
+    if !deadline.has_expired() {
+        return Ok(());
+    }
+    let mut reads = JoinSet::new();
+    for name in names {
+        let (client, name) = (client.clone(), name.clone());
+        reads.spawn(async move { client.wait_until_free(&name, Duration::ZERO).await });
+    }
+    for result in reads.join_all().await {
+        match result {
+            // Another library's plain lock and a narrow ACL cause these replies.
+            Ok(_) | Err(Error::Protocol(_) | Error::Refused(Refusal::Permission(_))) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Describes the holders of the first of `locks` that has any.
+pub(super) async fn holders(client: &Client, locks: &[LockRef]) -> Option<String> {
+    for lock in locks {
+        let status = lock_status(client, lock).await.ok()?;
+        if let Some(holders) = status.as_ref().and_then(view::holders) {
+            return Some(match locks {
+                [_] => format!("holder: {holders}"),
+                _ => format!("holder of {:?}: {holders}", lock.name),
+            });
+        }
+    }
+    None
+}
+
+pub(super) async fn red_lock_holders(lock: &RedLock) -> Option<String> {
+    let lock = lock.clone().answer_timeout(REPLY_TIMEOUT);
+    Snapshot::read(&lock).await.ok()?.holders()
+}
+
+/// Appends the holders to a busy message, if they are known.
+pub(super) fn with_holders(message: String, holders: Option<String>) -> String {
+    match holders {
+        Some(holders) => format!("{message}; {holders}"),
+        None => message,
+    }
+}

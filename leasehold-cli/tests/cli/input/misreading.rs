@@ -1,0 +1,120 @@
+//! Command lines and variables that are valid, but may not mean what the user thinks.
+
+use super::{assert_clean, assert_reports, exec, write};
+use crate::support::Fixture;
+
+#[test]
+fn a_program_before_the_double_hyphen_is_reported_even_if_quiet() {
+    let fixture = Fixture::local();
+    for program in ["sh", "/bin/sh"] {
+        let result = exec(&fixture, &[], &format!("run -q k {program} db1 -- true"));
+        assert_reports(
+            &result,
+            0,
+            &[&format!("{program:?} is used as a lock name")],
+        );
+    }
+    assert_clean(
+        &exec(&fixture, &[], "run -q sh lock:a /bin -- true"),
+        "no program",
+    );
+}
+
+#[test]
+fn a_path_that_has_other_spellings_is_reported_even_if_quiet() {
+    let fixture = Fixture::local();
+    std::fs::create_dir(fixture.file("dir")).unwrap();
+    write(&fixture, "dir/job", "");
+    write(&fixture, "job.sh", "");
+    let run = |name| exec(&fixture, &[], &format!("run -q {name} -- sh job.sh"));
+    for name in [
+        "./job.sh",
+        "job.sh",
+        "dir/job",
+        "../x",
+        ".",
+        "/tmp/",
+        "/tmp//x",
+        "/tmp/../x",
+    ] {
+        assert_reports(&run(name), 0, &["is only a string"]);
+    }
+    for name in ["/tmp", "/", "orders/42", "dir", ".hidden"] {
+        assert_clean(&run(name), name);
+    }
+}
+
+#[test]
+fn a_url_variable_that_the_file_overrides_is_reported_if_it_names_another_store() {
+    let fixture = Fixture::redis();
+    let url = fixture.server().url();
+    write(&fixture, "url", &url);
+    let run = |ignored: &str| {
+        let variables = [("LEASEHOLD_URL_FILE", "url"), ("LEASEHOLD_URL", ignored)];
+        exec(&fixture, &variables, "run -q k -- true")
+    };
+    for other in [&format!("{url}/1"), "local:", "s3cret"] {
+        assert_reports(&run(other), 0, &["LEASEHOLD_URL is ignored"]);
+    }
+    for same in [
+        &url,
+        &format!("{url}/0"),
+        &url.replace("//", "//app:s3cret@"),
+    ] {
+        assert_clean(&run(same), same);
+    }
+}
+
+#[test]
+fn a_comment_that_could_be_part_of_a_password_is_named() {
+    let fixture = Fixture::redis();
+    write(
+        &fixture,
+        "url",
+        format!("{} # ask ops@localhost", fixture.server().url()),
+    );
+    assert_reports(
+        &exec(&fixture, &[], "ls --url-file url"),
+        64,
+        &["comment on its own line"],
+    );
+}
+
+#[test]
+fn a_nested_command_explains_its_missing_password() {
+    let fixture = Fixture::redis_with(&["--requirepass", "s3cret"]);
+    let url = fixture.server().url().replace("//", "//:s3cret@");
+    write(&fixture, "nested", "\"$LEASEHOLD\" ls");
+    let result = exec(&fixture, &[("LEASEHOLD_URL", &url)], "run k -- sh nested");
+    assert_reports(&result, 77, &["removes the password", "--url-file"]);
+    assert!(!exec(&fixture, &[], "ls").stderr.contains("enclosing"));
+}
+
+#[test]
+fn too_many_or_too_long_names_are_refused() {
+    let fixture = Fixture::redis();
+    let run = |verb, names: String| exec(&fixture, &[], &format!("{verb} {names} -- true"));
+    let names = |count, width| Vec::from_iter((0..count).map(|n| format!("{n:0width$}"))).join(" ");
+    assert_reports(
+        &run("run", names(50_000, 1)),
+        64,
+        &["at most 64 lock names, got 50000"],
+    );
+    assert_reports(&run("run", names(64, 3_000)), 64, &["use shorter names"]);
+    assert_reports(
+        &run("elect", "x".repeat(131_057)),
+        64,
+        &["use shorter names"],
+    );
+    assert_clean(&run("run", "x".repeat(131_056)), "the longest name");
+}
+
+#[test]
+fn a_hundred_years_are_within_the_limit_of_a_hundred_years() {
+    for line in [
+        "run -q --once-per 100y k -- true",
+        "acquire -q --lease 100y k",
+    ] {
+        assert_clean(&exec(&Fixture::local(), &[], line), line);
+    }
+}

@@ -1,0 +1,145 @@
+//! What the commands tell an operator about a lock and its holders.
+
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixDatagram;
+
+use serde_json::Value;
+
+use crate::support::{Fixture, Process, ProcessOutput, SHORT_WAIT, eventually};
+
+on_each_store![
+    a_busy_message_names_the_holder,
+    unlock_names_whom_it_evicts_and_spares_a_newer_holder,
+    unlock_with_a_hold_id_keeps_the_other_holders,
+    status_shows_how_long_a_lock_has_been_held,
+    log_prints_the_events_of_its_level,
+];
+
+const KINDS: [&str; 6] = [
+    "--kind=mutex",
+    "--kind=fair",
+    "--kind=read",
+    "--kind=write",
+    "--plain",
+    "--permits=1",
+];
+
+#[track_caller]
+fn expect(fixture: &Fixture, line: &str, code: i32) -> ProcessOutput {
+    let result = fixture.exec(&Vec::from_iter(line.split(' ')));
+    assert_eq!(result.code, code, "{line}: {result:?}");
+    result
+}
+
+fn acquire(fixture: &Fixture, args: &str) -> String {
+    let line = format!("acquire --lease 1h --label backup {args}");
+    expect(fixture, &line, 0).stdout.trim().to_owned()
+}
+
+#[track_caller]
+fn assert_names(text: &str, prefix: &str, hold: &str) {
+    let holder = format!("{prefix} {hold} (backup, leasehold, pid ");
+    assert!(text.contains(&holder), "{holder}: {text}");
+}
+
+fn a_busy_message_names_the_holder(fixture: &Fixture) {
+    let [mutex, reader, permit] =
+        ["m", "r --kind read", "p --permits 1"].map(|args| acquire(fixture, args));
+    for (line, hold) in [
+        ("run -n m -- true", &mutex),
+        (&format!("run -w {SHORT_WAIT} m -- true"), &mutex),
+        ("run -n unused m -- true", &mutex),
+        ("run --once-per 1h m -- true", &mutex),
+        ("acquire -n m --lease 1h", &mutex),
+        ("wait -w 0 m", &mutex),
+        ("run -n r -- true", &reader),
+        ("run -n p --permits 1 -- true", &permit),
+    ] {
+        assert_names(&expect(fixture, line, 75).stderr, ":", hold);
+    }
+}
+
+fn unlock_names_whom_it_evicts_and_spares_a_newer_holder(fixture: &Fixture) {
+    for kind in KINDS {
+        let old = acquire(fixture, &format!("k {kind}"));
+        assert_names(
+            &expect(fixture, "unlock k --force", 0).stdout,
+            "evicted",
+            &old,
+        );
+        let new = acquire(fixture, &format!("k {kind}"));
+        let unlock = |hold, code| expect(fixture, &format!("unlock k --force --hold {hold}"), code);
+        assert_names(&unlock(&old, 76).stderr, "held by", &new);
+        assert_names(&unlock(&new, 0).stdout, "now free\n  evicted", &new);
+        unlock(&new, 76);
+    }
+}
+
+fn unlock_with_a_hold_id_keeps_the_other_holders(fixture: &Fixture) {
+    for (name, kind) in [("r", "--kind=read"), ("p", "--permits=2")] {
+        let [one, two] = [(); 2].map(|()| acquire(fixture, &format!("{name} {kind}")));
+        let result = expect(fixture, &format!("unlock {name} --force --hold {one}"), 0);
+        assert_names(&result.stdout, "now held by", &two);
+        expect(fixture, &format!("release {name} --hold {one}"), 76);
+        expect(fixture, &format!("release {name} --hold {two}"), 0);
+    }
+}
+
+#[test]
+fn unlock_accepts_the_token_of_another_library() {
+    let fixture = Fixture::redis();
+    fixture.server().command("SET k token");
+    expect(&fixture, "unlock k --force --hold token", 65);
+    expect(&fixture, "unlock k --force --plain --hold other", 76);
+    expect(&fixture, "unlock k --force --plain --hold token", 0);
+    assert!(fixture.is_free("k"));
+}
+
+fn status_shows_how_long_a_lock_has_been_held(fixture: &Fixture) {
+    acquire(fixture, "detached");
+    let _holder = fixture.run(&[], "echo > started; exec sleep 60");
+    fixture.wait_for_file("started");
+    for name in ["job", "detached"] {
+        eventually("the age of the hold", || {
+            let json = expect(fixture, &format!("status --json {name}"), 0).stdout;
+            let status: Value = serde_json::from_str(&json).unwrap();
+            let age = status["holders"][0]["held_for_ms"].as_u64();
+            age.is_some_and(|ms| (2_000..600_000).contains(&ms))
+        });
+        let text = expect(fixture, &format!("status {name}"), 0).stdout;
+        assert!(text.contains(") for "), "{text}");
+    }
+}
+
+fn log_prints_the_events_of_its_level(fixture: &Fixture) {
+    let log = expect(fixture, "run -q --log debug k -- true", 0).stderr;
+    assert_eq!(log.matches("waited_ms=").count(), 1, "{log}");
+    assert!(
+        log.contains("Z DEBUG ") && log.contains("lock=\"k\""),
+        "{log}"
+    );
+    assert_eq!(expect(fixture, "--log WARN run -q k -- true", 0).stderr, "");
+    expect(fixture, "--log loud ls", 64);
+}
+
+#[test]
+fn a_message_is_one_write() {
+    let fixture = Fixture::redis();
+    acquire(&fixture, "k");
+    let (sender, receiver) = UnixDatagram::pair().unwrap();
+    let mut run = fixture.leasehold(&["run", "-n", "k", "--", "true"]);
+    assert_eq!(
+        Process::spawn(run.stderr(OwnedFd::from(sender)))
+            .wait()
+            .code,
+        75
+    );
+    let mut buffer = [0; 1024];
+    receiver.set_nonblocking(true).unwrap();
+    let length = receiver.recv(&mut buffer).unwrap();
+    let message = String::from_utf8_lossy(&buffer[..length]);
+    assert!(
+        message.starts_with("leasehold: lock") && message.ends_with('\n'),
+        "{message}"
+    );
+}
