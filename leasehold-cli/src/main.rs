@@ -24,9 +24,6 @@ use crate::cli::{Cli, Command};
 use crate::exit::Exit;
 
 fn main() -> ExitCode {
-    if let Some(exit) = supervise::run_if_supervisor() {
-        return exit.finish();
-    }
     signals::emulate_defaults_if_init();
     Cli::try_parse()
         .map_or_else(report_parse_error, run)

@@ -1,45 +1,24 @@
-//! Signal handling for the subcommands and the supervisor.
+//! Signal handling for the subcommands.
 
-use std::future::poll_fn;
 use std::io;
-use std::ops::BitOr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
-use std::task::Poll;
+use std::sync::Arc;
 
-use rustix::process::{Pid, getpid};
+use libc::{
+    SIGBUS, SIGCHLD, SIGCONT, SIGFPE, SIGHUP, SIGILL, SIGINT, SIGPIPE, SIGQUIT, SIGSEGV, SIGTERM,
+    SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGUSR1, SIGUSR2, SIGWINCH,
+};
+use rustix::process::getpid;
 use signal_hook::flag::register_conditional_shutdown;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
 
-use crate::platform::platform;
-
-/// The signals that are forwarded to the command. Before it starts, all but `SIGWINCH` cancel the
-/// wait for the lock.
-const FORWARDED: [SignalKind; 7] = [
-    SignalKind::terminate(),
-    SignalKind::interrupt(),
-    SignalKind::hangup(),
-    SignalKind::quit(),
-    SignalKind::user_defined1(),
-    SignalKind::user_defined2(),
-    SignalKind::window_change(),
-];
+use crate::platform::open_terminal;
+use crate::platform::sys::{self, Action};
 
 /// The signals that request termination.
-const TERMINATING: [SignalKind; 4] = [
-    SignalKind::terminate(),
-    SignalKind::interrupt(),
-    SignalKind::hangup(),
-    SignalKind::quit(),
-];
-
-/// The forwarded signals that this process inherited as ignored.
-static IGNORED: LazyLock<SignalSet> = LazyLock::new(|| {
-    SignalSet(platform().ignored_signals(&FORWARDED.map(|kind| kind.as_raw_value())))
-});
-
-/// Whether a terminating signal ends PID 1 at once. [`Signals::listen`] clears it.
-static EXITS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
+const TERMINATING: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
+/// The signals with which a terminal suspends a job.
+pub(crate) const SUSPENDING: [i32; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
 
 /// Returns `true` if this process is PID 1, as in a container.
 pub(crate) fn is_init() -> bool {
@@ -51,70 +30,80 @@ pub(crate) fn is_init() -> bool {
 /// The kernel discards a signal for PID 1 unless the process has a handler for it.
 pub(crate) fn emulate_defaults_if_init() {
     if is_init() {
-        for number in terminating() {
+        for number in TERMINATING
+            .into_iter()
+            .filter(|&number| is_forwarded(number))
+        {
             // This fails only for a signal that cannot be caught.
-            let _ = register_conditional_shutdown(number, 128 + number, EXITS_ON_SIGNAL.clone());
+            let _ = register_conditional_shutdown(number, 128 + number, Arc::new(true.into()));
         }
     }
 }
 
-/// Receives the signals that are delivered to this process after [`Signals::listen`].
-#[derive(Debug)]
-pub(crate) struct Signals {
-    forwarded: Vec<(i32, Signal)>,
-    continued: Signal,
-}
-
-impl Signals {
-    /// Installs handlers for `SIGCONT` and for the forwarded signals that are not ignored.
-    pub(crate) fn listen() -> io::Result<Self> {
-        let forwarded = catch(&FORWARDED)?;
-        EXITS_ON_SIGNAL.store(false, Ordering::SeqCst);
-        let sigcont = rustix::process::Signal::CONT.as_raw();
-        Ok(Self {
-            forwarded,
-            continued: signal(SignalKind::from_raw(sigcont))?,
-        })
-    }
-
-    /// Waits for the next signal. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Caught {
-        poll_fn(|cx| {
-            // Poll `SIGCONT` first, so that the command is resumed before it receives the signals
-            // that arrived while it was stopped.
-            if self.continued.poll_recv(cx).is_ready() {
-                return Poll::Ready(Caught::Continued);
-            }
-            for (number, signal) in &mut self.forwarded {
-                if signal.poll_recv(cx).is_ready() {
-                    return Poll::Ready(Caught::Forward(*number));
-                }
-            }
-            Poll::Pending
-        })
-        .await
-    }
-
-    /// Waits for `SIGCONT`. Cancel safe.
-    pub(crate) async fn continued(&mut self) {
-        self.continued.recv().await;
-    }
-
-    /// Waits for a signal that cancels a wait, and returns its number. Cancel safe.
-    pub(crate) async fn interrupted(&mut self) -> i32 {
-        let sigwinch = SignalKind::window_change().as_raw_value();
-        loop {
-            match self.next().await {
-                Caught::Forward(number) if number != sigwinch => return number,
-                Caught::Forward(_) | Caught::Continued => {}
-            }
-        }
+/// Returns `true` for `SIGWINCH`, and for the signals that would end this process.
+pub(crate) fn is_forwarded(number: i32) -> bool {
+    match number {
+        // These report a fault of this process.
+        SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGPIPE => false,
+        SIGCHLD | SIGCONT | SIGURG => false,
+        #[cfg(target_vendor = "apple")]
+        libc::SIGINFO | libc::SIGIO => false,
+        _ => !SUSPENDING.contains(&number) && !sys::ignored_at_start(number),
     }
 }
 
 /// Returns `true` for `SIGTERM`, `SIGINT`, `SIGHUP` and `SIGQUIT`.
 pub(crate) fn is_terminating(number: i32) -> bool {
-    TERMINATING.contains(&SignalKind::from_raw(number))
+    TERMINATING.contains(&number)
+}
+
+/// Receives the signals that are delivered to this process after [`Signals::listen`], in order.
+#[derive(Debug)]
+pub(crate) struct Signals {
+    socket: UnixStream,
+    /// The signals that do not cancel a wait.
+    harmless: Vec<i32>,
+}
+
+impl Signals {
+    /// Installs handlers for the forwarded signals and `SIGCONT`. A process calls this once.
+    pub(crate) fn listen() -> io::Result<Self> {
+        let socket = UnixStream::from_std(sys::signal_socket()?)?;
+        let forwarded = sys::signal_numbers().filter(|&number| is_forwarded(number));
+        for number in forwarded.chain([SIGCONT]) {
+            sys::set_action(number, Action::Report);
+        }
+        let harmless = vec![SIGWINCH];
+        Ok(Self { socket, harmless })
+    }
+
+    /// Keeps the signals that ask a service to reload from cancelling a wait. In a terminal,
+    /// `SIGHUP` is a hangup instead.
+    pub(crate) fn wait_through_reloads(&mut self) {
+        self.harmless.extend([SIGUSR1, SIGUSR2]);
+        self.harmless
+            .extend(open_terminal().is_err().then_some(SIGHUP));
+    }
+
+    /// Waits for the next signal. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Caught {
+        match self.socket.read_u8().await.map(i32::from) {
+            Ok(SIGCONT) => Caught::Continued,
+            Ok(number) => Caught::Forward(number),
+            // The runtime is shutting down.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Waits for a signal that cancels a wait, and returns its number. Cancel safe.
+    pub(crate) async fn interrupted(&mut self) -> i32 {
+        loop {
+            match self.next().await {
+                Caught::Forward(number) if !self.harmless.contains(&number) => return number,
+                Caught::Forward(_) | Caught::Continued => {}
+            }
+        }
+    }
 }
 
 /// A signal that this process received.
@@ -124,69 +113,4 @@ pub(crate) enum Caught {
     Continued,
     /// A signal to forward to the command.
     Forward(i32),
-}
-
-/// Installs handlers for `kinds`, and returns each stream with its signal number.
-///
-/// Skips ignored signals, such as `SIGHUP` under nohup(1). Exec resets a caught signal to its
-/// default action, so the command would no longer ignore it.
-pub(crate) fn catch(kinds: &[SignalKind]) -> io::Result<Vec<(i32, Signal)>> {
-    kinds
-        .iter()
-        .map(|kind| (kind.as_raw_value(), *kind))
-        .filter(|(number, _)| !IGNORED.contains(SignalSet::of(*number)))
-        .map(|(number, kind)| Ok((number, signal(kind)?)))
-        .collect()
-}
-
-/// Returns the terminating signals that this process does not ignore.
-pub(crate) fn terminating() -> impl Iterator<Item = i32> {
-    let numbers = TERMINATING.iter().map(SignalKind::as_raw_value);
-    numbers.filter(|&number| !IGNORED.contains(SignalSet::of(number)))
-}
-
-/// A signal mask: bit n - 1 stands for signal n.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SignalSet(u64);
-
-impl SignalSet {
-    pub(crate) fn ignored_by(pid: Pid) -> Self {
-        Self(platform().signals_ignored_by(pid))
-    }
-
-    pub(crate) fn pending_for(pid: Pid) -> Self {
-        Self(platform().signals_pending_for(pid))
-    }
-
-    /// Returns the intersection with [`terminating`].
-    pub(crate) fn only_terminating(self) -> Self {
-        let mask = terminating().map(Self::of).fold(Self(0), BitOr::bitor);
-        Self(self.0 & mask.0)
-    }
-
-    pub(crate) fn contains(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    pub(crate) fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
-    fn of(number: i32) -> Self {
-        Self(1 << (number - 1))
-    }
-}
-
-impl From<rustix::process::Signal> for SignalSet {
-    fn from(signal: rustix::process::Signal) -> Self {
-        Self::of(signal.as_raw())
-    }
-}
-
-impl BitOr for SignalSet {
-    type Output = Self;
-
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
 }

@@ -1,15 +1,15 @@
 //! Runs CMD under a lock that is already held, and then releases the lock.
 
+mod cause;
+
 use std::ffi::OsString;
-use std::fmt;
 use std::future::pending;
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use leasehold::{ActiveRun, Error, LeaseState, RunOutcome};
-use rustix::process::{Signal, kill_current_process_group};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use leasehold::{ActiveRun, Error, Lease, LeaseState, RunOutcome};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::locks::AnyGuard;
 use super::once_per;
@@ -17,18 +17,12 @@ use super::session::Cleanup;
 use crate::config::{Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::output::{format_duration, print_stderr, quoted};
+use crate::output::{print_stderr, quoted};
 use crate::signals::{Caught, Signals, is_terminating};
-use crate::supervise::{
-    HOLD_VARIABLE, Instruction, Job, Report, Standby, SupervisorHandle, describe_failure,
-    reap_orphans, terminal,
-};
+use crate::supervise::{Job, Report, SupervisorHandle, describe_failure, reap_orphans};
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long to wait for this process to be stopped. An orphaned process group ignores terminal stop
-/// signals.
-const SUSPEND_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The result of [`execute`].
 pub(super) struct Finished {
@@ -42,7 +36,6 @@ pub(super) async fn execute(
     task: &Run,
     store: &StoreConfig,
     mut guard: AnyGuard,
-    standby: Standby,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
 ) -> Result<Finished, CommandError> {
@@ -58,15 +51,19 @@ pub(super) async fn execute(
         terminated: false,
         has_exited: false,
         timed_out: false,
+        exit: None,
+        finished: false,
+        pause: None,
     };
-    let outcome = execution.supervise(standby).await?;
+    let outcome = execution.supervise().await?;
     cleanup.signalled = if outcome.lost {
         outcome.stop_requested
     } else {
         outcome.signalled
     };
     let lease = guard.lease();
-    if !outcome.lost && !outcome.signalled {
+    // Even an expired timer waits for the next tick.
+    if !outcome.lost && !outcome.signalled && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
         let reap = async {
             reap_orphans().await;
@@ -102,16 +99,7 @@ pub(super) async fn execute(
     } else {
         exit_after_release(released, outcome.exit)
     };
-    if let Some(signal) = outcome
-        .keyboard_signal
-        .filter(|_| !matches!(exit, Exit::Lost))
-    {
-        // The terminal signalled only the command. Signal our group too, so that an enclosing
-        // script aborts.
-        let _ = kill_current_process_group(signal);
-    }
-    let interrupted = cleanup.signalled || outcome.keyboard_signal.is_some();
-    let may_restart = outcome.lost && !interrupted && outcome.terminated;
+    let may_restart = outcome.lost && !cleanup.signalled && outcome.terminated;
     Ok(Finished { exit, may_restart })
 }
 
@@ -169,6 +157,12 @@ struct Execution<'a> {
     has_exited: bool,
     /// Whether the command is being terminated because of `--max-hold`.
     timed_out: bool,
+    /// The first result that was reported. A command that was terminated has none.
+    exit: Option<Exit>,
+    /// Whether the supervisor or the monitor has seen the job to its end.
+    finished: bool,
+    /// The end and the length of the last pause of this process that could cost the lease.
+    pause: Option<(Instant, Duration)>,
 }
 
 /// How the command ended.
@@ -179,95 +173,110 @@ struct Outcome {
     stop_requested: bool,
     terminated: bool,
     timed_out: bool,
-    /// The signal of Ctrl-C or Ctrl-\, if that killed the command.
-    keyboard_signal: Option<Signal>,
 }
 
 impl Execution<'_> {
     /// Starts the command, and handles events until it has exited.
-    async fn supervise(mut self, standby: Standby) -> Result<Outcome, CommandError> {
+    async fn supervise(mut self) -> Result<Outcome, CommandError> {
         let lease = self.guard.lease();
-        let mut supervisor = SupervisorHandle::start(
-            standby,
-            Job {
-                command: &self.task.command,
-                lease: &lease,
-                grace: self.task.grace,
-                hold_files: self.guard.hold_files()?,
-                inherit_hold_files: self.task.inherit,
-                environment: self.environment(),
-            },
-        )?;
-        let mut lease_poll = interval(LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10));
-        lease_poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut max_hold = pin!(sleep(self.task.max_hold.unwrap_or(Duration::MAX)));
-        let report = loop {
-            tokio::select! {
-                report = supervisor.next() => match report {
-                    Some(Report::Monitor(_) | Report::Started(_)) => {}
-                    Some(Report::Orphaned) => self.has_exited = true,
-                    Some(Report::Draining(pid)) => self.report_drain(pid),
-                    Some(Report::Stopped(signal)) => self.on_stop(signal, &mut supervisor).await,
-                    Some(Report::Expiring) => {
-                        self.terminated = true;
-                        self.on_lock_lost();
-                    }
-                    Some(Report::Survivors(count)) => self.on_survivors(count),
-                    report => break report,
-                },
-                caught = self.signals.next() => drop(supervisor.send(self.on_signal(caught))),
-                () = lease.lost(), if !self.lost => {
-                    // Notify the supervisor before printing, which blocks if stderr is a full pipe.
-                    supervisor.send(Instruction::Lost);
-                    self.on_lock_lost();
-                }
-                () = &mut max_hold, if !self.lost => self.on_max_hold(&mut supervisor),
-                _ = lease_poll.tick() => supervisor.sync_deadline(&lease),
-            }
-        };
-        let mut keyboard_signal = None;
-        let exit = match report {
-            Some(report) => {
-                keyboard_signal = self.keyboard_signal(report, supervisor.in_foreground());
-                supervisor.wait().await;
-                self.exit(report)
-            }
-            None => {
-                print_stderr("the supervisor was killed; terminating the command");
-                self.terminated = self.lost;
-                let survivors = supervisor.terminate_orphans(self.task.grace, &lease).await;
-                if survivors > 0 {
-                    self.on_survivors(survivors);
-                }
-                Exit::Internal
-            }
-        };
+        let started = SupervisorHandle::start(Job {
+            command: &self.task.command,
+            names: &self.names(),
+            lease: &lease,
+            grace: self.task.grace,
+            hold_files: self.guard.hold_files()?,
+            inherit_hold_files: self.task.inherit,
+            environment: self.environment(),
+        });
+        match started {
+            Ok(supervisor) => self.handle_events(supervisor, &lease).await,
+            Err(error) => report_setup_failure(&error),
+        }
         Ok(Outcome {
-            exit,
+            exit: self.exit.unwrap_or(Exit::Internal),
             lost: self.lost,
             signalled: self.signalled,
             stop_requested: self.stop_requested,
             terminated: self.terminated && !self.has_exited,
             timed_out: self.timed_out,
-            keyboard_signal,
         })
     }
 
-    /// Returns what the supervisor must do about a signal that this process has received.
-    fn on_signal(&mut self, caught: Caught) -> Instruction {
+    async fn handle_events(&mut self, mut supervisor: SupervisorHandle, lease: &Lease) {
+        let period = LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10);
+        let mut lease_poll = interval_at(Instant::now() + period, period);
+        lease_poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut max_hold = pin!(sleep(self.task.max_hold.unwrap_or(Duration::MAX)));
+        loop {
+            tokio::select! {
+                biased;
+                () = lease.lost(), if !self.lost => {
+                    // Notify the supervisor before printing, which blocks if stderr is a full pipe.
+                    supervisor.terminate();
+                    self.on_lock_lost(&supervisor);
+                }
+                () = &mut max_hold, if !self.lost => self.on_max_hold(&supervisor),
+                _ = lease_poll.tick() => {
+                    self.detect_pause(&supervisor);
+                    supervisor.sync(lease);
+                }
+                caught = self.signals.next() => self.on_signal(caught, &supervisor),
+                report = supervisor.next() => match report {
+                    Some(report) => self.on_report(report, &supervisor),
+                    None => break,
+                },
+            }
+        }
+        if !self.finished {
+            let survivors = supervisor.terminate_orphans().await;
+            self.on_supervisor_killed();
+            self.on_finished(survivors);
+        }
+    }
+
+    fn on_report(&mut self, report: Report, supervisor: &SupervisorHandle) {
+        match report {
+            Report::SetupFailed(errno) => {
+                report_setup_failure(&io::Error::from_raw_os_error(errno))
+            }
+            Report::ExecFailed(errno) => {
+                let error = io::Error::from_raw_os_error(errno);
+                print_stderr(&describe_failure(&self.task.command, &error));
+                self.exit = Some(match error.kind() {
+                    io::ErrorKind::NotFound => Exit::NotFound,
+                    _ => Exit::CannotStart,
+                });
+            }
+            Report::Exited(code) => {
+                self.exit
+                    .get_or_insert_with(|| Exit::Command(code.try_into().unwrap_or(u8::MAX)));
+            }
+            Report::Signaled(number) => self.exit = self.exit.or(Some(Exit::Signal(number))),
+            Report::Orphaned => self.has_exited = true,
+            Report::Draining(pid) => self.report_drain(pid),
+            Report::Expiring => {
+                self.terminated = true;
+                self.on_lock_lost(supervisor);
+            }
+            Report::SupervisorKilled => self.on_supervisor_killed(),
+            Report::Finished(survivors) => self.on_finished(survivors),
+        }
+    }
+
+    fn on_signal(&mut self, caught: Caught, supervisor: &SupervisorHandle) {
         let Caught::Forward(number) = caught else {
-            return resume(terminal::starts_in_foreground());
+            return;
         };
         self.signalled |= is_terminating(number);
         // A daemon that is still running takes SIGHUP as a request to reload.
-        let is_reload = number == Signal::HUP.as_raw() && !self.lost;
+        let is_reload = number == libc::SIGHUP && !self.lost;
         self.stop_requested |= is_terminating(number) && !is_reload;
-        Instruction::Signal(number)
+        supervisor.forward(number);
     }
 
     /// Terminates the command as if the lock were lost.
-    fn on_max_hold(&mut self, supervisor: &mut SupervisorHandle) {
-        supervisor.send(Instruction::Lost);
+    fn on_max_hold(&mut self, supervisor: &SupervisorHandle) {
+        supervisor.terminate();
         (self.lost, self.timed_out) = (true, true);
         let name = self.names();
         print_stderr(&format!(
@@ -275,15 +284,10 @@ impl Execution<'_> {
         ));
     }
 
-    /// Returns the signal that killed the command, if the terminal sent it to the command's group
-    /// alone.
-    fn keyboard_signal(&self, report: Report, in_foreground: bool) -> Option<Signal> {
-        match report {
-            Report::Signaled(number) if in_foreground && !self.signalled => {
-                Signal::from_named_raw(number)
-                    .filter(|signal| [Signal::INT, Signal::QUIT].contains(signal))
-            }
-            _ => None,
+    fn on_supervisor_killed(&mut self) {
+        if self.exit.replace(Exit::Internal) != Some(Exit::Internal) {
+            print_stderr("the supervisor was killed; terminating the command");
+            self.terminated = self.lost;
         }
     }
 
@@ -296,7 +300,7 @@ impl Execution<'_> {
         let mut environment = vec![
             ("LEASEHOLD_NAME", lines(self.task.locks.sorted_names())),
             (
-                HOLD_VARIABLE,
+                "LEASEHOLD_HOLD",
                 lines(holds.iter().map(|(hold, _)| hold.to_string()).collect()),
             ),
             (
@@ -311,96 +315,55 @@ impl Execution<'_> {
         environment
     }
 
-    fn exit(&self, report: Report) -> Exit {
-        match report {
-            Report::Exited(code) => Exit::Command(u8::try_from(code).unwrap_or(u8::MAX)),
-            Report::Signaled(number) => Exit::Signal(number),
-            Report::Failed(errno) => {
-                let error = io::Error::from_raw_os_error(errno);
-                print_stderr(&describe_failure(&self.task.command, &error));
-                match error.kind() {
-                    io::ErrorKind::NotFound => Exit::NotFound,
-                    _ => Exit::CannotStart,
-                }
-            }
-            Report::Monitor(_)
-            | Report::Orphaned
-            | Report::Draining(_)
-            | Report::Started(_)
-            | Report::Stopped(_)
-            | Report::Expiring
-            | Report::Survivors(_) => Exit::Internal,
-        }
-    }
-
     /// Returns the lock names for use in a message.
     fn names(&self) -> String {
         quoted(&self.task.locks.sorted_names(), " and ")
     }
 
-    fn report_drain(&self, pid: i32) {
+    fn report_drain(&self, pid: u64) {
         let name = self.names();
         print_stderr(&format!(
             "the command has exited; holding {name} until its descendants exit, including pid {pid}"
         ));
     }
 
-    fn on_survivors(&mut self, count: impl fmt::Display) {
-        self.terminated = false;
-        print_stderr(&format!(
-            "cannot kill {count} of the command's processes; they may outlive the lease"
-        ));
-    }
-
-    /// Records that the lock is lost or about to expire, and reports that once.
-    fn on_lock_lost(&mut self) {
-        if !std::mem::replace(&mut self.lost, true) {
-            let name = self.names();
-            print_stderr(&match self.guard.lease().state() {
-                LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
-                _ => format!("the lease on {name} is about to expire; terminating the command"),
-            });
-            if let Some(error) = self.guard.lease().renewal_error() {
-                let error = self.store.sources.describe(&error);
-                print_stderr(&format!("cannot renew {name}: {error}"));
-            }
+    fn on_finished(&mut self, survivors: u64) {
+        self.finished = true;
+        if survivors > 0 {
+            self.terminated = false;
+            print_stderr(&format!(
+                "cannot kill {survivors} of the command's processes; they may outlive the lease"
+            ));
         }
     }
 
-    /// Handles a stop of the command. In a terminal, stops this process too, so that the shell sees
-    /// the job as suspended.
-    async fn on_stop(&mut self, signal: i32, supervisor: &mut SupervisorHandle) {
-        let Some((_, foreground)) = terminal::foreground_state() else {
-            return;
-        };
-        let by_terminal = [Signal::TTIN.as_raw(), Signal::TTOU.as_raw()].contains(&signal);
-        if foreground && by_terminal {
-            // The command stopped on terminal I/O while this job is in the foreground, so give it
-            // the terminal.
-            supervisor.send(resume(true));
+    fn detect_pause(&mut self, supervisor: &SupervisorHandle) {
+        let (pause, ttl) = (supervisor.since_sync(), self.task.lease.length());
+        // A renewal is due after a third of the TTL, and the grace period is less than half of it.
+        let slack = ttl / 6;
+        self.pause.take_if(|(end, _)| end.elapsed() > slack);
+        if pause > slack {
+            self.pause = Some((Instant::now(), pause));
+        }
+    }
+
+    /// Records that the lock is lost or about to expire, and reports that and its cause once.
+    fn on_lock_lost(&mut self, supervisor: &SupervisorHandle) {
+        if std::mem::replace(&mut self.lost, true) {
             return;
         }
-        print_stderr(&format!(
-            "suspended; the lease on {} expires in {} unless the job is resumed",
-            self.names(),
-            format_duration(self.guard.lease().remaining()),
-        ));
-        let stop_signal = Signal::from_named_raw(signal).filter(|&signal| signal != Signal::STOP);
-        let _ = kill_current_process_group(stop_signal.unwrap_or(Signal::TSTP));
-        // Under a job-control shell, this process is now stopped until the shell resumes it.
-        let continued = timeout(SUSPEND_TIMEOUT, self.signals.continued())
-            .await
-            .is_ok();
-        if continued || stop_signal.is_some() {
-            supervisor.send(resume(by_terminal || terminal::starts_in_foreground()));
-        }
+        self.detect_pause(supervisor);
+        let (name, lease) = (self.names(), self.guard.lease());
+        print_stderr(&match lease.state() {
+            LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
+            _ => format!("the lease on {name} is about to expire; terminating the command"),
+        });
+        let pause = self.pause.map(|(_, length)| length);
+        let cause = cause::describe(&name, &lease, self.task.lease, pause, &self.store.sources);
+        cause.lines().for_each(print_stderr);
     }
 }
 
-/// Returns the instruction to resume the command. It gets the terminal if `wants_terminal` is set
-/// and this job is in the foreground.
-fn resume(wants_terminal: bool) -> Instruction {
-    let foreground =
-        wants_terminal && terminal::foreground_state().is_some_and(|(_, foreground)| foreground);
-    Instruction::Continue { foreground }
+fn report_setup_failure(error: &io::Error) {
+    print_stderr(&format!("cannot start a process for the command: {error}"));
 }

@@ -17,23 +17,30 @@ use crate::config::{Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
+use crate::platform::platform;
 use crate::signals::Signals;
-use crate::supervise::Standby;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
 const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, CommandError> {
-    let standby = Standby::start();
     validate(store, &task).await?;
+    if let Err(cause) = platform().check_process_table() {
+        print_stderr(&format!("cannot track the command's processes: {cause}"));
+        return Ok(Exit::Internal);
+    }
     let mut signals = Signals::listen()?;
+    if matches!(task.mode, Mode::Elect(_)) {
+        // A reload is sent to every candidate, and a standby has no command to reload.
+        signals.wait_through_reloads();
+    }
     let clients;
     (clients, task.wait_limit) = tokio::select! {
         connected = connect_all(store, &task.label, task.wait_limit) => connected?,
         number = signals.interrupted() => return Ok(Exit::Signal(number)),
     };
     let mut cleanup = Cleanup::new();
-    let exit = run_under_lock(&clients, store, &task, standby, &mut signals, &mut cleanup).await;
+    let exit = run_under_lock(&clients, store, &task, &mut signals, &mut cleanup).await;
     let expected = match task.mode {
         Mode::Exact | Mode::Flock { .. } => Expected::Lock(task.locks.kind),
         Mode::OncePer(_) | Mode::Elect(_) => Expected::Mutex,
@@ -80,7 +87,6 @@ async fn run_under_lock(
     clients: &[Client],
     store: &StoreConfig,
     task: &Run,
-    mut standby: Standby,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
 ) -> Result<Exit, CommandError> {
@@ -99,12 +105,12 @@ async fn run_under_lock(
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
-        let finished = execute(task, store, guard, standby, signals, cleanup).await?;
+        let finished = execute(task, store, guard, signals, cleanup).await?;
         if !(finished.may_restart && matches!(task.mode, Mode::Elect(_))) {
             return Ok(finished.exit);
         }
         print_stderr("the command has exited; campaigning again");
-        (*cleanup, standby) = (Cleanup::new(), Standby::start());
+        *cleanup = Cleanup::new();
     }
 }
 

@@ -1,34 +1,72 @@
 //! The async runtime of a subcommand.
 
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use std::{panic, thread};
+
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::exit::Exit;
-use crate::output;
+use crate::output::print_stderr;
 use crate::signals::is_init;
 use crate::supervise::reap_orphans;
 
 /// How long the exit waits for the runtime to drop its tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long a subcommand runs before it gets a worker thread, which would slow a short one down.
+const WORKER_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) fn block_on(command: impl Future<Output = Exit>) -> Exit {
-    // Connections must stay served while the main thread is blocked on a slow terminal.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build();
-    match runtime {
-        Ok(runtime) => {
-            if is_init() {
-                runtime.spawn(reap_orphans());
-            }
-            let exit = runtime.block_on(command);
-            // Each command has already waited for its releases for as long as it should.
-            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-            exit
-        }
+    exit_if_tokio_lacks_a_thread();
+    let runtime = match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
         Err(error) => {
-            output::print_stderr(&format!("cannot start the async runtime: {error}"));
-            Exit::Internal
+            print_stderr(&format!("cannot start the async runtime: {error}"));
+            return Exit::Internal;
         }
+    };
+    if is_init() {
+        runtime.spawn(reap_orphans());
     }
+    let mut command = std::pin::pin!(command);
+    let Ok(exit) = runtime.block_on(async { timeout(WORKER_DELAY, &mut command).await }) else {
+        return block_on_with_worker(Arc::new(runtime), command);
+    };
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    exit
+}
+
+/// Runs the tasks on another thread if possible, so that connections stay served while `command`
+/// is blocked on a slow terminal.
+fn block_on_with_worker(runtime: Arc<Runtime>, command: impl Future<Output = Exit>) -> Exit {
+    let ((stop, stopped), (done, finished)) = (oneshot::channel::<()>(), mpsc::channel::<()>());
+    let shared = Arc::clone(&runtime);
+    let worker = thread::Builder::new().spawn(move || {
+        let _ = shared.block_on(stopped);
+        drop((shared, done));
+    });
+    let exit = match worker {
+        Ok(_) => runtime.handle().block_on(command),
+        Err(_) => runtime.block_on(command),
+    };
+    drop((runtime, stop));
+    // Each command has already waited for its releases for as long as it should.
+    let _ = finished.recv_timeout(SHUTDOWN_TIMEOUT);
+    exit
+}
+
+/// Tokio panics if it cannot start a thread for blocking work, such as resolving a host name.
+fn exit_if_tokio_lacks_a_thread() {
+    let previous = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        let message = panic.payload().downcast_ref::<String>();
+        let cause = message.and_then(|text| text.strip_prefix("OS can't spawn worker thread: "));
+        let Some(cause) = cause else {
+            return previous(panic);
+        };
+        print_stderr(&format!("cannot start a thread: {cause}"));
+        std::process::exit(Exit::Internal.code().into());
+    }));
 }

@@ -1,8 +1,8 @@
 //! Linux: prctl(2) and `/proc`.
 
+use std::collections::{BTreeMap, HashMap};
 use std::ffi::CStr;
-use std::fmt::Display;
-use std::path::PathBuf;
+use std::io::Read;
 use std::{fs, io};
 
 use rustix::process::{
@@ -12,7 +12,10 @@ use rustix::process::{
 use rustix::time::ClockId;
 
 use super::portable::Platform;
-use super::process::Process;
+use super::process::{Process, subtrees};
+
+/// How often a scan lists `/proc` at most, to find the processes that started during it.
+const MAX_LISTINGS: usize = 4;
 
 pub(super) struct Linux;
 
@@ -21,9 +24,9 @@ impl Platform for Linux {
         ClockId::Boottime
     }
 
-    fn executable(&self) -> io::Result<PathBuf> {
-        // Avoid the binary's path: the file may have been replaced during the wait for the lock.
-        Ok("/proc/self/exe".into())
+    fn check_process_table(&self) -> Result<(), String> {
+        let describe = |error| format!("cannot read /proc/self: {error}; mount /proc");
+        fs::read_link("/proc/self").map(drop).map_err(describe)
     }
 
     fn set_process_name(&self, name: &CStr) {
@@ -47,51 +50,63 @@ impl Platform for Linux {
     }
 
     fn processes(&self) -> Option<Vec<Process>> {
-        let entries = proc_is_ours().then(|| fs::read_dir("/proc").ok())??;
-        let read = |entry: io::Result<fs::DirEntry>| {
-            let pid: i32 = entry.ok()?.file_name().to_str()?.parse().ok()?;
-            parse_stat(&fs::read(format!("/proc/{pid}/stat")).ok()?)
-        };
-        Some(entries.filter_map(read).collect())
-    }
-
-    fn has_env(&self, pid: Pid, entry: &CStr) -> bool {
-        let environ = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-        let mut entries = environ.split(|&byte| byte == 0);
-        entries.any(|found| found == entry.to_bytes())
-    }
-
-    fn ignored_signals(&self, _: &[i32]) -> u64 {
-        signal_mask("self", "SigIgn:")
-    }
-
-    fn signals_ignored_by(&self, pid: Pid) -> u64 {
-        signal_mask(pid, "SigIgn:")
-    }
-
-    fn signals_pending_for(&self, pid: Pid) -> u64 {
-        if proc_is_ours() {
-            signal_mask(pid, "ShdPnd:")
-        } else {
-            0
+        let this = Pid::from_raw(fs::read_link("/proc/self").ok()?.to_str()?.parse().ok()?)?;
+        let depth = namespace_ids(this, "NSpid:").len().saturating_sub(1);
+        let mut table = BTreeMap::new();
+        for _ in 0..MAX_LISTINGS {
+            let (before, entries) = (table.len(), fs::read_dir("/proc").ok()?);
+            for pid in entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()) {
+                table.entry(pid).or_insert_with(|| read_stat(pid));
+            }
+            if table.len() == before {
+                break;
+            }
         }
+        let table = Vec::from_iter(table.into_values().flatten());
+        Some(match depth {
+            0 => table,
+            _ => translate(subtrees(&table, |process| process.pid == this), depth),
+        })
     }
 }
 
-/// Returns `false` if `/proc` belongs to another PID namespace, as after `unshare --pid` without
-/// `--mount-proc`. Its pids then refer to other processes than ours.
-fn proc_is_ours() -> bool {
-    fs::read_link("/proc/self").is_ok_and(|pid| pid.as_os_str() == getpid().to_string().as_str())
+/// Converts the IDs from a `/proc` that is `depth` PID namespaces above ours, as after
+/// `unshare --pid` without `--mount-proc`. Parents must precede their children.
+fn translate(processes: Vec<Process>, depth: usize) -> Vec<Process> {
+    let mut pids = HashMap::new();
+    let translate = |process: Process| {
+        let id = |label| Pid::from_raw(*namespace_ids(process.pid, label).get(depth)?);
+        let (pid, group) = (id("NSpid:")?, id("NSpgid:"));
+        pids.insert(Some(process.pid), pid);
+        let parent = pids
+            .get(&process.parent)
+            .copied()
+            .or_else(|| (pid != getpid()).then(getpid));
+        Some(Process {
+            pid,
+            parent,
+            group,
+            ..process
+        })
+    };
+    processes.into_iter().filter_map(translate).collect()
 }
 
-/// Returns 0 if the process is gone.
-fn signal_mask(process: impl Display, label: &str) -> u64 {
-    let status = fs::read(format!("/proc/{process}/status")).unwrap_or_default();
-    String::from_utf8_lossy(&status)
-        .lines()
-        .find_map(|line| line.strip_prefix(label))
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .unwrap_or(0)
+/// Returns an ID of the process in each of its PID namespaces, starting with that of `/proc`.
+fn namespace_ids(pid: Pid, label: &str) -> Vec<i32> {
+    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let ids = status.lines().find_map(|line| line.strip_prefix(label));
+    ids.unwrap_or_default()
+        .split_whitespace()
+        .flat_map(str::parse)
+        .collect()
+}
+
+fn read_stat(pid: i32) -> Option<Process> {
+    let (mut file, mut stat) = (fs::File::open(format!("/proc/{pid}/stat")).ok()?, [0; 1024]);
+    let length = file.read(&mut stat).ok()?;
+    parse_stat(&stat[..length])
 }
 
 /// Parses `/proc/PID/stat`. The program name may contain spaces and parentheses.
@@ -102,8 +117,13 @@ fn parse_stat(stat: &[u8]) -> Option<Process> {
     let state = fields.next()?;
     let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     // A process whose main thread has exited shows as a zombie while its other threads run.
-    let dead = matches!(state, "Z" | "X") && matches!(fields.nth(14), None | Some("0" | "1"));
-    Process::new(pid.parse().ok()?, parent, group, dead)
+    let dead = matches!(fields.nth(14), None | Some("0" | "1")) && matches!(state, "Z" | "X");
+    let mut process = Process::new(pid.parse().ok()?, parent, group, dead)?;
+    process.ignored = fields
+        .nth(12)
+        .and_then(|mask| mask.parse().ok())
+        .unwrap_or(0);
+    Some(process)
 }
 
 #[cfg(test)]

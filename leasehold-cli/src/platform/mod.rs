@@ -7,9 +7,14 @@
 mod linux;
 mod portable;
 mod process;
+pub(crate) mod sys;
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 
 use portable::{Platform, Portable};
-pub(crate) use process::Process;
+pub(crate) use process::{Process, subtrees};
 
 /// Returns the implementation for this system.
 pub(crate) fn platform() -> &'static dyn Platform {
@@ -19,4 +24,12 @@ pub(crate) fn platform() -> &'static dyn Platform {
         return &linux::Linux;
     }
     &Portable
+}
+
+/// Opens the controlling terminal for writes that do not block. Fails if there is none.
+pub(crate) fn open_terminal() -> io::Result<File> {
+    File::options()
+        .write(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open("/dev/tty")
 }

@@ -3,30 +3,22 @@
 use std::ffi::CStr;
 use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use rustix::process::{Pid, Resource, Rlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::time::ClockId;
 
 use super::process::Process;
 
-/// Prints each of its arguments that is an ignored signal. A shell cannot trap a signal that was
-/// ignored when it started.
-const PRINT_IGNORED: &str = r#"for n; do
-    ignored=$n; trap ignored= "$n"; kill "-$n" $$; echo $ignored
-done"#;
-
-/// In the signal masks of this trait, bit n - 1 stands for signal n.
 pub(crate) trait Platform {
     /// Returns a clock that processes share, and that advances during system suspend.
     fn clock(&self) -> ClockId {
         ClockId::Monotonic
     }
 
-    /// Returns a path that executes this binary.
-    fn executable(&self) -> io::Result<PathBuf> {
-        std::env::current_exe()
+    /// Checks that [`Self::processes`] can work, and otherwise says what is missing.
+    fn check_process_table(&self) -> Result<(), String> {
+        Ok(())
     }
 
     /// Sets the name that ps(1) shows, if possible.
@@ -53,30 +45,9 @@ pub(crate) trait Platform {
         Ok(())
     }
 
-    /// Returns the process table, or `None` if it is unavailable.
+    /// Returns a process table that includes the caller and its descendants, if one is available.
     fn processes(&self) -> Option<Vec<Process>> {
         processes()
-    }
-
-    /// Returns `true` if `pid` is known to have started with `entry`, a `NAME=value` pair, in its
-    /// environment.
-    fn has_env(&self, _pid: Pid, _entry: &CStr) -> bool {
-        false
-    }
-
-    /// Returns a mask that shows which of the `candidates` this process ignores.
-    fn ignored_signals(&self, candidates: &[i32]) -> u64 {
-        ignored_signals(candidates)
-    }
-
-    /// Returns the mask of the signals that `pid` is known to ignore.
-    fn signals_ignored_by(&self, _pid: Pid) -> u64 {
-        0
-    }
-
-    /// Returns the mask of the signals that are known to be pending for `pid`.
-    fn signals_pending_for(&self, _pid: Pid) -> u64 {
-        0
     }
 }
 
@@ -97,16 +68,6 @@ fn processes() -> Option<Vec<Process>> {
         Process::new(pid, parent, group, dead)
     };
     Some(table.lines().filter_map(parse).collect())
-}
-
-/// Asks a shell which signals it inherited as ignored. sigaction(2) would need `unsafe`.
-fn ignored_signals(candidates: &[i32]) -> u64 {
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", PRINT_IGNORED, "sh"]);
-    shell.args(candidates.iter().map(ToString::to_string));
-    let (_, ignored) = output(&mut shell).unwrap_or_default();
-    let numbers = ignored.lines().filter_map(|line| line.parse::<u8>().ok());
-    numbers.fold(0, |mask, number| mask | 1 << (number - 1))
 }
 
 /// Runs a utility, and returns its pid and its output.

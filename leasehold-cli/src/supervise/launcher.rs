@@ -1,23 +1,22 @@
-//! The launcher: a fork of the supervisor that becomes the command once the monitor is in place.
+//! Executes the command with the state that `run` inherited.
 
 use std::convert::Infallible;
 use std::env;
 use std::ffi::{CString, OsStr, OsString};
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
+use std::io::{self, PipeReader, PipeWriter, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
-use nix::unistd::{dup2_stdin, dup2_stdout, execve};
-use rustix::process::{Pid, Signal, getpid, getppid};
+use nix::unistd::execve;
+use rustix::process::{Pid, getpid, getppid};
 
-use super::fork::fork;
+use super::protocol::{Report, Role, State};
 use crate::platform::platform;
+use crate::platform::sys::{self, Action};
 
 /// How much of a file is read to distinguish a script from a binary for another architecture.
 const TEXT_PROBE_BYTES: u64 = 512;
@@ -26,60 +25,83 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// What the command starts with.
 pub(super) struct Program {
-    pub(super) argv: Vec<CString>,
-    pub(super) environment: Vec<CString>,
-    pub(super) stdin: OwnedFd,
-    pub(super) stdout: OwnedFd,
-    pub(super) signal_mask: SigSet,
+    argv: Vec<CString>,
+    environment: Vec<CString>,
+    signal_mask: SigSet,
 }
 
-/// The leader of a new process group, waiting to become the command. It exits if this is dropped.
-pub(super) struct Launcher {
-    pub(super) pid: Pid,
-    socket: UnixStream,
-}
-
-impl Launcher {
-    pub(super) fn fork(program: Program) -> io::Result<Self> {
-        let (socket, mut theirs) = UnixStream::pair()?;
-        let supervisor = getpid();
-        if let Some(pid) = fork(c"hold-launcher", None)? {
-            return Ok(Self { pid, socket });
+impl Program {
+    /// The command gets the environment of this process with `changes`.
+    pub(super) fn new(
+        argv: &[OsString],
+        changes: Vec<(&str, Option<OsString>)>,
+        signal_mask: SigSet,
+    ) -> io::Result<Self> {
+        let mut variables = Vec::from_iter(env::vars_os());
+        for (name, value) in changes {
+            variables.retain(|(existing, _)| existing != name);
+            variables.extend(value.map(|value| (name.into(), value)));
         }
-        drop(socket);
-        let Err(error) = launch(program, supervisor, &theirs);
-        let errno = error.raw_os_error().unwrap_or(Errno::EINVAL as i32);
-        // If the supervisor has exited, `run` reports that instead.
-        let _ = theirs.write_all(&errno.to_ne_bytes());
-        std::process::exit(1)
-    }
-
-    /// Tells the launcher to execute the command, and waits for the result.
-    pub(super) fn exec(mut self) -> io::Result<()> {
-        self.socket.write_all(&[0])?;
-        let mut errno = [0; 4];
-        match self.socket.read_exact(&mut errno) {
-            Ok(()) => Err(io::Error::from_raw_os_error(i32::from_ne_bytes(errno))),
-            // Either exec closed the socket, or the launcher died and its wait status says why.
-            Err(_) => Ok(()),
-        }
+        let pair = |(name, value): (OsString, OsString)| {
+            CString::new([name.as_bytes(), b"=", value.as_bytes()].concat())
+        };
+        let argv = argv.iter().map(|arg| CString::new(arg.as_bytes()));
+        Ok(Self {
+            argv: argv.collect::<Result<_, _>>()?,
+            environment: variables.into_iter().map(pair).collect::<Result<_, _>>()?,
+            signal_mask,
+        })
     }
 }
 
-fn launch(program: Program, supervisor: Pid, mut socket: &UnixStream) -> io::Result<Infallible> {
+/// Delays the command until every process that has a copy of this has opened it, or has exited.
+pub(super) struct Gate(PipeReader, Option<PipeWriter>);
+
+impl Gate {
+    pub(super) fn new() -> io::Result<Self> {
+        io::pipe().map(|(reader, writer)| Self(reader, Some(writer)))
+    }
+
+    pub(super) fn open(&mut self) {
+        self.1 = None;
+    }
+}
+
+/// Forks the process that becomes the command.
+pub(super) fn fork(
+    program: &Program,
+    state: &State,
+    reports: &UnixStream,
+    gate: &mut Gate,
+) -> io::Result<Pid> {
+    let supervisor = getpid();
+    sys::fork(|| {
+        state.register(Role::Command);
+        let Err(error) = launch(program, supervisor, gate);
+        Report::ExecFailed(error.raw_os_error().unwrap_or(libc::EINVAL)).send(reports);
+    })
+}
+
+fn launch(program: &Program, supervisor: Pid, gate: &mut Gate) -> io::Result<Infallible> {
     platform().die_with_parent()?;
-    // The kernel sends no signal if the supervisor died before that call.
+    for number in sys::signal_numbers() {
+        // flock(1) resets `SIGCHLD` too.
+        let ignored = sys::ignored_at_start(number) && number != libc::SIGCHLD;
+        sys::set_action(
+            number,
+            if ignored {
+                Action::Ignore
+            } else {
+                Action::Default
+            },
+        );
+    }
+    gate.open();
+    gate.0.read_to_end(&mut Vec::new())?;
+    // The kernel sends no signal for a supervisor that died before the first call.
     if getppid() != Some(supervisor) {
-        return Err(Errno::ESRCH.into());
+        sys::kill(getpid().as_raw_pid(), libc::SIGKILL);
     }
-    dup2_stdin(program.stdin)?;
-    dup2_stdout(program.stdout)?;
-    // Rust ignores SIGPIPE, and the parent of `run` may ignore SIGCHLD. The command must inherit
-    // neither, and exec resets a handler to the default.
-    for signal in [Signal::PIPE, Signal::CHILD] {
-        signal_hook::flag::register(signal.as_raw(), Arc::default())?;
-    }
-    socket.read_exact(&mut [0])?;
     program.signal_mask.thread_set_mask()?;
     exec(&program.argv, &program.environment)
 }

@@ -1,66 +1,74 @@
-//! The monitor: an idle member of the command's process group that blocks all signals.
+//! The monitor: resumes the supervisor if it is stopped, and ends the job if it is killed.
 //!
-//! Its pending signals show what the group has received. That is the only evidence of a Ctrl-C that
-//! the command trapped, because the terminal signals the foreground group alone.
-//!
-//! It also kills the command's descendants when both `run` and the supervisor have died. It detects
-//! that by reading from a pipe whose only writers are those two.
+//! It is the only process that `SIGSTOP` or `SIGKILL` for the caller's group does not reach.
 
-use std::ffi::CString;
 use std::io;
-use std::os::fd::OwnedFd;
-use std::time::Duration;
 
-use nix::unistd::dup2_stdin;
-use rustix::process::{Signal, getpgrp, kill_current_process_group, kill_process};
+use rustix::process::{Pid, WaitOptions, setpgid, setsid, waitpid};
 
-use super::clock;
-use super::kill_schedule::KILL_TIMEOUT_MS;
-use super::processes::subtrees;
-use crate::platform::{Process, platform};
+use super::helper::{Context, Helper};
+use super::launcher::Gate;
+use super::processes::{Descendants, resume_if_stopped};
+use super::protocol::{Instruction, Report};
+use super::supervisor;
+use super::termination::{POLL_INTERVAL_MS, Termination};
+use crate::platform::sys::{self, Action};
+use crate::signals::is_forwarded;
 
-/// The environment variable that contains the command's hold ID.
-pub(crate) const HOLD_VARIABLE: &str = "LEASEHOLD_HOLD";
-
-/// Returns the entry of the command's `environment` that identifies its descendants.
-pub(super) fn marker(environment: &[CString]) -> Option<CString> {
-    let is_hold = |entry: &&CString| {
-        let rest = entry.as_bytes().strip_prefix(HOLD_VARIABLE.as_bytes());
-        matches!(rest, Some([b'=', _, ..]))
-    };
-    environment.iter().find(is_hold).cloned()
-}
-
-/// The monitor's entry point. Normally the supervisor kills it while it is still reading.
-#[expect(clippy::disallowed_methods, reason = "this process has no runtime")]
-pub(super) fn main(liveness_pipe: OwnedFd, marker: Option<CString>) -> io::Result<()> {
-    // This also closes the socket to `run`, which must see its end when the supervisor dies.
-    dup2_stdin(liveness_pipe)?;
-    io::copy(&mut io::stdin(), &mut io::sink())?;
-
-    // The lease may be about to expire, so there is no grace period. The group comes first, because
-    // reading another process's environment can block.
-    let in_group = |process: &Process| process.group == Some(getpgrp());
-    kill_subtrees(in_group);
-    // Orphans now belong to init. Only the inherited hold id identifies those outside the group.
-    let is_marked = |pid| {
-        marker
-            .as_ref()
-            .is_some_and(|entry| platform().has_env(pid, entry))
-    };
-    let in_job = |process: &Process| in_group(process) || is_marked(process.pid);
-    let deadline = clock::now() + KILL_TIMEOUT_MS;
-    while kill_subtrees(in_job) > 0 && clock::now() < deadline {
-        std::thread::sleep(Duration::from_millis(10));
+/// Fails only before the command starts.
+pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
+    let mut helper = Helper::start(c"hold-monitor")?;
+    for number in sys::signal_numbers() {
+        sys::set_action(number, Action::Report);
     }
-    // Unlike a scan, this cannot miss a process that is forking.
-    Ok(kill_current_process_group(Signal::KILL)?)
+    if context.state.own_group {
+        setpgid(None, None)?;
+    }
+    let mut gate = Gate::new()?;
+    let supervisor = sys::fork(|| {
+        supervisor::main(context, &mut gate).unwrap_or_else(|error| context.report_failure(&error));
+    })?;
+    if !context.state.own_group {
+        // A parent in another group of the same session would keep the caller's group from being
+        // orphaned, which changes its job control. The call fails only for a group leader.
+        let _ = setsid();
+    }
+    // These were sent to the caller's group, so `run` has them too.
+    drop(helper.take_signals());
+    gate.open();
+
+    let mut descendants = Descendants::new(context.state);
+    loop {
+        match exited_normally(supervisor) {
+            Some(true) => return Ok(()),
+            Some(false) => break,
+            None => resume_if_stopped(supervisor),
+        }
+        descendants.refresh();
+        helper.wait(context, None, u64::MAX);
+        for number in helper.take_signals().filter(|&number| is_forwarded(number)) {
+            Instruction::MonitorSignalled(number).send(context.instruction_writer);
+        }
+    }
+
+    context.report(Report::SupervisorKilled);
+    descendants.add_job(context.state);
+    let mut termination = Termination::start(&mut descendants, context.state);
+    loop {
+        if helper.run_has_died {
+            termination.kill_within(0);
+        }
+        if let Some(survivors) = termination.poll(&mut descendants) {
+            context.report(Report::Finished(survivors));
+            return Ok(());
+        }
+        helper.wait(context, None, POLL_INTERVAL_MS);
+        drop(helper.take_signals());
+    }
 }
 
-/// Kills the matching processes and their descendants, and returns how many it signalled.
-fn kill_subtrees(is_root: impl Fn(&Process) -> bool) -> usize {
-    subtrees(is_root)
-        .into_iter()
-        .filter(|process| kill_process(process.pid, Signal::KILL).is_ok())
-        .count()
+/// Returns `None` while the child is running.
+fn exited_normally(child: Pid) -> Option<bool> {
+    let (_, status) = waitpid(Some(child), WaitOptions::NOHANG).ok()??;
+    Some(status.exit_status() == Some(0))
 }

@@ -1,32 +1,59 @@
-//! The command's processes: its group, and descendants that left the group.
+//! Finds, signals and reaps the command's processes.
 
 use std::collections::HashSet;
 
-use rustix::io::Errno;
-use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpgid, getpgrp, getpid, kill_process,
-    kill_process_group, test_kill_process_group, wait, waitid, waitpid,
-};
+use libc::{SIGCONT, SIGKILL};
+use rustix::process::{Pid, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getpid, wait, waitid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::platform::{Process, platform};
+use super::clock;
+use super::protocol::{Role, State};
+use crate::platform::{Process, platform, subtrees, sys};
+
+/// How often to scan if neither adoption nor a process group identifies orphans.
+const SCAN_INTERVAL_MS: u64 = 500;
+/// How many pids after that of an exited process are checked for a child that replaced it.
+const SUCCESSORS: i32 = 64;
+
+/// A process group. `None` is one whose leader is outside this PID namespace.
+pub(super) type Group = Option<Pid>;
+
+pub(super) fn group_of(pid: Pid) -> Group {
+    let group = nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(pid.as_raw_pid())));
+    Pid::from_raw(group.ok()?.as_raw())
+}
 
 /// The descendants of this process.
 ///
 /// Where this process adopts orphans, each descendant has a chain of parents that leads to it.
-/// Elsewhere, an orphan is found only if it is in a group that had a descendant at an earlier scan.
-#[derive(Debug)]
+/// Elsewhere, an orphan is found only if an earlier scan found it or the leader of its group.
+#[derive(Debug, Default)]
 pub(super) struct Descendants {
-    /// The monitor, until it is reaped. It does not count as a descendant.
-    pub(super) monitor: Option<Pid>,
-    groups: HashSet<Pid>,
+    /// The command, while it is a child of this process.
+    pub(super) command: Option<Pid>,
+    /// The group that was created for the command. Any other may contain unrelated processes.
+    own_group: Option<Pid>,
+    /// The IDs of the processes and groups that belong to the job, if orphans are not adopted.
+    known: HashSet<Pid>,
+    next_scan: Option<u64>,
 }
 
 impl Descendants {
-    /// `group` is the command's process group.
-    pub(super) fn new(group: Option<Pid>, monitor: Option<Pid>) -> Self {
-        let groups = HashSet::from_iter(group.filter(|_| !platform().adopts_orphans()));
-        Self { monitor, groups }
+    pub(super) fn new(state: &State) -> Self {
+        let next_scan = (!platform().adopts_orphans() && !state.own_group).then_some(0);
+        Self {
+            next_scan,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the command and its group, in case they have no parent in the job.
+    pub(super) fn add_job(&mut self, state: &State) {
+        if !platform().adopts_orphans() {
+            self.own_group = state.pid(Role::Supervisor).filter(|_| state.own_group);
+            self.known.extend(state.pid(Role::Command));
+            self.known.extend(self.own_group);
+        }
     }
 
     /// Returns the live descendants. Parents precede their children.
@@ -34,91 +61,90 @@ impl Descendants {
         let (this, Some(table)) = (getpid(), platform().processes()) else {
             return Vec::new();
         };
-        let is_known = |group| self.groups.contains(&group);
-        let mut found = select_subtrees(&table, |process| {
-            process.pid == this || process.group.is_some_and(is_known)
+        let known = |id: Option<Pid>| id.filter(|id| self.known.contains(id));
+        let mut found = subtrees(&table, |process| {
+            process.pid == this
+                || known(Some(process.pid))
+                    .or_else(|| known(process.group))
+                    .is_some()
         });
+        found.retain(|process| process.pid != this && !process.dead);
         if !platform().adopts_orphans() {
-            // A group of zombies exists until init reaps them, which it may never do.
-            for zombie in table.iter().filter(|process| process.dead) {
-                self.groups.retain(|&group| Some(group) != zombie.group);
-            }
-            self.groups
-                .extend(found.iter().filter_map(|process| process.group));
-            self.groups.remove(&getpgrp());
+            let ids = |process: &Process| [Some(process.pid), known(process.group)];
+            self.known = found.iter().flat_map(ids).flatten().collect();
         }
-        found.retain(|process| process.pid != this && Some(process.pid) != self.monitor);
         found
     }
 
-    /// Records the current groups before a signal makes orphans, if those would be missed.
-    pub(super) fn track(&mut self) {
-        if !platform().adopts_orphans() {
+    /// Updates the known processes. Call this regularly, because their IDs may be reused.
+    pub(super) fn refresh(&mut self) {
+        let exists = |id: &Pid| sys::kill(id.as_raw_pid(), 0) || sys::kill(-id.as_raw_pid(), 0);
+        self.known.retain(exists);
+        self.own_group = self.own_group.filter(exists);
+        if self.next_scan.is_some_and(|at| clock::now() >= at) {
             self.scan();
+            self.next_scan = Some(clock::now() + SCAN_INTERVAL_MS);
         }
     }
 
-    /// Forgets the groups that have ended. Call this regularly, because their IDs may be reused.
-    pub(super) fn forget_ended_groups(&mut self) {
-        self.groups
-            .retain(|&group| test_kill_process_group(group) != Err(Errno::SRCH));
-    }
-
-    /// Returns the pid and the group of each descendant whose parent is not a descendant.
-    pub(super) fn roots(&mut self) -> Vec<(Pid, Pid)> {
-        let all = self.scan();
+    /// Returns the descendants whose parent is not a descendant.
+    pub(super) fn roots(&mut self) -> Vec<Process> {
+        let mut all = self.scan();
         let pids: HashSet<_> = all.iter().map(|process| Some(process.pid)).collect();
-        let roots = all.iter().filter(|process| !pids.contains(&process.parent));
-        roots
-            .filter_map(|process| Some((process.pid, process.group?)))
-            .collect()
+        all.retain(|process| !pids.contains(&process.parent));
+        all
     }
 
-    /// Sends `signal` once to every descendant. `group` is the command's, if its ID is still valid.
-    pub(super) fn signal(&mut self, group: Option<Pid>, signal: Signal) {
-        if signal == Signal::TERM {
-            self.track();
+    /// Sends the signals to every descendant whose group is `selected`.
+    pub(super) fn signal(&mut self, numbers: &[i32], selected: impl Fn(Group) -> bool) {
+        let others = self
+            .scan()
+            .into_iter()
+            .map(|found| (found.pid, found.group));
+        let others = others.filter(|&(pid, _)| Some(pid) != self.command);
+        // The process table may hide the command.
+        let command = self.command.map(|pid| (pid, group_of(pid)));
+        let whole = self.own_group.filter(|&group| selected(Some(group)));
+        let mut targets = Vec::from_iter(whole.map(|group| -group.as_raw_pid()));
+        for (pid, group) in command.into_iter().chain(others) {
+            if selected(group) && (whole.is_none() || group != whole) {
+                targets.push(pid.as_raw_pid());
+            }
         }
-        // Signal whole groups first: a scan takes time, and misses processes that are forking.
-        let groups = HashSet::<_>::from_iter(self.groups.iter().copied().chain(group));
-        for &group in &groups {
-            signal_group(group, signal);
-        }
-        for process in self.scan() {
-            if !process.group.is_some_and(|group| groups.contains(&group)) {
-                // The process may have exited since the scan.
-                let _ = kill_process(process.pid, signal);
+        for &number in numbers {
+            for &target in &targets {
+                sys::kill(target, number);
             }
         }
     }
 
-    /// Returns `true` if every descendant has exited and been reaped. Kills the monitor once it is
-    /// the last.
+    /// Reaps the children that have exited, and returns the command's status if it is among them.
+    ///
+    /// A process that keeps forking and exiting is gone before a scan ends. `kill_successors` finds
+    /// it by its pid instead, which closely follows that of its parent.
+    pub(super) fn reap(&mut self, kill_successors: bool) -> Option<WaitStatus> {
+        let mut result = None;
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if self.command.take_if(|command| *command == pid).is_some() {
+                result = Some(status);
+            }
+            let offsets = (1..=SUCCESSORS).take_while(|_| kill_successors);
+            for next in offsets.filter_map(|offset| Pid::from_raw(pid.as_raw_pid() + offset)) {
+                if has_child(WaitId::Pid(next)) {
+                    sys::kill(next.as_raw_pid(), SIGKILL);
+                }
+            }
+        }
+        result
+    }
+
+    /// Returns `true` if every descendant has exited, even one that a scan would miss.
     pub(super) fn all_reaped(&mut self) -> bool {
-        if !self.scan().is_empty() {
-            return false;
+        if !self.known.is_empty() {
+            self.scan();
         }
-        self.kill_monitor();
-        // A scan misses processes that fork and exit during it, or that are hidden. These do not.
-        self.forget_ended_groups();
-        self.groups.is_empty() && !has_child(WaitId::All)
+        self.known.is_empty() && !has_child(WaitId::All)
     }
-
-    pub(super) fn kill_monitor(&mut self) {
-        let Some(monitor) = self.monitor.take() else {
-            return;
-        };
-        kill_and_reap(monitor);
-        // It is not a child if the supervisor has died and this process adopts no orphans.
-        if getpgid(Some(monitor)).is_ok_and(|group| self.groups.contains(&group)) {
-            let _ = kill_process(monitor, Signal::KILL);
-        }
-    }
-}
-
-/// Returns `true` if a child is in `group`, whose ID then cannot have been reused.
-pub(super) fn has_child_in(group: Pid) -> bool {
-    has_child(WaitId::Pgid(Some(group)))
 }
 
 fn has_child(id: WaitId<'_>) -> bool {
@@ -126,79 +152,23 @@ fn has_child(id: WaitId<'_>) -> bool {
     waitid(id, options).is_ok()
 }
 
-/// Returns the live processes that match `is_root` or descend from a match, except this process.
-///
-/// Parents precede their children, so that a shell is signalled before it can start its next step.
-pub(super) fn subtrees(is_root: impl Fn(&Process) -> bool) -> Vec<Process> {
-    let mut found = select_subtrees(&platform().processes().unwrap_or_default(), is_root);
-    found.retain(|process| process.pid != getpid());
-    found
-}
-
-fn select_subtrees(all: &[Process], is_root: impl Fn(&Process) -> bool) -> Vec<Process> {
-    let roots: Vec<_> = all.iter().filter(|process| is_root(process)).collect();
-    let is_topmost = |root: &&Process| !roots.iter().any(|other| Some(other.pid) == root.parent);
-    let mut pending: Vec<_> = roots.iter().copied().filter(is_topmost).collect();
-    let (mut found, mut seen) = (Vec::new(), HashSet::new());
-    while let Some(process) = pending.pop() {
-        if seen.insert(process.pid) {
-            found.extend((!process.dead).then_some(*process));
-            pending.extend(all.iter().filter(|child| child.parent == Some(process.pid)));
-        }
-    }
-    found
-}
-
-/// Returns `true` unless the child `pid` has exited, in which case it is reaped.
-pub(super) fn is_running(pid: Pid) -> bool {
-    matches!(waitpid(Some(pid), WaitOptions::NOHANG), Ok(None))
-}
-
-/// Kills `child` and waits for it. Does nothing if it has already been reaped.
-pub(super) fn kill_and_reap(child: Pid) {
-    if is_running(child) {
-        let _ = kill_process(child, Signal::KILL);
-        let _ = waitpid(Some(child), WaitOptions::empty());
+/// Does nothing unless `pid` is a child of this process.
+pub(super) fn resume_if_stopped(pid: Pid) {
+    if let Ok(Some(_)) = waitid(
+        WaitId::Pid(pid),
+        WaitIdOptions::STOPPED | WaitIdOptions::NOHANG,
+    ) {
+        sys::kill(pid.as_raw_pid(), SIGCONT);
     }
 }
 
-/// Reaps every child that has exited.
-pub(super) fn reap_exited() {
-    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
-}
-
-/// Sends `signal` to the group, if it still exists.
-pub(super) fn signal_group(group: Pid, signal: Signal) {
-    let _ = kill_process_group(group, signal);
-}
-
-/// Stops adopting orphans, and reaps those already adopted as they exit.
-///
-/// This reaps any child, so no other code can rely on the exit status of one.
+/// Reaps every child as it exits, so no other code can rely on the exit status of one.
 pub(crate) async fn reap_orphans() {
-    let _ = platform().adopt_orphans(false);
     let Ok(mut sigchld) = signal(SignalKind::child()) else {
         return;
     };
     loop {
-        reap_exited();
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         sigchld.recv().await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn descendants_of_a_zombie_are_found() {
-        let process = |pid, parent, dead| Process::new(pid, parent, 1, dead).unwrap();
-        let all = [
-            process(2, 1, true),
-            process(3, 2, false),
-            process(4, 9, false),
-        ];
-        let found = select_subtrees(&all, |process| process.pid == all[0].pid);
-        assert_eq!(found, [all[1]]);
     }
 }

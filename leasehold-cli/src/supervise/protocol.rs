@@ -1,162 +1,149 @@
-//! The messages between `run` and its supervisor, one per line.
+//! The messages and the state that `run`, the monitor and the supervisor share.
 
-use std::fmt;
-use std::str::FromStr;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering::SeqCst;
 
-/// A message from `run` to the supervisor. End of file means that `run` has died.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Instruction {
-    /// The new lease deadline, in milliseconds since boot.
-    Lease(u64),
-    /// The lock is lost: terminate the command now.
-    Lost,
-    /// Forward this signal to the command's group.
-    Signal(i32),
-    /// Resume the command, in the terminal's foreground if `foreground` is set.
-    Continue { foreground: bool },
+use rustix::process::{Pid, getpid};
+
+use crate::platform::sys::SharedMemory;
+
+/// An encoded message. It is written at once, so several processes can share a socket.
+pub(super) type Frame = [u8; 10];
+
+/// Sends a message. The peer may have exited, which the sender learns in another way.
+fn send(mut socket: &UnixStream, tag: u8, small: i32, large: u64) {
+    let head = [tag, small.to_le_bytes()[0]];
+    let _ = socket.write(&[&head[..], &large.to_ne_bytes()].concat());
 }
 
-/// A message from the supervisor to `run`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A message to the supervisor.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Instruction {
+    /// Terminate the command now.
+    Terminate,
+    /// `run` has received a signal, at some time after `since`.
+    RunSignalled { number: i32, since: u64 },
+    /// The monitor has received this signal.
+    MonitorSignalled(i32),
+}
+
+impl Instruction {
+    pub(super) fn send(self, socket: &UnixStream) {
+        match self {
+            Self::Terminate => send(socket, 0, 0, 0),
+            Self::RunSignalled { number, since } => send(socket, 1, number, since),
+            Self::MonitorSignalled(number) => send(socket, 2, number, 0),
+        }
+    }
+
+    /// Returns the next instruction that has arrived.
+    pub(super) fn receive(mut socket: &UnixStream) -> Option<Self> {
+        let mut frame = Frame::default();
+        socket.read_exact(&mut frame).ok()?;
+        let [tag, number, since @ ..] = frame;
+        let (number, since) = (number.into(), u64::from_ne_bytes(since));
+        Some(match tag {
+            1 => Self::RunSignalled { number, since },
+            2 => Self::MonitorSignalled(number),
+            _ => Self::Terminate,
+        })
+    }
+}
+
+/// A message to `run`.
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Report {
-    /// The monitor has this process id.
-    Monitor(i32),
-    /// The command is starting with this pid, which is also the ID of its process group.
-    Started(i32),
-    /// The command could not be started, with this errno.
-    Failed(i32),
-    /// The command was stopped by this signal.
-    Stopped(i32),
+    /// A process could not be created, with this errno.
+    SetupFailed(i32),
+    /// The command could not be executed, with this errno.
+    ExecFailed(i32),
     /// The lease is lost or expires within the grace period, so the command is being terminated.
     Expiring,
     /// The command has exited without being terminated, and its descendants must exit too.
     Orphaned,
     /// The command has exited, and the supervisor is waiting for descendants such as this one.
-    Draining(i32),
-    /// This many processes could not be killed, and may outlive the lease.
-    Survivors(i32),
+    Draining(u64),
     Exited(i32),
     Signaled(i32),
+    /// The supervisor has died, so the command is being terminated.
+    SupervisorKilled,
+    /// Supervision has ended. This many processes could not be killed.
+    Finished(u64),
 }
 
-/// The line is not a valid message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ParseError;
-
-impl fmt::Display for Instruction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Report {
+    pub(super) fn send(self, socket: &UnixStream) {
         match self {
-            Self::Lease(deadline) => write!(f, "lease {deadline}"),
-            Self::Lost => write!(f, "lost"),
-            Self::Signal(number) => write!(f, "signal {number}"),
-            Self::Continue { foreground: true } => write!(f, "continue foreground"),
-            Self::Continue { foreground: false } => write!(f, "continue"),
+            Self::SetupFailed(errno) => send(socket, 0, errno, 0),
+            Self::ExecFailed(errno) => send(socket, 1, errno, 0),
+            Self::Expiring => send(socket, 2, 0, 0),
+            Self::Orphaned => send(socket, 3, 0, 0),
+            Self::Draining(pid) => send(socket, 4, 0, pid),
+            Self::Exited(code) => send(socket, 5, code, 0),
+            Self::Signaled(number) => send(socket, 6, number, 0),
+            Self::SupervisorKilled => send(socket, 7, 0, 0),
+            Self::Finished(survivors) => send(socket, 8, 0, survivors),
+        }
+    }
+
+    pub(super) fn decode([tag, small, large @ ..]: Frame) -> Self {
+        let (small, large) = (small.into(), u64::from_ne_bytes(large));
+        match tag {
+            0 => Self::SetupFailed(small),
+            1 => Self::ExecFailed(small),
+            2 => Self::Expiring,
+            3 => Self::Orphaned,
+            4 => Self::Draining(large),
+            5 => Self::Exited(small),
+            6 => Self::Signaled(small),
+            7 => Self::SupervisorKilled,
+            _ => Self::Finished(large),
         }
     }
 }
 
-impl FromStr for Instruction {
-    type Err = ParseError;
+/// A process whose pid is in the [`State`].
+#[derive(Clone, Copy)]
+pub(super) enum Role {
+    Supervisor = 1,
+    Command = 2,
+}
 
-    fn from_str(line: &str) -> Result<Self, ParseError> {
-        Ok(match split(line) {
-            ("lease", deadline) => Self::Lease(number(deadline)?),
-            ("lost", "") => Self::Lost,
-            ("signal", signal) => Self::Signal(number(signal)?),
-            ("continue", "foreground") => Self::Continue { foreground: true },
-            ("continue", "") => Self::Continue { foreground: false },
-            _ => return Err(ParseError),
+/// What a process needs to end the job, whichever others are stopped or dead.
+#[derive(Debug)]
+pub(super) struct State {
+    memory: SharedMemory<3>,
+    /// Milliseconds between `SIGTERM` and `SIGKILL`.
+    pub(super) grace: u64,
+    /// Whether the command gets a new process group, whose ID is the supervisor's pid.
+    pub(super) own_group: bool,
+}
+
+impl State {
+    pub(super) fn new(grace: u64, own_group: bool) -> io::Result<Self> {
+        SharedMemory::new().map(|memory| Self {
+            memory,
+            grace,
+            own_group,
         })
     }
-}
 
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Monitor(pid) => write!(f, "monitor {pid}"),
-            Self::Started(pid) => write!(f, "started {pid}"),
-            Self::Failed(errno) => write!(f, "failed {errno}"),
-            Self::Stopped(signal) => write!(f, "stopped {signal}"),
-            Self::Expiring => write!(f, "ending"),
-            Self::Orphaned => write!(f, "orphaned"),
-            Self::Draining(pid) => write!(f, "draining {pid}"),
-            Self::Survivors(count) => write!(f, "stuck {count}"),
-            Self::Exited(code) => write!(f, "exited {code}"),
-            Self::Signaled(signal) => write!(f, "signaled {signal}"),
-        }
-    }
-}
-
-impl FromStr for Report {
-    type Err = ParseError;
-
-    fn from_str(line: &str) -> Result<Self, ParseError> {
-        Ok(match split(line) {
-            ("monitor", pid) => Self::Monitor(number(pid)?),
-            ("started", pid) => Self::Started(number(pid)?),
-            ("failed", errno) => Self::Failed(number(errno)?),
-            ("stopped", signal) => Self::Stopped(number(signal)?),
-            ("ending", "") => Self::Expiring,
-            ("orphaned", "") => Self::Orphaned,
-            ("draining", pid) => Self::Draining(number(pid)?),
-            ("stuck", count) => Self::Survivors(number(count)?),
-            ("exited", code) => Self::Exited(number(code)?),
-            ("signaled", signal) => Self::Signaled(number(signal)?),
-            _ => return Err(ParseError),
-        })
-    }
-}
-
-fn split(line: &str) -> (&str, &str) {
-    line.split_once(' ').unwrap_or((line, ""))
-}
-
-fn number<N: FromStr>(text: &str) -> Result<N, ParseError> {
-    text.parse().map_err(|_| ParseError)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn instructions_round_trip() {
-        for instruction in [
-            Instruction::Lease(u64::MAX),
-            Instruction::Lost,
-            Instruction::Signal(15),
-            Instruction::Continue { foreground: true },
-            Instruction::Continue { foreground: false },
-        ] {
-            assert_eq!(instruction.to_string().parse(), Ok(instruction));
-        }
-        for bad in [
-            "",
-            "lease",
-            "lease -1",
-            "signal x",
-            "lost 1",
-            "continue there",
-        ] {
-            assert_eq!(bad.parse::<Instruction>(), Err(ParseError), "{bad:?}");
-        }
+    /// Returns when the lease expires, in milliseconds since boot.
+    pub(super) fn deadline(&self) -> u64 {
+        self.memory[0].load(SeqCst)
     }
 
-    #[test]
-    fn reports_round_trip() {
-        for report in [
-            Report::Monitor(4712),
-            Report::Started(4711),
-            Report::Failed(2),
-            Report::Stopped(20),
-            Report::Expiring,
-            Report::Orphaned,
-            Report::Draining(4712),
-            Report::Survivors(3),
-            Report::Exited(255),
-            Report::Signaled(9),
-        ] {
-            assert_eq!(report.to_string().parse(), Ok(report));
-        }
+    pub(super) fn extend_deadline(&self, deadline: u64) {
+        self.memory[0].fetch_max(deadline, SeqCst);
+    }
+
+    pub(super) fn pid(&self, role: Role) -> Option<Pid> {
+        Pid::from_raw(self.memory[role as usize].load(SeqCst).try_into().ok()?)
+    }
+
+    /// Records that the calling process has this role.
+    pub(super) fn register(&self, role: Role) {
+        self.memory[role as usize].store(getpid().as_raw_pid().unsigned_abs().into(), SeqCst);
     }
 }

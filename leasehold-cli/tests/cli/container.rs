@@ -62,7 +62,8 @@ fn run_exits_with_128_plus_the_signal_and_releases_the_lock() {
         eventually("sleep", || {
             let mut job = children(&container.init)
                 .into_iter()
-                .flat_map(|pid| children(&pid));
+                .flat_map(|monitor| children(&monitor))
+                .flat_map(|supervisor| children(&supervisor));
             job.any(|pid| {
                 fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"sleep\n")
             })
@@ -184,10 +185,10 @@ fn a_lost_lock_kills_the_workers_without_a_matching_proc() {
 
 #[test]
 fn elect_does_not_restart_beside_a_worker_that_it_cannot_find() {
-    let job = Job::new("setsid dash worker.sh; true");
+    let job = Job::new("mount -t tmpfs none /proc; dash worker.sh; true");
     let options = SHORT_TTL.join(" ");
     let script = format!("exec $LEASEHOLD elect {options} job -- dash wrapper.sh");
-    let container = Container::start_with(&job.fixture, &[], &script);
+    let container = Container::start(&job.fixture, &script);
     job.fixture.wait_for_file("worker");
     job.fixture.server().command("DEL job");
     let result = container.unshare.wait();

@@ -1,8 +1,11 @@
 //! `leasehold run`, on each store.
 
 mod kill;
+mod parity;
 mod portable;
 pub(crate) mod shutdown;
+mod signals;
+mod startup;
 
 use crate::support::{
     Fixture, Process, ProcessOutput, SHORT_TTL, SHORT_WAIT, alive, eventually, reaped, timed,
@@ -196,6 +199,7 @@ fn a_force_unlock_terminates_the_command_and_exits_with_76(fixture: &Fixture) {
         result.stderr.contains("lost the lock on \"job\""),
         "{result:?}"
     );
+    assert!(result.stderr.contains("force-unlocked"), "{result:?}");
     assert!(!alive(&command));
     assert!(
         fixture
@@ -209,6 +213,7 @@ fn the_command_is_terminated_before_a_fixed_lease_expires(fixture: &Fixture) {
     let result = fixture.run(SHORT_LEASE, "sleep 60").wait();
     assert_eq!(result.code, 76, "{result:?}");
     assert!(result.stderr.contains("about to expire"), "{result:?}");
+    assert!(result.stderr.contains("--lease is fixed"), "{result:?}");
 }
 
 fn an_expiring_lease_kills_processes_that_ignore_term(fixture: &Fixture) {
@@ -314,7 +319,9 @@ fn the_supervisor_enforces_the_lease_when_run_hangs(fixture: &Fixture) {
     run.signal("STOP");
     eventually("the command to exit", || !alive(&command));
     run.signal("CONT");
-    assert_eq!(run.wait().code, 76);
+    let result = run.wait();
+    assert_eq!(result.code, 76);
+    assert!(result.stderr.contains("was suspended"), "{result:?}");
 }
 
 fn min_hold_keeps_the_lock_after_the_command_exits(fixture: &Fixture) {
@@ -383,7 +390,23 @@ fn the_command_starts_with_its_exact_arguments_and_default_signals() {
 }
 
 #[test]
-fn a_command_line_larger_than_a_socket_buffer_arrives_whole() {
+fn an_outage_is_named_as_the_cause_of_a_loss() {
+    for signal in ["KILL", "STOP"] {
+        let fixture = Fixture::redis();
+        let run = fixture.run(&["--ttl", "4s"], "echo > ready; exec sleep 60");
+        fixture.wait_for_file("ready");
+        fixture.server().signal(signal);
+        let result = run.wait();
+        assert_eq!(result.code, 76, "{result:?}");
+        assert!(
+            result.stderr.contains("cannot renew \"job\": "),
+            "{result:?}"
+        );
+    }
+}
+
+#[test]
+fn a_long_command_line_arrives_whole() {
     let argument = "x".repeat(100_000);
     let mut args = vec!["run", "job", "--", "printf", "%s"];
     args.extend([argument.as_str(); 6]);

@@ -20,9 +20,7 @@ fn a_command_reads_the_terminal_and_ctrl_c_kills_it() {
 
 /// Runs `command` in a loop of two iterations, and checks that Ctrl-C in the first aborts the
 /// script.
-///
-/// `ready` receives the command's pid, and returns whether to press Ctrl-C yet.
-fn assert_ctrl_c_aborts_the_loop(shell: &str, command: &str, ready: fn(&str) -> bool) {
+fn assert_ctrl_c_aborts_the_loop(shell: &str, command: &str) {
     let fixture = Fixture::local();
     let script = format!("for i in 1 2; do {command}; done; touch survived");
     std::fs::write(fixture.file("script"), script).expect("file operation failed");
@@ -31,7 +29,7 @@ fn assert_ctrl_c_aborts_the_loop(shell: &str, command: &str, ready: fn(&str) -> 
     // A shell can lose a SIGINT that it catches just before exec.
     eventually("a command that is ready for Ctrl-C", || {
         let program = std::fs::read_to_string(format!("/proc/{pid}/comm"));
-        program.is_ok_and(|program| program == "sleep\n") && ready(&pid)
+        program.is_ok_and(|program| program == "sleep\n")
     });
     std::fs::remove_file(fixture.file("round")).expect("file operation failed");
     terminal.send_keys(INTERRUPT);
@@ -43,13 +41,11 @@ fn assert_ctrl_c_aborts_the_loop(shell: &str, command: &str, ready: fn(&str) -> 
 #[test]
 fn ctrl_c_aborts_the_enclosing_script() {
     let command = "$LEASEHOLD run job -- sh -c 'echo $$ > round; exec sleep 60'";
-    assert_ctrl_c_aborts_the_loop("bash", command, in_foreground);
-    assert_ctrl_c_aborts_the_loop("dash", command, in_foreground);
-    // With stdout piped, the command is not in the foreground, so the terminal signals the script
-    // too.
-    assert_ctrl_c_aborts_the_loop("bash", &format!("{command} | cat"), |_| true);
+    assert_ctrl_c_aborts_the_loop("bash", command);
+    assert_ctrl_c_aborts_the_loop("dash", command);
+    assert_ctrl_c_aborts_the_loop("bash", &format!("{command} | cat"));
     let nested = format!("$LEASEHOLD run outer -- {command}");
-    assert_ctrl_c_aborts_the_loop("bash", &nested, |_| true);
+    assert_ctrl_c_aborts_the_loop("bash", &nested);
 }
 
 #[test]
@@ -71,12 +67,9 @@ fn ctrl_c_during_a_wait_aborts_the_enclosing_script() {
 #[test]
 fn a_trapped_ctrl_c_does_not_abort_the_enclosing_script() {
     let fixture = Fixture::local();
-    // Wait until the command is in the foreground, where it alone receives Ctrl-C.
-    let script = "trap 'exit 130' INT
-        until [ $(cut -d' ' -f8 /proc/$$/stat) = $$ ]; do sleep 0.02; done
-        echo > ready; while :; do sleep 0.02; done";
+    let script = "trap 'exit 130' INT; echo > ready; while :; do sleep 0.02; done";
     std::fs::write(fixture.file("script"), script).unwrap();
-    let command = "$LEASEHOLD run job -- sh script; echo 'co'de $?";
+    let command = "exec bash -c '$LEASEHOLD run job -- sh script; echo code $?'";
     let mut terminal = Terminal::open(&fixture, command);
     fixture.wait_for_file("ready");
     terminal.send_keys(INTERRUPT);
@@ -182,7 +175,7 @@ fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
     eventually("the acquisition", || !fixture.is_free("job"));
     // cat reads from the terminal in the background, which stops the job.
     terminal.wait_for_text("unless the job is resumed");
-    // `run` prints that message before it stops, and `fg` must come after the stop.
+    // That message can precede the stop of `run`, and `fg` must come after the stop.
     let run = fixture.wait_for_file("pid");
     eventually("a stopped job", || stopped(&run));
     terminal.send_keys("echo st''ill\n");

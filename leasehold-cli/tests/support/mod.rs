@@ -307,7 +307,7 @@ impl From<Output> for ProcessOutput {
 
 /// Sends a signal with the shell's builtin, because minimal systems have no kill(1).
 pub(crate) fn kill(signal: &str, pid: &str) {
-    let kill = ["-c", "kill -s \"$0\" \"$1\"", signal, pid];
+    let kill = ["-c", "kill -s \"$0\" -- \"$1\"", signal, pid];
     let status = Command::new("sh").args(kill).status();
     assert!(
         status.expect("cannot run sh").success(),
@@ -346,9 +346,9 @@ pub(crate) fn stopped(pid: &str) -> bool {
     stat_field(pid, 0).is_some_and(|state| state == "T")
 }
 
-/// Returns `true` if the process leads the foreground process group of its terminal.
+/// Returns `true` if the process is in the foreground process group of its terminal.
 pub(crate) fn in_foreground(pid: &str) -> bool {
-    stat_field(pid, 5).is_some_and(|group| group == pid)
+    stat_field(pid, 5).is_some_and(|group| Some(group) == stat_field(pid, 2))
 }
 
 /// Gives child processes the default disposition of the signals that the tests use.

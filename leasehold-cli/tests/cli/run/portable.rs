@@ -2,6 +2,7 @@
 
 use super::kill::kill_together;
 use super::shutdown::{Job, PLAIN, TRAPPING};
+use crate::pty::Terminal;
 use crate::support::{Fixture, SHORT_TTL, alive, eventually, kill};
 
 macro_rules! on_the_portable_platform {
@@ -48,6 +49,20 @@ fn the_monitor_kills_the_job_when_run_and_the_supervisor_are_killed() {
     let pids = ["wrapper", "worker"].map(|file| job.fixture.wait_for_file(file));
     kill_together(&run.pid(), &[job.fixture.wait_for_file("supervisor")]);
     eventually("the job's exit", || !pids.iter().any(|pid| alive(pid)));
+}
+
+#[test]
+fn a_command_in_a_terminal_reads_it_and_is_terminated_without_its_caller() {
+    let job = job("read line; echo $line > line; dash worker.sh; true");
+    let options = SHORT_TTL.join(" ");
+    let caller = format!("$LEASEHOLD run {options} job -- dash wrapper.sh; echo $? > code");
+    let mut terminal = Terminal::open(&job.fixture, &caller);
+    terminal.send_keys("text\n");
+    assert_eq!(job.fixture.wait_for_file("line"), "text");
+    let worker = job.fixture.wait_for_file("worker");
+    job.fixture.server().command("DEL job");
+    assert_eq!(job.fixture.wait_for_file("code"), "76");
+    assert!(!alive(&worker));
 }
 
 /// The documented limit. It also shows that these tests do not use the Linux implementation.

@@ -5,7 +5,7 @@
 use std::fs;
 use std::os::unix::process::CommandExt;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 
 use crate::support::{Fixture, Process, SHORT_TTL, alive, eventually, kill, reaped};
 
@@ -127,23 +127,13 @@ fn the_worker_of_a_nested_run_is_signalled_once() {
 }
 
 #[test]
-fn the_lock_is_held_after_a_signal_to_either_process_group() {
-    for to_run in [true, false] {
-        let job = Job::new(TRAPPING);
-        let mut run = job.start(&[]);
-        let leader = if to_run {
-            run.pid()
-        } else {
-            job.fixture.wait_for_file("wrapper")
-        };
-        kill_process_group(
-            Pid::from_raw(leader.parse().unwrap()).unwrap(),
-            Signal::TERM,
-        )
-        .unwrap();
-        job.finish_under_lock();
-        assert_eq!(run.wait().code, 9);
-    }
+fn the_lock_is_held_after_a_signal_to_the_process_group() {
+    let job = Job::new(TRAPPING);
+    let mut run = job.start(&[]);
+    kill("TERM", &format!("-{}", run.pid()));
+    job.finish_under_lock();
+    assert_eq!(run.wait().code, 9);
+    assert_eq!(job.fixture.wait_for_file("signals"), "TERM");
 }
 
 #[test]

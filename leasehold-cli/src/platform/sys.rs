@@ -1,0 +1,214 @@
+//! The system calls for which no crate has a safe interface. This is the only `unsafe` code.
+#![expect(unsafe_code, reason = "see the module's description")]
+
+use std::ffi::{CStr, c_char, c_int};
+use std::ops::Deref;
+use std::os::fd::{IntoRawFd, RawFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixStream;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering::SeqCst};
+use std::{fs, io, mem, ptr};
+
+use nix::errno::Errno;
+use rustix::process::Pid;
+
+static IGNORED_AT_START: AtomicU64 = AtomicU64::new(0);
+static SIGNAL_SOCKET: AtomicI32 = AtomicI32::new(-1);
+
+// SAFETY: The function needs nothing from Rust's runtime.
+#[cfg_attr(not(target_vendor = "apple"), unsafe(link_section = ".init_array"))]
+#[cfg_attr(
+    target_vendor = "apple",
+    unsafe(link_section = "__DATA,__mod_init_func")
+)]
+#[used]
+static BEFORE_MAIN: extern "C" fn() = preserve_inherited_state;
+
+/// Runs before Rust's runtime ignores `SIGPIPE` and opens the standard streams that are closed.
+extern "C" fn preserve_inherited_state() {
+    for number in signal_numbers() {
+        // SAFETY: Zeros are a valid `sigaction`, and the call only writes to it.
+        let action = unsafe {
+            let mut action: libc::sigaction = mem::zeroed();
+            libc::sigaction(number, ptr::null(), &raw mut action);
+            action.sa_sigaction
+        };
+        IGNORED_AT_START.fetch_or(u64::from(action == libc::SIG_IGN) << (number - 1), SeqCst);
+    }
+    for _ in (0..3).filter(|&stream| descriptor_flags(stream).is_none()) {
+        // SAFETY: The path is a C string. The file gets the stream's number, until the next exec.
+        unsafe { libc::open(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC) };
+    }
+}
+
+fn descriptor_flags(descriptor: RawFd) -> Option<c_int> {
+    // SAFETY: The call changes nothing, and accepts any number.
+    Errno::result(unsafe { libc::fcntl(descriptor, libc::F_GETFD) }).ok()
+}
+
+/// Returns the signals that a process can catch.
+pub(crate) fn signal_numbers() -> impl Iterator<Item = i32> {
+    let numbers = 1..32;
+    #[cfg(target_os = "linux")]
+    let numbers = numbers.chain(libc::SIGRTMIN()..=libc::SIGRTMAX().min(64));
+    numbers.filter(|number| ![libc::SIGKILL, libc::SIGSTOP].contains(number))
+}
+
+/// Returns `true` if this process inherited the signal as ignored.
+pub(crate) fn ignored_at_start(number: i32) -> bool {
+    IGNORED_AT_START.load(SeqCst) & (1 << (number - 1)) != 0
+}
+
+/// What a process does when it receives a signal.
+#[derive(Clone, Copy)]
+pub(crate) enum Action {
+    Default,
+    Ignore,
+    /// Writes the signal's number to the [`signal_socket`].
+    Report,
+}
+
+pub(crate) fn set_action(number: i32, action: Action) {
+    extern "C" fn report(number: c_int) {
+        let (errno, bytes) = (Errno::last_raw(), number.to_le_bytes());
+        // SAFETY: The buffer is valid, and the socket is never closed while signals are unblocked.
+        unsafe { libc::write(SIGNAL_SOCKET.load(SeqCst), bytes.as_ptr().cast(), 1) };
+        Errno::set_raw(errno);
+    }
+    // SAFETY: Zeros are a valid `sigaction`, and the handler is async-signal-safe.
+    unsafe {
+        let mut new: libc::sigaction = mem::zeroed();
+        new.sa_flags = libc::SA_RESTART;
+        new.sa_sigaction = match action {
+            Action::Default => libc::SIG_DFL,
+            Action::Ignore => libc::SIG_IGN,
+            Action::Report => report as *const () as libc::sighandler_t,
+        };
+        libc::sigfillset(&raw mut new.sa_mask);
+        libc::sigaction(number, &raw const new, ptr::null_mut());
+    }
+}
+
+/// Returns a non-blocking socket that receives one byte per reported signal, in place of any
+/// earlier socket.
+pub(crate) fn signal_socket() -> io::Result<UnixStream> {
+    let (reader, writer) = UnixStream::pair()?;
+    reader.set_nonblocking(true)?;
+    writer.set_nonblocking(true)?;
+    SIGNAL_SOCKET.store(writer.into_raw_fd(), SeqCst);
+    Ok(reader)
+}
+
+/// Calls kill(2), also for a real-time signal. Returns `false` if there is no such target.
+pub(crate) fn kill(target: i32, number: i32) -> bool {
+    // SAFETY: The call accesses no memory.
+    Errno::result(unsafe { libc::kill(target, number) }) != Err(Errno::ESRCH)
+}
+
+/// Runs `main` in a child process, which then exits with 0, or with 1 after a panic.
+///
+/// The child has no other thread. So `main` may allocate, but must use no lock that another thread
+/// takes, such as those of tokio and of stderr.
+pub(crate) fn fork(main: impl FnOnce()) -> io::Result<Pid> {
+    // SAFETY: glibc, musl and macOS keep their allocators usable in the child. Any other lock that
+    // was held stays held, so the child cannot see the data behind it.
+    if let Some(child) = Pid::from_raw(Errno::result(unsafe { libc::fork() })?) {
+        return Ok(child);
+    }
+    let panicked = catch_unwind(AssertUnwindSafe(main)).is_err();
+    // SAFETY: The call has no precondition. It skips the destructors of the parent's values.
+    unsafe { libc::_exit(panicked.into()) }
+}
+
+/// Like [`fork`], but the child closes the descriptors that exec would close, except for `keep`.
+/// `main` must use no other.
+pub(crate) fn fork_keeping(keep: &[RawFd], main: impl FnOnce(io::Result<()>)) -> io::Result<Pid> {
+    let close = || {
+        let is_linux = cfg!(target_os = "linux");
+        let entries = fs::read_dir(if is_linux { "/proc/self/fd" } else { "/dev/fd" })?;
+        let open = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+        for descriptor in Vec::from_iter(open.filter(|open| *open > 2 && !keep.contains(open))) {
+            if descriptor_flags(descriptor).is_some_and(|flags| flags & libc::FD_CLOEXEC != 0) {
+                // SAFETY: The child never returns to the code that owns the descriptor.
+                unsafe { libc::close(descriptor) };
+            }
+        }
+        Ok(())
+    };
+    fork(|| main(close()))
+}
+
+/// Overwrites the command line that ps(1) shows. Only a child of [`fork`] may call this.
+pub(crate) fn set_command_line(title: &CStr) {
+    static LENGTH: OnceLock<usize> = OnceLock::new();
+    let start = first_argument();
+    let length = *LENGTH.get_or_init(|| {
+        let mut length = 0;
+        for argument in std::env::args_os() {
+            // SAFETY: The kernel stores the arguments as consecutive C strings. A loader may skip
+            // some, which ends this loop.
+            if unsafe { CStr::from_ptr(start.add(length)) }.to_bytes() != argument.as_bytes() {
+                break;
+            }
+            length += argument.len() + 1;
+        }
+        length
+    });
+    // SAFETY: These bytes are writable, no other thread exists, and every string stays terminated.
+    unsafe {
+        start.write_bytes(0, length);
+        start.copy_from(
+            title.as_ptr(),
+            title.count_bytes().min(length.saturating_sub(1)),
+        );
+    }
+}
+
+#[cfg(not(target_vendor = "apple"))]
+fn first_argument() -> *mut c_char {
+    unsafe extern "C" {
+        static program_invocation_name: *mut c_char;
+    }
+    // SAFETY: The C library sets this to `argv[0]` before `main`.
+    unsafe { program_invocation_name }
+}
+
+#[cfg(target_vendor = "apple")]
+fn first_argument() -> *mut c_char {
+    // SAFETY: The function returns the address of `argv`.
+    unsafe { **libc::_NSGetArgv() }
+}
+
+/// Numbers that a process shares with its forks. They start at zero.
+#[derive(Debug)]
+pub(crate) struct SharedMemory<const N: usize>(*mut [AtomicU64; N]);
+
+impl<const N: usize> SharedMemory<N> {
+    const SIZE: usize = size_of::<[AtomicU64; N]>();
+
+    pub(crate) fn new() -> io::Result<Self> {
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let flags = libc::MAP_SHARED | libc::MAP_ANON;
+        // SAFETY: The kernel chooses an unused address.
+        let address = unsafe { libc::mmap(ptr::null_mut(), Self::SIZE, access, flags, -1, 0) };
+        Ok(Self(Errno::result(address)?.cast()))
+    }
+}
+
+impl<const N: usize> Deref for SharedMemory<N> {
+    type Target = [AtomicU64; N];
+
+    fn deref(&self) -> &Self::Target {
+        // SAFETY: The mapping is aligned and initialized, and lasts as long as `self`.
+        unsafe { &*self.0 }
+    }
+}
+
+impl<const N: usize> Drop for SharedMemory<N> {
+    fn drop(&mut self) {
+        // SAFETY: No reference to the mapping remains.
+        unsafe { libc::munmap(self.0.cast(), Self::SIZE) };
+    }
+}

@@ -1,0 +1,55 @@
+//! `run` in restricted or unusual environments.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::{Fixture, Process, ProcessOutput};
+
+fn shell(fixture: &Fixture, script: &str) -> ProcessOutput {
+    let mut shell = Command::new("sh");
+    fixture.configure(&mut shell);
+    Process::spawn(shell.args(["-c", script])).wait()
+}
+
+#[test]
+fn run_starts_through_the_dynamic_loader() {
+    let maps = fs::read_to_string("/proc/self/maps").unwrap();
+    let loader = maps.split_whitespace().find(|path| path.contains("/ld-"));
+    let script = format!("{} $LEASEHOLD run job -- echo ran", loader.unwrap());
+    let result = shell(&Fixture::local(), &script);
+    assert_eq!((result.code, &*result.stdout), (0, "ran\n"), "{result:?}");
+}
+
+#[test]
+fn a_missing_proc_is_named_before_the_period_is_claimed() {
+    let (fixture, run) = (Fixture::redis(), "$LEASEHOLD run --once-per 1h job -- true");
+    let script = format!("unshare -rm sh -c 'mount -t tmpfs none /proc && {run}'");
+    let result = shell(&fixture, &script);
+    assert_eq!(result.code, 70, "{result:?}");
+    assert!(result.stderr.contains("mount /proc"), "{result:?}");
+    assert_eq!(shell(&fixture, run).code, 0);
+}
+
+#[test]
+fn the_process_limit_causes_one_line_and_70() {
+    let fixture = Fixture::redis();
+    // The limit does not apply to root. A user namespace has its own count of processes, and the
+    // descriptor lets another user execute the binary.
+    let is_root = rustix::process::getuid().is_root();
+    let user = if is_root { "setpriv --reuid 65534" } else { "" };
+    for host in ["127.0.0.1", "localhost"] {
+        let url = format!("redis://{host}:{}", fixture.server().port());
+        let enough = (1..12).find(|limit| {
+            let script = format!(
+                "{user} unshare --user prlimit --nproc={limit} \
+                 /proc/self/fd/3 run --url {url} job -- true 3< $LEASEHOLD"
+            );
+            let result = shell(&fixture, &script);
+            let outcome = (result.code, result.stderr.lines().count());
+            assert!(matches!(outcome, (0, 0) | (70, 1)), "{limit}: {result:?}");
+            assert!(fixture.is_free("job"));
+            result.code == 0
+        });
+        assert!(enough > Some(1), "{enough:?}");
+    }
+}
