@@ -9,9 +9,10 @@ use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering::SeqCst};
-use std::{fs, io, mem, ptr};
+use std::{io, mem, ptr};
 
 use nix::errno::Errno;
+use rustix::fs::{Mode, OFlags};
 use rustix::process::Pid;
 
 static IGNORED_AT_START: AtomicU64 = AtomicU64::new(0);
@@ -125,19 +126,35 @@ pub(crate) fn fork(main: impl FnOnce()) -> io::Result<Pid> {
 /// Like [`fork`], but the child closes the descriptors that exec would close, except for `keep`.
 /// `main` must use no other.
 pub(crate) fn fork_keeping(keep: &[RawFd], main: impl FnOnce(io::Result<()>)) -> io::Result<Pid> {
-    let close = || {
-        let is_linux = cfg!(target_os = "linux");
-        let entries = fs::read_dir(if is_linux { "/proc/self/fd" } else { "/dev/fd" })?;
-        let open = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-        for descriptor in Vec::from_iter(open.filter(|open| *open > 2 && !keep.contains(open))) {
-            if descriptor_flags(descriptor).is_some_and(|flags| flags & libc::FD_CLOEXEC != 0) {
-                // SAFETY: The child never returns to the code that owns the descriptor.
-                unsafe { libc::close(descriptor) };
-            }
+    let close = |name: &CStr| {
+        if let Some(open @ 3..) = name.to_str().ok().and_then(|name| name.parse().ok())
+            && !keep.contains(&open)
+            && descriptor_flags(open).is_some_and(|flags| flags & libc::FD_CLOEXEC != 0)
+        {
+            // SAFETY: The child never returns to the code that owns the descriptor.
+            unsafe { libc::close(open) };
         }
-        Ok(())
     };
-    fork(|| main(close()))
+    fork(|| main(list_descriptors(close)))
+}
+
+/// Passes the number of each open descriptor to `visit`. The list's own is not close-on-exec.
+fn list_descriptors(visit: impl Fn(&CStr)) -> io::Result<()> {
+    let open = |path: &CStr| rustix::fs::open(path, OFlags::DIRECTORY, Mode::empty());
+    // After a fork, a large allocation makes the kernel copy much of the heap.
+    #[cfg(target_os = "linux")]
+    {
+        let mut buffer = [mem::MaybeUninit::uninit(); 2048];
+        let mut entries = rustix::fs::RawDir::new(open(c"/proc/self/fd")?, &mut buffer);
+        while let Some(entry) = entries.next() {
+            visit(entry?.file_name());
+        }
+    }
+    #[cfg(not(target_os = "linux"))]
+    for entry in Vec::from_iter(rustix::fs::Dir::new(open(c"/dev/fd")?)?) {
+        visit(entry?.file_name());
+    }
+    Ok(())
 }
 
 /// Overwrites the command line that ps(1) shows. Only a child of [`fork`] may call this.

@@ -25,6 +25,8 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// What the command starts with.
 pub(super) struct Program {
+    /// The files to try, in order.
+    paths: Vec<PathBuf>,
     argv: Vec<CString>,
     environment: Vec<CString>,
     signal_mask: SigSet,
@@ -45,8 +47,10 @@ impl Program {
         let pair = |(name, value): (OsString, OsString)| {
             CString::new([name.as_bytes(), b"=", value.as_bytes()].concat())
         };
+        let paths = candidates(argv.first().ok_or(Errno::EINVAL)?);
         let argv = argv.iter().map(|arg| CString::new(arg.as_bytes()));
         Ok(Self {
+            paths,
             argv: argv.collect::<Result<_, _>>()?,
             environment: variables.into_iter().map(pair).collect::<Result<_, _>>()?,
             signal_mask,
@@ -103,22 +107,22 @@ fn launch(program: &Program, supervisor: Pid, gate: &mut Gate) -> io::Result<Inf
         sys::kill(getpid().as_raw_pid(), libc::SIGKILL);
     }
     program.signal_mask.thread_set_mask()?;
-    exec(&program.argv, &program.environment)
+    exec(program)
 }
 
 /// Like execvp(3), except that it never passes a binary file to the shell.
-fn exec(argv: &[CString], environment: &[CString]) -> io::Result<Infallible> {
-    let (program, arguments) = argv.split_first().ok_or(Errno::EINVAL)?;
+fn exec(program: &Program) -> io::Result<Infallible> {
+    let (argv, environment) = (&program.argv, &program.environment);
     let mut failure = Errno::ENOENT;
-    for path in candidates(OsStr::from_bytes(program.as_bytes())) {
+    for path in &program.paths {
         let file = CString::new(path.as_os_str().as_bytes())?;
         let Err(errno) = execve(&file, argv, environment);
         match errno {
-            Errno::ENOEXEC if is_text(&path) => {
+            Errno::ENOEXEC if is_text(path) => {
                 let shell = [c"/bin/sh".into(), c"--".into(), file];
                 return Ok(execve(
                     c"/bin/sh",
-                    &[&shell[..], arguments].concat(),
+                    &[&shell[..], &argv[1..]].concat(),
                     environment,
                 )?);
             }

@@ -13,8 +13,10 @@ pub(super) type Frame = [u8; 10];
 
 /// Sends a message. The peer may have exited, which the sender learns in another way.
 fn send(mut socket: &UnixStream, tag: u8, small: i32, large: u64) {
-    let head = [tag, small.to_le_bytes()[0]];
-    let _ = socket.write(&[&head[..], &large.to_ne_bytes()].concat());
+    let mut frame: Frame = [tag; _];
+    frame[1] = small.to_le_bytes()[0];
+    frame[2..].copy_from_slice(&large.to_ne_bytes());
+    let _ = socket.write(&frame);
 }
 
 /// A message to the supervisor.

@@ -74,6 +74,8 @@ pub(super) async fn recv_channel(
     socket: &UnixDatagram,
     buffer: &mut Vec<u8>,
 ) -> io::Result<String> {
+    // Most short-lived processes receive nothing, and so need no buffer.
+    socket.readable().await?;
     buffer.resize(MAX_DATAGRAM_LEN, 0);
     let length = socket.recv(buffer).await?;
     Ok(String::from_utf8_lossy(&buffer[..length]).into_owned())
