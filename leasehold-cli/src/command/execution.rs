@@ -237,7 +237,7 @@ impl Execution<'_> {
     fn on_report(&mut self, report: Report, supervisor: &SupervisorHandle) {
         match report {
             Report::SetupFailed(errno) => {
-                report_setup_failure(&io::Error::from_raw_os_error(errno))
+                report_setup_failure(&io::Error::from_raw_os_error(errno));
             }
             Report::ExecFailed(errno) => {
                 let error = io::Error::from_raw_os_error(errno);

@@ -122,7 +122,7 @@ impl Supervisor<'_> {
             match instruction {
                 Instruction::Terminate => _ = self.terminate(),
                 Instruction::RunSignalled { number, since } => {
-                    relay.run_received(number, since, now)
+                    relay.run_received(number, since, now);
                 }
                 Instruction::MonitorSignalled(number) => relay.monitor_received(number, now),
             }
