@@ -6,7 +6,7 @@ use std::{panic, thread};
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use crate::exit::Exit;
 use crate::output::print_stderr;
@@ -31,7 +31,15 @@ pub(super) fn block_on(command: impl Future<Output = Exit>) -> Exit {
         runtime.spawn(reap_orphans());
     }
     let mut command = std::pin::pin!(command);
-    let Ok(exit) = runtime.block_on(async { timeout(WORKER_DELAY, &mut command).await }) else {
+    let early_exit = runtime.block_on(async {
+        tokio::select! {
+            // The last poll must not reach `command`: tokio never wakes a future that yields in it.
+            biased;
+            () = sleep(WORKER_DELAY) => None,
+            exit = &mut command => Some(exit),
+        }
+    });
+    let Some(exit) = early_exit else {
         return block_on_with_worker(Arc::new(runtime), command);
     };
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
@@ -69,4 +77,38 @@ fn exit_if_tokio_lacks_a_thread() {
         print_stderr(&format!("cannot start a thread: {cause}"));
         std::process::exit(Exit::Internal.code().into());
     }));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Wake, Waker};
+
+    use tokio::sync::Notify;
+
+    use super::*;
+
+    struct Woken(Notify);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.notify_one();
+        }
+    }
+
+    #[test]
+    fn a_future_that_yields_while_the_worker_starts_is_woken() {
+        let woken = Arc::new(Woken(Notify::new()));
+        // As in `FuturesUnordered`, the inner future has its own waker.
+        let waker = Waker::from(Arc::clone(&woken));
+        block_on(async {
+            let start = tokio::time::Instant::now();
+            while start.elapsed() < WORKER_DELAY * 3 {
+                let yielding = std::pin::pin!(tokio::task::yield_now());
+                assert!(yielding.poll(&mut Context::from_waker(&waker)).is_pending());
+                let wait = tokio::time::timeout(leasehold_test::HANG, woken.0.notified());
+                wait.await.unwrap();
+            }
+            Exit::Success
+        });
+    }
 }
