@@ -35,8 +35,8 @@ Exit codes:
           -E to choose another code
   76      run: the lock was lost or about to expire, or CMD ran longer than
           --max-hold; overrides the exit code of CMD. elect: the lock was lost,
-          and it does not campaign again. renew, release: the hold ID does not
-          hold the lock
+          and it does not campaign again. renew, release, unlock: the hold ID
+          does not hold the lock
   77      Authentication failed, or an ACL permission is missing
   78      Server configuration error: TLS failed (certificate, host name),
           scripting is disabled, or doctor found an error";

@@ -123,6 +123,23 @@ fn log_prints_the_events_of_its_level(fixture: &Fixture) {
 }
 
 #[test]
+fn status_names_the_file_of_an_inherited_local_lock() {
+    for (lease, expires) in [("--ttl=1h", false), ("--lease=1h", true)] {
+        let fixture = Fixture::local();
+        let script = "$LEASEHOLD status job > before; sleep 60 >/dev/null 2>&1 & echo $!";
+        let child = fixture.run(&[lease], script).wait().stdout;
+        let text = expect(&fixture, "status job", 0).stdout;
+        let open = std::fs::read_dir(format!("/proc/{}/fd", child.trim())).unwrap();
+        let mut open = open.filter_map(|entry| entry.ok()?.path().read_link().ok());
+        let names_file = open.any(|file| text.contains(&format!("{} open", file.display())));
+        crate::support::kill("TERM", child.trim());
+        assert!(!fixture.wait_for_file("before").contains("descendant"));
+        assert_eq!(text.contains(" left"), expires, "{text}");
+        assert_eq!(names_file, !expires, "{text}");
+    }
+}
+
+#[test]
 fn a_message_is_one_write() {
     let fixture = Fixture::redis();
     acquire(&fixture, "k");

@@ -4,6 +4,7 @@ mod records;
 mod scan;
 mod wait;
 
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -34,6 +35,14 @@ pub(crate) async fn mutex_holder(
 ) -> Result<Option<MutexHolder>> {
     let submit = |store: &Store, options| dispatch::inspect_mutex(store, kind, name, options);
     engine.shared.execute(submit).await
+}
+
+/// Returns the file that keeps a local hold from expiring, if it has one.
+pub(crate) fn sustaining_file(engine: &Engine, hold: &HoldId) -> Option<PathBuf> {
+    match &engine.shared.store {
+        Store::Local(store) => store.sustaining_file(hold),
+        Store::Memory(_) | Store::Redis(_) => None,
+    }
 }
 
 /// Runs the store's checks and, on Redis, the live check.

@@ -116,6 +116,7 @@ impl Status {
     pub(super) fn set_clients(&mut self, engine: &Engine, records: &Records) {
         for holder in &mut self.holders {
             holder.held_for = records.age(engine, &holder.hold);
+            holder.hold_file = admin::sustaining_file(engine, &holder.hold);
         }
         for holder in self.holders.iter_mut().chain(&mut self.waiters) {
             if let Some(record) = records.get(&holder.hold) {

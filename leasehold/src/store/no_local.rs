@@ -3,7 +3,7 @@
 //! Opening the store fails, so neither type has values.
 
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Cursor, EventHandler, InFlight, KeyPage, Outcome, SharedClientInfo};
@@ -20,6 +20,10 @@ impl LocalStore {
             "the local store (\"local:\") is not supported on Windows; use a redis://HOST:PORT \
              URL, or `Client::memory` for locks within one process",
         ))
+    }
+
+    pub(crate) fn sustaining_file(&self, _: &HoldId) -> Option<PathBuf> {
+        match *self {}
     }
 
     pub(crate) fn directory(&self) -> &Path {

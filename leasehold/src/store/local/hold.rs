@@ -189,6 +189,14 @@ impl HoldFiles {
         Ok(dead)
     }
 
+    /// Returns the file of a hold whose lease is extended for as long as that file is open.
+    pub(super) fn sustaining_file(&self, hold: &HoldId) -> Option<PathBuf> {
+        match self.liveness(hold).ok()? {
+            Liveness::Alive(state) => state.renewed_ttl_ms.map(|_| self.path(hold)),
+            Liveness::Unbound | Liveness::Dead => None,
+        }
+    }
+
     /// Removes the hold file of a dead holder.
     pub(super) fn remove(&self, hold: &HoldId) {
         let _ = fs::remove_file(self.path(hold));

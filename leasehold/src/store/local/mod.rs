@@ -28,7 +28,7 @@ mod tokens;
 mod tracking;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::task::AbortHandle;
@@ -83,6 +83,11 @@ impl LocalStore {
             sweeper,
             tasks: tasks.map(|task| task.abort_handle()),
         })
+    }
+
+    /// Returns the file that keeps `hold` from expiring, if it has one.
+    pub(crate) fn sustaining_file(&self, hold: &HoldId) -> Option<PathBuf> {
+        self.shared.holds.sustaining_file(hold)
     }
 
     /// Returns the path of the lock directory.
