@@ -1,4 +1,5 @@
 #![doc = include_str!("manual/overview.md")]
+#![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
     windows,

@@ -24,7 +24,6 @@ pub(crate) use counts::{Counter, CounterAction, Latch, LatchAction, Semaphore, S
 pub(crate) use election::{ELECT_USAGE, Elect, Leader};
 pub(crate) use job::{Job, JobAction, JobArgs, Period};
 pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Run, WaitArgs};
-pub(crate) use names::MAX_LOCKS;
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
@@ -264,8 +263,8 @@ pub(crate) enum Command {
     /// --once-per, LEASEHOLD_PERIOD_START and LEASEHOLD_PERIOD_END have the period in UTC, as in
     /// 2027-03-29T00:00:00Z.
     ///
-    /// Signals are forwarded to CMD. In a terminal, CMD runs in the foreground. If stdout is a
-    /// pipe, CMD moves to the foreground only when it needs the terminal, so that a pager works.
+    /// As with flock(1), CMD shares the caller's terminal and process group. A signal that would
+    /// end leasehold is forwarded to CMD, unless CMD has received it too.
     ///
     /// If the lease would expire within the grace period, CMD and its descendants receive SIGTERM,
     /// then SIGKILL before it expires. This happens even if leasehold hangs or is killed.

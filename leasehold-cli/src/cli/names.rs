@@ -10,9 +10,8 @@ use super::redact::redacted;
 use crate::input::warn_if_unclean;
 use crate::output::print_stderr;
 
-/// The most locks that `run` accepts. Their hold files must fit into one `SCM_RIGHTS` message to
-/// the supervisor.
-pub(crate) const MAX_LOCKS: usize = 64;
+/// The most locks that `run` accepts.
+const MAX_LOCKS: usize = 64;
 /// Linux limits one variable to 128 KiB, including its name and terminator.
 const MAX_NAME_BYTES: usize = 128 * 1024 - "LEASEHOLD_NAME=\0".len();
 

@@ -119,7 +119,7 @@ pub(super) fn outcome_of(exit: Exit) -> RunOutcome {
         Exit::Command(_) => String::new(),
         Exit::Signal(number) => format!("killed by signal {number}"),
         Exit::NotFound | Exit::CannotStart => "cannot start the command".to_owned(),
-        _ => "the supervisor of the command was killed".to_owned(),
+        _ => "the supervisor of the command was killed or did not start".to_owned(),
     };
     let exit_code = Some(exit.code().into());
     RunOutcome::Failed { exit_code, message }

@@ -12,7 +12,6 @@ mod store;
 mod tls;
 pub(crate) mod url_file;
 
-pub(crate) use crate::cli::MAX_LOCKS;
 pub(crate) use counts::{Count, CountOp};
 pub(crate) use job::{JobSpec, Periods};
 use lock::busy_exit;

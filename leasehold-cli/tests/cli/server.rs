@@ -121,12 +121,13 @@ fn an_unresponsive_server_delays_the_exit_only_until_the_lease_expires() {
 #[test]
 fn a_second_signal_abandons_a_stalled_release() {
     let fixture = Fixture::redis();
-    let mut run = fixture.run(&["--ttl", "1h"], "echo $PPID > supervisor; exec sleep 60");
-    let supervisor = fixture.wait_for_file("supervisor");
+    let mut run = fixture.run(&["--ttl", "1h"], "echo > ready; exec sleep 60");
+    fixture.wait_for_file("ready");
+    let monitor = crate::support::children(&run.pid()).remove(0);
     fixture.server().signal("STOP");
     run.signal("TERM");
-    // Until `run` has reaped the supervisor, it may still forward the second signal to it.
-    eventually("the supervisor to exit", || reaped(&supervisor));
+    // Until `run` has reaped the monitor, it may still forward the second signal.
+    eventually("the monitor to exit", || reaped(&monitor));
     run.signal("TERM");
     let (result, elapsed) = timed(|| run.wait());
     fixture.server().signal("CONT");
