@@ -95,13 +95,16 @@ async fn permit_semaphores_are_found_on_every_page() {
 #[tokio::test]
 async fn the_inspections_of_a_page_and_the_next_scan_share_a_round_trip() {
     let server = Server::start().await;
-    let names = fill(&server, "lock:", 1_500, 500).await;
+    // The locks of a page are within the limit on requests in flight of an idle connection.
+    let names = fill(&server, "lock:", 70, 0).await;
+    let strings = "for i = 1, 1500 do redis.call('set', i, i) end";
+    let () = server.query(&["EVAL", strings, "0"]).await;
     let proxy = Proxy::start(server.port()).await;
     let client = long_timeouts().connect(&proxy.url()).await.unwrap();
     let inspection = Trigger::script("any_inspect");
     let stall = proxy.inject(inspection, Point::AfterExecution, Action::Stall);
     let (found, ()) = tokio::join!(list(&client), async {
-        let sent = async || server.calls("evalsha").await > 500 && server.calls("scan").await == 4;
+        let sent = async || server.calls("evalsha").await > 15 && server.calls("scan").await == 4;
         eventually("the requests behind the first inspection", sent).await;
         stall.resume();
     });
