@@ -77,7 +77,7 @@ pub(crate) struct Run {
     pub(crate) lock_args: LockArgs,
 }
 
-/// The options of flock(1), apart from those that limit the wait.
+// The options of flock(1), apart from those that limit the wait.
 #[derive(Debug, Args)]
 pub(crate) struct FlockArgs {
     /// Share the lock with other -s holders
@@ -89,6 +89,7 @@ pub(crate) struct FlockArgs {
         overrides_with = "exclusive",
         conflicts_with_all = ["kind", "permits", "plain", "fenced"]
     )]
+    #[arg(overrides_with = "shared")]
     pub(crate) shared: bool,
 
     /// Acquire an exclusive lock (the default)
@@ -103,6 +104,7 @@ pub(crate) struct FlockArgs {
         conflicts_with_all = ["kind", "permits"],
         hide_short_help = true
     )]
+    #[arg(overrides_with = "exclusive")]
     pub(crate) exclusive: bool,
 
     /// Run STRING with $SHELL instead of -- CMD
@@ -121,10 +123,12 @@ pub(crate) struct FlockArgs {
     /// The lock is then released when CMD exits, even if its background processes keep running.
     /// This affects only the local store: a lock on a server is never inherited.
     #[arg(short = 'o', long, hide_short_help = true)]
+    #[arg(overrides_with = "close")]
     pub(crate) close: bool,
 
     /// Report the time to acquire the lock, and the command, on stderr
     #[arg(long, conflicts_with = "quiet", hide_short_help = true)]
+    #[arg(overrides_with = "verbose")]
     pub(crate) verbose: bool,
 
     /// Parsed only to explain that it is not supported.
@@ -174,16 +178,19 @@ pub(crate) struct WaitArgs {
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
+    #[arg(overrides_with = "wait")]
     pub(crate) wait: Option<Duration>,
 
     /// Fail immediately instead of waiting
     ///
     /// As in flock(1), --nonblock, --nonblocking and --nb are aliases.
     #[arg(short, long, aliases = ["nonblock", "nonblocking", "nb"], conflicts_with = "wait")]
+    #[arg(overrides_with = "no_wait")]
     pub(crate) no_wait: bool,
 
     /// Exit code if busy [default: 75]
     #[arg(short = 'E', long, value_name = "CODE")]
+    #[arg(overrides_with = "conflict_exit_code")]
     pub(crate) conflict_exit_code: Option<u8>,
 
     /// Print nothing if busy
@@ -191,6 +198,7 @@ pub(crate) struct WaitArgs {
     /// Also hides the notice about the local store. Errors, warnings and a lost lock are still
     /// reported.
     #[arg(short, long)]
+    #[arg(overrides_with = "quiet")]
     pub(crate) quiet: bool,
 }
 
@@ -204,7 +212,7 @@ pub(crate) struct Label {
     pub(crate) label: Option<String>,
 }
 
-/// The options that select the kind of lock.
+// The options that select the kind of lock.
 #[derive(Debug, Args)]
 pub(crate) struct LockArgs {
     /// Kind: mutex, fair, read, write or semaphore
@@ -233,7 +241,7 @@ pub(crate) struct LockArgs {
     pub(crate) fenced: bool,
 }
 
-/// The key format option.
+// The key format option.
 #[derive(Debug, Args)]
 pub(crate) struct Format {
     /// Use the plain key format (SET NX PX)

@@ -27,7 +27,7 @@ pub(crate) use locks::{Acquire, FlockArgs, Format, Kind, LockArgs, RUN_USAGE, Ru
 pub(crate) use redact::{may_contain_password, redacted};
 pub(crate) use sources::Sources;
 pub(crate) use top::Top;
-use values::{address_mapping, duration, log_level};
+use values::{address_mapping, cleaned_text, duration, log_level};
 
 /// The top-level help. It groups the subcommands, because one line for each would not fit a screen.
 const HELP_TEMPLATE: &str = "\
@@ -249,7 +249,10 @@ pub(crate) struct Global {
     pub(crate) sources: Sources,
 }
 
+// Only the chosen subcommand is built, to start faster. A doc comment on its arguments' struct
+// would then replace the description here.
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub(crate) enum Command {
     /// Run a command while holding a lock
     ///
@@ -312,6 +315,13 @@ pub(crate) enum Command {
     #[command(after_long_help = examples::LS)]
     Ls(Ls),
 
+    /// Show held locks in a live, interactive view
+    ///
+    /// Shows the same locks as `ls`. Press / to filter, s to sort by the next column, S to reverse
+    /// the order, Enter for details, u to force-unlock, r to refresh and q to quit.
+    ///
+    /// Before a force-unlock, top asks for confirmation and checks that the lock has no new holder.
+    /// If the lock is shared, a client that joins right after that check loses the lock too.
     #[command(after_long_help = top::EXAMPLES)]
     Top(Top),
 
@@ -408,7 +418,7 @@ pub(crate) struct Renew {
     pub(crate) name: String,
 
     /// Hold ID printed by `acquire`
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = cleaned_text())]
     pub(crate) hold: String,
 
     /// New lease, counted from now [default: 30s]
@@ -427,7 +437,7 @@ pub(crate) struct Release {
     pub(crate) name: String,
 
     /// Hold ID printed by `acquire`
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = cleaned_text())]
     pub(crate) hold: String,
 
     #[command(flatten)]
@@ -466,16 +476,19 @@ pub(crate) struct Wait {
     ///
     /// As in flock(1), --timeout is an alias.
     #[arg(short, long, alias = "timeout", value_name = "TIME", value_parser = duration)]
+    #[arg(overrides_with = "wait")]
     pub(crate) wait: Option<Duration>,
 
     /// Exit code if still held [default: 75]
     #[arg(short = 'E', long, value_name = "CODE")]
+    #[arg(overrides_with = "conflict_exit_code")]
     pub(crate) conflict_exit_code: Option<u8>,
 
     /// Print nothing if still held
     ///
     /// Also hides the notice about the local store. Errors and warnings are still reported.
     #[arg(short, long)]
+    #[arg(overrides_with = "quiet")]
     pub(crate) quiet: bool,
 
     #[command(flatten)]
@@ -523,7 +536,7 @@ pub(crate) struct Unlock {
     /// A client that has acquired the lock since keeps it. Exits with 76 if no given ID holds the
     /// lock. Repeat the option for several readers, or for the servers of a RedLock, each of which
     /// has its own ID.
-    #[arg(long, value_name = "ID", value_delimiter = '\n')]
+    #[arg(long, value_name = "ID", value_delimiter = '\n', value_parser = cleaned_text())]
     pub(crate) hold: Vec<String>,
 
     #[command(flatten)]

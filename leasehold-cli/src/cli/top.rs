@@ -14,13 +14,6 @@ pub(super) const EXAMPLES: &str = "Examples:
   # Watch the order locks of a large database, with a scan every 30 seconds
   leasehold top 'lock:order:*' --interval 30s";
 
-/// Show held locks in a live, interactive view
-///
-/// Shows the same locks as `ls`. Press / to filter, s to sort by the next column, S to reverse the
-/// order, Enter for details, u to force-unlock, r to refresh and q to quit.
-///
-/// Before a force-unlock, top asks for confirmation and checks that the lock has no new holder. If
-/// the lock is shared, a client that joins right after that check loses the lock too.
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// Glob pattern for lock names

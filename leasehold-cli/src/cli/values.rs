@@ -14,27 +14,23 @@ use tracing::Level;
 use crate::input::{clean, clean_path, is_padding, is_quote};
 use crate::output::shortened;
 
-/// Makes the options of `command` and its subcommands accept padded and quoted values, and lets
-/// those of flock(1) be repeated.
+/// Makes the global options [clean] their values.
 ///
 /// The prefix and the lock names are left alone, because they select the key.
 pub(super) fn with_cleaning(command: Command) -> Command {
-    let command = command.mut_args(|arg| match arg.get_id().as_str() {
+    command.mut_args(|arg| match arg.get_id().as_str() {
         "url_file" | "cacert" | "cert" | "key" => {
             arg.value_parser(OsStringValueParser::new().try_map(|name| file(name.into())))
         }
-        "tls_server_name" | "hold" => arg.value_parser(Cleaned(NonEmptyStringValueParser::new())),
+        "tls_server_name" => arg.value_parser(cleaned_text()),
         "insecure" | "sharded_pubsub" => arg.value_parser(Cleaned(BoolishValueParser::new())),
         "replicas" => arg.value_parser(Cleaned(value_parser!(u32))),
-        // As in flock(1), the last one applies.
-        "wait" | "no_wait" | "conflict_exit_code" | "shared" | "exclusive" | "close"
-        | "verbose" | "quiet" => {
-            let id = arg.get_id().clone();
-            arg.overrides_with(id)
-        }
         _ => arg,
-    });
-    command.mut_subcommands(with_cleaning)
+    })
+}
+
+pub(super) fn cleaned_text() -> impl TypedValueParser<Value = String> {
+    Cleaned(NonEmptyStringValueParser::new())
 }
 
 /// Cleans a value before another parser reads it.
