@@ -1,6 +1,6 @@
 //! Builds and connects clients.
 
-use leasehold::{Client, ClientBuilder, Error, Memory, Status, Wire};
+use leasehold::{Client, ClientBuilder, Error, Memory, Status, StoreUrl, Wire};
 
 use super::notice;
 use super::rotation::follow_url_file;
@@ -18,7 +18,11 @@ pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder,
     if let Some(replicas) = store.replicas {
         builder = builder.replicas(replicas);
     }
-    Ok(builder)
+    // The local store has no connection to supervise, and only `--log` can block the runtime's
+    // tasks. Starting the thread would be a large part of a short run.
+    let is_local = store.parsed.iter().all(StoreUrl::is_local);
+    let logs = tracing::event_enabled!(target: "leasehold", tracing::Level::ERROR);
+    Ok(builder.renewal_thread(!is_local || logs))
 }
 
 /// Connects to the configured store. Without a URL, opens the local store and prints a notice.

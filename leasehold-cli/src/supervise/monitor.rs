@@ -18,7 +18,8 @@ use crate::signals::is_forwarded;
 /// Fails only before the command starts.
 pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
     let mut helper = Helper::start(c"hold-monitor")?;
-    for number in sys::signal_numbers() {
+    // `run` has set the action of the others.
+    for number in sys::signal_numbers().filter(|&number| !is_forwarded(number)) {
         sys::set_action(number, Action::Report);
     }
     if context.state.own_group {
