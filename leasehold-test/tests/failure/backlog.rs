@@ -14,8 +14,8 @@ async fn a_backlog_on_the_only_connection_does_not_delay_a_renewal() {
     proxy.set_upstream(0);
     proxy.set_flow(Direction::Requests, Flow::Throttled(20_000));
     // The throttle makes this take about 10 s, which is longer than the lease.
-    let mutex = client.mutex("other");
-    let backlog = try_join_all((0..2_200).map(|_| mutex.is_locked()));
+    let lock = async |n| client.mutex(&format!("m{n}")).ttl(LONG).try_lock().await;
+    let backlog = try_join_all((0..1_200).map(lock));
     backlog.await.unwrap();
     assert!(guard.lease().is_held());
 }

@@ -141,13 +141,15 @@ async fn run(
     let mut in_flight = InFlightBatches {
         handle,
         batches: VecDeque::new(),
-        window: Window::new(Clock::Boot.now()),
+        window: Window::new(),
+        now: Clock::Boot.now(),
     };
     let driver_waker = Arc::new(DriverWaker::default());
     let waker = Waker::from(Arc::clone(&driver_waker));
     let (mut requests, mut last_write) = (vec![], 0);
     loop {
         let (before, now) = (requests.len(), Clock::Boot.now());
+        in_flight.now = now;
         in_flight.window.advance(now);
         while let Poll::Ready(1..) = poll!(pin!(urgent.recv_many(&mut requests, usize::MAX))) {}
         let is_full = loop {
@@ -216,9 +218,10 @@ impl Wake for DriverWaker {
 /// They need no waker: only the driver completes them, and the task polls them after it.
 struct InFlightBatches {
     handle: Handle,
-    /// Each with its number of requests.
-    batches: VecDeque<(BoxFuture<'static, ()>, usize)>,
+    /// Each with its number of requests and the time at which it was sent.
+    batches: VecDeque<(BoxFuture<'static, ()>, usize, Timestamp)>,
     window: Window,
+    now: Timestamp,
 }
 
 impl InFlightBatches {
@@ -281,7 +284,7 @@ impl InFlightBatches {
         });
         // The first poll hands the batch to the driver, whose channel has no limit.
         if !poll_without_waker(&mut batch) {
-            self.batches.push_back((batch, requests));
+            self.batches.push_back((batch, requests, self.now));
             self.window.on_sent(requests);
         }
     }
@@ -289,10 +292,10 @@ impl InFlightBatches {
     /// Returns `true` if there were any.
     fn deliver_replies(&mut self) -> bool {
         let before = self.batches.len();
-        while let Some((batch, requests)) = self.batches.front_mut()
+        while let Some((batch, requests, sent_at)) = self.batches.front_mut()
             && poll_without_waker(batch)
         {
-            self.window.on_replies(*requests);
+            self.window.on_replies(*requests, self.now.since(*sent_at));
             self.batches.pop_front();
         }
         self.batches.len() < before

@@ -1,56 +1,76 @@
-//! Limits the requests in flight on a connection to what its link has recently carried.
+//! Limits the requests in flight on a connection, so that a backlog waits in the client.
 //!
-//! A renewal can pass queued requests, but not those that are already written. As in TCP's slow
-//! start, the limit doubles with each round trip, and falls again on an idle or slow connection.
+//! A renewal can pass queued requests, but not those that are already written. While requests wait,
+//! the limit doubles with each round trip whose replies are on time, and halves with each other.
 
 use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// The limit of an idle connection. That many acquires are about the size of TCP's initial window.
-const MIN_LIMIT: usize = 80;
+const MIN_LIMIT: usize = 16;
+/// The limit without a backlog. That many acquires are about the size of TCP's initial window.
+const INITIAL_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
-/// The time after which a reply counts half as much.
-const HALF_LIFE: Duration = Duration::from_millis(125);
+/// A reply is late if it takes this much longer than the fastest since just before the backlog.
+const MAX_DELAY: Duration = Duration::from_millis(200);
+/// How long a backlog's limit stays in use after it has ended.
+const LIFETIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Window {
     in_flight: usize,
-    recent_replies: usize,
-    aged_at: Timestamp,
+    limit: usize,
+    fastest: Duration,
+    /// When the requests in flight were last seen above the initial limit or at the current one.
+    needed_at: Option<Timestamp>,
 }
 
 impl Window {
-    pub(super) fn new(now: Timestamp) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             in_flight: 0,
-            recent_replies: 0,
-            aged_at: now,
+            limit: INITIAL_LIMIT,
+            fastest: Duration::MAX,
+            needed_at: None,
         }
     }
 
-    /// Discounts the replies that have become older.
+    /// Forgets a limit that has not been needed lately, because the link may have changed.
     pub(super) fn advance(&mut self, now: Timestamp) {
-        let elapsed = now.since(self.aged_at);
-        if elapsed >= HALF_LIFE {
-            let halvings = elapsed.as_millis() / HALF_LIFE.as_millis();
-            self.recent_replies >>= halvings.min(MAX_LIMIT.ilog2().into());
-            self.aged_at = now;
+        if self.in_flight >= self.limit.min(INITIAL_LIMIT) {
+            self.needed_at = Some(now);
+        } else if self
+            .needed_at
+            .take_if(|at| now.since(*at) > LIFETIME)
+            .is_some()
+        {
+            self.limit = INITIAL_LIMIT;
         }
     }
 
     /// Returns the number of queued requests that may be sent.
     pub(super) fn room(&self) -> usize {
-        (MIN_LIMIT + self.recent_replies).saturating_sub(self.in_flight)
+        self.limit.saturating_sub(self.in_flight)
     }
 
     pub(super) fn on_sent(&mut self, requests: usize) {
         self.in_flight += requests;
     }
 
-    pub(super) fn on_replies(&mut self, replies: usize) {
+    pub(super) fn on_replies(&mut self, replies: usize, latency: Duration) {
         self.in_flight -= replies;
-        self.recent_replies = (self.recent_replies + replies).min(MAX_LIMIT - MIN_LIMIT);
+        if self.needed_at.is_none() {
+            self.fastest = latency;
+            return;
+        }
+        self.fastest = self.fastest.min(latency);
+        self.limit = if latency > self.fastest + MAX_DELAY {
+            self.limit
+                .saturating_sub(replies.div_ceil(2))
+                .max(MIN_LIMIT)
+        } else {
+            (self.limit + replies).min(MAX_LIMIT)
+        };
     }
 }
 
@@ -58,34 +78,39 @@ impl Window {
 mod tests {
     use super::*;
 
-    fn at(millis: u64) -> Timestamp {
-        Timestamp::from_origin(Duration::from_millis(millis))
+    /// Fills the window `rounds` times, and returns the number of requests in each round.
+    fn fill(window: &mut Window, rounds: usize, millis: impl Fn(usize) -> usize) -> Vec<usize> {
+        let latency = |requests| Duration::from_millis(millis(requests) as u64);
+        let mut now = Timestamp::from_origin(Duration::ZERO);
+        window.on_sent(1);
+        window.on_replies(1, latency(1));
+        let round = |_| {
+            let sent = window.room();
+            window.on_sent(sent);
+            now = now.after(latency(sent));
+            window.advance(now);
+            window.on_replies(sent, latency(sent));
+            sent
+        };
+        (0..rounds).map(round).collect()
     }
 
     #[test]
-    fn a_fast_link_reaches_the_maximum_and_an_idle_one_returns_to_the_minimum() {
-        for (round_trip, rounds) in [(1, 4), (50, 5), (200, 6)] {
-            let mut window = Window::new(at(0));
-            for round in 1..=rounds {
-                let sent = window.room();
-                window.on_sent(sent);
-                window.advance(at(round * round_trip));
-                window.on_replies(sent);
-            }
-            assert_eq!(window.room(), MAX_LIMIT, "{round_trip} ms");
-            window.advance(at(3_600_000));
-            assert_eq!(window.room(), MIN_LIMIT);
+    fn the_limit_doubles_at_any_distance_until_the_backlog_has_ended() {
+        for round_trip in [1, 50, 1500] {
+            let mut window = Window::new();
+            assert_eq!(
+                fill(&mut window, 5, |_| round_trip),
+                [80, 160, 320, 640, 1024]
+            );
+            window.advance(Timestamp::from_origin(Duration::from_secs(60)));
+            assert_eq!(window.room(), 80);
         }
     }
 
     #[test]
-    fn a_link_that_carries_100_requests_per_second_has_about_that_many_in_flight() {
-        let mut window = Window::new(at(0));
-        for reply in 1..10_000 {
-            window.on_sent(window.room());
-            assert!(window.in_flight < 110);
-            window.advance(at(reply * 10));
-            window.on_replies(1);
-        }
+    fn the_limit_falls_on_a_link_that_carries_100_requests_per_second() {
+        let rounds = fill(&mut Window::new(), 100, |requests| requests * 10);
+        assert!(rounds[1..].iter().all(|&sent| sent <= 40), "{rounds:?}");
     }
 }
