@@ -3,7 +3,7 @@
 use futures_util::future::{join_all, try_join_all};
 use leasehold::Client;
 use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{LONG, Proxy, Server, TTL, long_timeouts};
+use leasehold_test::{LONG, Proxy, Server, TTL, eventually, long_timeouts};
 
 #[tokio::test]
 async fn a_backlog_on_the_only_connection_does_not_delay_a_renewal() {
@@ -36,4 +36,22 @@ async fn a_release_keeps_its_place_in_a_backlog_that_outlasts_the_response_timeo
     released.unwrap();
     assert_eq!(updates.iter().filter(|result| result.is_err()).count(), 0);
     assert!(!server.query::<bool>(&["EXISTS", "x"]).await);
+}
+
+#[tokio::test]
+async fn only_the_canceled_acquires_that_were_written_are_rolled_back() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = long_timeouts().connect(&proxy.url()).await.unwrap();
+    proxy.set_flow(Direction::Replies, Flow::Stopped);
+    let lock = async |n| client.mutex(&format!("m{n}")).ttl(LONG).lock().await;
+    let locks = async || server.query::<Vec<String>>(&["KEYS", "m*"]).await.len();
+    tokio::select! {
+        _ = join_all((0..1_000).map(lock)) => panic!("no reply has arrived"),
+        () = eventually("the first grants", async || locks().await > 50) => {}
+    }
+    proxy.set_flow(Direction::Replies, Flow::Immediate);
+    client.close().await;
+    assert_eq!(locks().await, 0);
+    assert!(server.calls("evalsha").await < 200);
 }

@@ -27,7 +27,7 @@ use super::driver::{Driver, Standby};
 use super::handle::Handle;
 use super::window::Window;
 use crate::model::Timestamp;
-use crate::store::Clock;
+use crate::store::{Clock, InFlight};
 use crate::sync::Mutex;
 use crate::threads::is_renewal_thread;
 
@@ -59,11 +59,27 @@ enum QueuedRequest {
     Pipeline(Pipeline, ReplySender<Vec<Value>>),
 }
 
-type ReplySender<T> = oneshot::Sender<RedisResult<T>>;
+struct ReplySender<T> {
+    reply: oneshot::Sender<RedisResult<T>>,
+    ticket: Ticket,
+}
+
+/// Decides whether a request is written or canceled: the side that takes it first wins.
+#[derive(Clone, Default)]
+struct Ticket(Arc<AtomicBool>);
+
+impl Ticket {
+    fn take(&self) -> bool {
+        !self.0.swap(true, Ordering::SeqCst)
+    }
+}
 
 /// The reply to a queued request. Dropping it cancels the request if that is not written yet.
 pub(super) struct PendingReply<T> {
     reply: oneshot::Receiver<RedisResult<T>>,
+    ticket: Ticket,
+    /// A hold that has no other request pending on the connection with this ID.
+    pub(super) only_request_of: Option<(Arc<InFlight>, u64)>,
     _standby: Option<Standby>,
 }
 
@@ -71,6 +87,17 @@ impl<T> PendingReply<T> {
     pub(super) async fn receive(&mut self) -> RedisResult<T> {
         let closed = |_| Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
         (&mut self.reply).await.unwrap_or_else(closed)
+    }
+}
+
+impl<T> Drop for PendingReply<T> {
+    fn drop(&mut self) {
+        // An acquire that was never written needs no rollback, which would add to the backlog.
+        if self.ticket.take()
+            && let Some((in_flight, connection)) = &self.only_request_of
+        {
+            in_flight.completed(*connection);
+        }
     }
 }
 
@@ -110,9 +137,15 @@ impl RequestQueue {
 
     fn enqueue<T>(&self, request: impl FnOnce(ReplySender<T>) -> QueuedRequest) -> PendingReply<T> {
         let (sender, reply) = oneshot::channel();
-        self.send(request(sender));
+        let ticket = Ticket::default();
+        self.send(request(ReplySender {
+            reply: sender,
+            ticket: ticket.clone(),
+        }));
         PendingReply {
             reply,
+            ticket,
+            only_request_of: None,
             _standby: is_renewal_thread()
                 .then(|| self.driver.stand_by())
                 .flatten(),
@@ -229,10 +262,10 @@ impl InFlightBatches {
         let mut commands = vec![];
         for request in requests {
             match request {
-                QueuedRequest::Commands(_, Some(reply)) if reply.is_closed() => {}
-                QueuedRequest::Pipeline(_, reply) if reply.is_closed() => {}
+                QueuedRequest::Commands(_, Some(reply)) if !reply.ticket.take() => {}
+                QueuedRequest::Pipeline(_, reply) if !reply.ticket.take() => {}
                 QueuedRequest::Commands(request, reply) => commands.push((request, reply)),
-                QueuedRequest::Pipeline(pipeline, reply) => {
+                QueuedRequest::Pipeline(pipeline, ReplySender { reply, .. }) => {
                     self.send_commands(&mut commands);
                     self.send(pipeline, 1, |replies| drop(reply.send(replies)));
                 }
@@ -266,7 +299,7 @@ impl InFlightBatches {
                     Err(error) => Err(error.clone()),
                 };
                 if let Some(sender) = sender {
-                    let _ = sender.send(reply);
+                    let _ = sender.reply.send(reply);
                 }
             }
         });

@@ -177,7 +177,11 @@ impl Request {
             Commands::One(self.command(call, &session))
         });
         let target = self.mark_in_flight(session, false)?;
-        let reply = target.session.connection.submit(commands);
+        let (connection, in_flight) = (&target.session.connection, &self.options.in_flight);
+        let mut reply = connection.submit(commands);
+        if !target.follows_pending {
+            reply.only_request_of = Some((Arc::clone(in_flight), connection.id));
+        }
         self.track(call, &target.session);
         Ok(Sent {
             target,
