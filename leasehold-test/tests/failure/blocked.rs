@@ -107,6 +107,29 @@ async fn a_loss_is_pushed_to_a_blocked_runtime_without_a_second_connection() {
 }
 
 #[tokio::test]
+async fn the_outcome_of_a_repeatable_run_needs_neither_the_runtime_nor_the_main_connection() {
+    let (server, app) = (Server::start().await, App::start());
+    let proxy = Proxy::start(server.port()).await;
+    let (url, century) = (proxy.url(), Duration::from_secs(100 * 365 * 86_400));
+    let claim = app.run(async move {
+        let job = Client::connect(&url).await.unwrap().job("x", century);
+        job.ttl(TTL).attempts(2).try_claim().await.unwrap().unwrap()
+    });
+    let (_, guard) = claim.await;
+    assert_outlasts_ttl(&guard.lease()).await;
+    let _blocked = app.block().await;
+    proxy.set_upstream(0);
+    proxy.disconnect(0);
+    drop(guard);
+    let job = Client::connect(&server.url())
+        .await
+        .unwrap()
+        .job("x", century);
+    let is_stored = async || job.status().await.unwrap().last_success.is_some();
+    eventually("the outcome is stored", is_stored).await;
+}
+
+#[tokio::test]
 async fn a_token_is_refreshed_on_every_connection_while_the_runtime_is_blocked() {
     let (server, app) = (Server::start().await, App::start());
     for user in ["token0", "token1"] {

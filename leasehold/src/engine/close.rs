@@ -59,7 +59,8 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
 pub(crate) fn flush_releases(engine: &Engine, on_timeout: fn()) {
     use std::sync::mpsc::{self, RecvTimeoutError};
 
-    if engine.reaper.stats().pending == 0 {
+    let stats = engine.reaper.stats();
+    if stats.pending + stats.outcomes == 0 {
         return;
     }
     let (reaper, (sender, drained)) = (engine.reaper.clone(), mpsc::channel());

@@ -5,20 +5,21 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::exit::EXIT_TIMEOUT;
 use super::hold::Hold;
-use super::reaper::InFlightGuard;
+use super::reaper::PendingOutcome;
 use super::retry::Retry;
 use super::shared::Shared;
+use super::shutdown::ShutdownReason;
 use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::schedule::millis;
 use crate::op::job_record::Update;
-use crate::store::{Outcome, RequestOptions, Response};
+use crate::store::{Outcome, Purpose, RequestOptions, Response};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
@@ -83,7 +84,7 @@ impl Recorder {
         self.write(shared, options).await
     }
 
-    /// Submits the outcome before returning, and retries it in the background for one TTL.
+    /// Ends the run, and writes its outcome in the background for up to one TTL.
     pub(super) fn record_in_background(self: &Arc<Self>, engine: &Engine) -> OutcomeWrite {
         let (shared, now) = (&engine.shared, engine.shared.clock.now());
         let wait = shared.call_timeout.max(self.hold.max_ttl().as_duration());
@@ -92,9 +93,14 @@ impl Recorder {
             recorder: Arc::clone(self),
             shared: Arc::clone(shared),
             started_at: now,
-            pending: Some((engine.reaper.in_flight(), sender)),
+            pending: Some((engine.reaper.pending_outcome(), sender)),
         };
-        let write = self.write(shared, RequestOptions::new(now.after(wait)));
+        let options = RequestOptions::new(now.after(wait));
+        let write = if self.may_be_repeated {
+            self.write_on_renewal_thread(shared, options)
+        } else {
+            self.write(shared, options)
+        };
         engine.reaper.spawn(task.run(write));
         OutcomeWrite(ended)
     }
@@ -104,10 +110,30 @@ impl Recorder {
         log!(warn, "cannot record how the job's run ended", lock, error);
     }
 
+    /// The mutex is no longer renewed, so a blocked runtime must not delay the outcome.
+    fn write_on_renewal_thread(
+        self: &Arc<Self>,
+        shared: &Arc<Shared>,
+        options: RequestOptions,
+    ) -> Write {
+        self.end(shared);
+        let (this, client) = (Arc::clone(self), Arc::clone(shared));
+        let (sender, result) = oneshot::channel();
+        shared.spawn_renewal(async move { drop(sender.send(this.write(&client, options).await)) });
+        Box::pin(async { result.await.map_err(|_| ShutdownReason::RuntimeShutDown)? })
+    }
+
     /// Submits the outcome before returning. The future retries it until the deadline.
     fn write(self: &Arc<Self>, shared: &Arc<Shared>, options: RequestOptions) -> Write {
         let (this, shared) = (Arc::clone(self), Arc::clone(shared));
-        let mut response = this.submit(&shared, options.clone());
+        // A retry needs no order, so it can use the renewal connection if the main one has failed.
+        let unordered = RequestOptions {
+            purpose: Purpose::Renewal,
+            ..options.clone()
+        };
+        let is_connected = shared.store.queues_at_once(self.hold.name());
+        let first = if is_connected { &options } else { &unordered };
+        let mut response = this.submit(&shared, first.clone());
         Box::pin(async move {
             let (store, mut retry) = (&shared.store, Retry::default());
             let result = loop {
@@ -119,32 +145,39 @@ impl Recorder {
                 if is_down || matches!(error, Error::Closed(_)) {
                     return Err(error);
                 }
-                if !error.is_retryable() && !store.may_accept_login_again(&error) {
+                // The store accepted the start of the run, so a refusal may be brief.
+                if !error.is_retryable() && !matches!(error, Error::Refused(_)) {
                     break Err(error);
                 }
                 retry.back_off(shared.clock, options.deadline, error)?.await;
-                response = this.submit(&shared, options.clone());
+                response = this.submit(&shared, unordered.clone());
             };
             *this.state.lock() = State::Settled;
             result
         })
     }
 
-    /// Submits the outcome once, unless it is settled. The first call ends the run.
     fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
+        match self.end(shared) {
+            Some(update) => shared.store.submit(update, options),
+            None => Response::ready(()),
+        }
+    }
+
+    /// Ends the run at the first call. Returns its outcome, unless that is settled.
+    fn end(&self, shared: &Shared) -> Option<Update> {
         let (is_lost, now) = (self.hold.loss().is_some(), shared.clock.now());
         let mut state = self.state.lock();
         let update = match &*state {
-            State::Running(outcome) => self.end(outcome, is_lost, now),
+            State::Running(outcome) => self.update(outcome, is_lost, now),
             State::Ended(update) => update.clone(),
-            State::Settled => return Response::ready(()),
+            State::Settled => return None,
         };
         *state = State::Ended(update.clone());
-        drop(state);
-        shared.store.submit(update, options)
+        Some(update)
     }
 
-    fn end(&self, outcome: &RunOutcome, is_lost: bool, now: Timestamp) -> Update {
+    fn update(&self, outcome: &RunOutcome, is_lost: bool, now: Timestamp) -> Update {
         let outcome = match outcome {
             RunOutcome::Failed { exit_code, message } => RunOutcome::failed(*exit_code, message),
             _ if is_lost => RunOutcome::Lost,
@@ -177,7 +210,7 @@ struct BackgroundWrite {
     shared: Arc<Shared>,
     started_at: Timestamp,
     /// Makes `close` and the [`OutcomeWrite`] wait. `None` once the write has ended.
-    pending: Option<(InFlightGuard, watch::Sender<()>)>,
+    pending: Option<(PendingOutcome, watch::Sender<()>)>,
 }
 
 impl BackgroundWrite {

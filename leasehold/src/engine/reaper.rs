@@ -21,6 +21,8 @@ pub(crate) struct ReleaseStats {
     pub(crate) pending: usize,
     /// Awaited requests that would need a background release if their caller were canceled.
     pub(crate) in_flight: usize,
+    /// Outcomes of jobs that are being written in the background.
+    pub(crate) outcomes: usize,
     pub(crate) released: usize,
     /// Background releases that the store never confirmed.
     pub(crate) abandoned: usize,
@@ -72,13 +74,19 @@ impl Reaper {
         }
     }
 
+    /// Makes [`Reaper::drained`] wait for the outcome of a job.
+    pub(super) fn pending_outcome(&self) -> PendingOutcome {
+        self.stats.update(|stats| stats.outcomes += 1);
+        PendingOutcome(Arc::clone(&self.stats))
+    }
+
     pub(super) fn stats(&self) -> ReleaseStats {
         *self.stats.0.borrow()
     }
 
     /// Waits until no release is pending, and no request in flight could cause one.
     pub(super) async fn drained(&self) {
-        let is_idle = |stats: &ReleaseStats| stats.pending == 0 && stats.in_flight == 0;
+        let is_idle = |stats: &ReleaseStats| stats.pending + stats.in_flight + stats.outcomes == 0;
         let _ = self.stats.0.subscribe().wait_for(is_idle).await;
     }
 }
@@ -90,6 +98,15 @@ pub(super) struct InFlightGuard(Arc<StatsCell>);
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.0.update(|stats| stats.in_flight -= 1);
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct PendingOutcome(Arc<StatsCell>);
+
+impl Drop for PendingOutcome {
+    fn drop(&mut self) {
+        self.0.update(|stats| stats.outcomes -= 1);
     }
 }
 
