@@ -69,13 +69,11 @@ async fn next_page(
 ) -> Result<Option<Vec<Status>>, Error> {
     let deadline = Instant::now() + MAX_OUTAGE;
     loop {
-        let requested = Instant::now();
         let error = match scan.next_page().await {
             Err(error) if error.is_retryable() && scan.keys_scanned() > 0 => error,
             result => return result,
         };
-        // The library retries for its call timeout, unless it has given up on the scan.
-        if Instant::now() >= deadline || requested.elapsed() < RETRY_INTERVAL {
+        if Instant::now() >= deadline || !scan.can_resume() {
             return Err(error);
         }
         progress.send_replace(output::escaped(&format!("retrying: {error}")));

@@ -46,6 +46,12 @@ impl Scan {
     pub fn keys_scanned(&self) -> u64 {
         self.inner.keys_scanned()
     }
+
+    /// Returns `false` if reconnects have restarted the scan so often that it cannot complete.
+    #[must_use]
+    pub fn can_resume(&self) -> bool {
+        self.inner.can_resume()
+    }
 }
 
 impl fmt::Debug for Scan {

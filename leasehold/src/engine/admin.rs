@@ -13,10 +13,10 @@ use super::kind::Kind;
 use super::live_check;
 use super::spec::HoldSpec;
 use super::state::Engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
-use crate::op::{any, permit};
+use crate::op::{any, permit, rw};
 use crate::store::{Outcome, RequestOptions, Store};
 
 pub(crate) use records::Records;
@@ -25,7 +25,40 @@ pub(crate) use wait::wait_until_free;
 
 /// Reads a lock whose kind is not known.
 pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
-    engine.execute(any::Inspect::new(name)).await
+    let mut found = engine.execute(any::Inspect::new(name)).await?;
+    if let Some(lock) = &mut found {
+        omit_expired_readers(engine, name, lock).await?;
+    }
+    Ok(found)
+}
+
+/// An expired reader stays in the lock's key while another hold keeps that alive. Finding it reads
+/// every lease, so a lock with a truncated list of holds is left as it is.
+async fn omit_expired_readers(
+    engine: &Engine,
+    name: &Name,
+    lock: &mut any::Inspected,
+) -> Result<()> {
+    if lock.kind != LockKind::ReadWrite || lock.holder_count < 2 || lock.is_truncated() {
+        return Ok(());
+    }
+    let live = match engine.execute(rw::Inspect { name: name.clone() }).await {
+        Err(Error::Protocol(_) | Error::Refused(Refusal::Permission(_))) => return Ok(()),
+        reply => reply?.holds,
+    };
+    // A key that has outlasted all of its readers still excludes others, so it is not free.
+    if live.is_empty() {
+        return Ok(());
+    }
+    let entry = |hold: rw::HoldState| any::HolderEntry {
+        id: hold.hold,
+        count: hold.count,
+        exclusive: hold.writes,
+        remaining: None,
+    };
+    lock.holder_count = live.len() as u64;
+    lock.holds = live.into_iter().map(entry).collect();
+    Ok(())
 }
 
 pub(crate) async fn mutex_holder(
@@ -91,6 +124,10 @@ pub(crate) async fn force_unlock_any(engine: &Engine, name: &Name) -> Result<boo
 pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldId) -> Result<bool> {
     let found = match inspect(engine, name).await {
         Ok(None) => return Ok(false),
+        // The release of an expired reader would change the key.
+        Ok(Some(lock)) if lock.kind == LockKind::ReadWrite && !lock.may_have(hold) => {
+            return Ok(false);
+        }
         Ok(Some(lock)) => lock.kind,
         // Another library's plain lock looks like any string. The release compares its value.
         Err(Error::Protocol(_)) => LockKind::Plain,

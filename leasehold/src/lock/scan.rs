@@ -38,7 +38,7 @@ impl Scan {
     /// Returns [`Error::Unavailable`], [`Error::Timeout`] or [`Error::Refused`] if a request fails.
     /// The next call resumes the scan. If the client has reconnected to a Redis master, as after a
     /// failover, the scan of that master starts again. After about eight restarts per master,
-    /// every call fails, so start a new scan.
+    /// the scan [cannot resume](Self::can_resume), so start a new scan.
     ///
     /// # Cancel safety
     ///
@@ -63,6 +63,12 @@ impl Scan {
     #[must_use]
     pub fn keys_scanned(&self) -> u64 {
         self.0.keys_scanned()
+    }
+
+    /// Returns `false` if reconnects have restarted the scan so often that it cannot complete.
+    #[must_use]
+    pub fn can_resume(&self) -> bool {
+        self.0.can_resume()
     }
 }
 

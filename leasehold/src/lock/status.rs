@@ -19,7 +19,8 @@ pub struct Status {
     pub name: String,
     /// The kind of lock, as inferred from the stored data.
     pub kind: LockKind,
-    /// The holders and their client details. The list may be truncated to about 100 entries.
+    /// The holders and their client details. The list may be truncated to about 100 entries. A
+    /// truncated list can include readers whose lease has expired.
     pub holders: Vec<Holder>,
     /// The total number of holders or acquired permits, including any omitted from `holders`.
     pub holding: u64,

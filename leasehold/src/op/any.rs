@@ -55,6 +55,16 @@ pub(crate) struct Inspected {
     pub(crate) number: Option<String>,
 }
 
+impl Inspected {
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.holder_count > self.holds.len() as u64
+    }
+
+    pub(crate) fn may_have(&self, hold: &HoldId) -> bool {
+        self.is_truncated() || self.holds.iter().any(|entry| entry.id == *hold)
+    }
+}
+
 /// One hold of a lock of any kind.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct HolderEntry {

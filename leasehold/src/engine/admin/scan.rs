@@ -10,7 +10,7 @@ use crate::engine::retry::retry;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, LockKind};
-use crate::op::any::{Inspect, Inspected};
+use crate::op::any::Inspected;
 use crate::store::{Cursor, KeyPage, Masters, Outcome, PAGE_SIZE, glob};
 use crate::sync::task;
 
@@ -48,6 +48,10 @@ impl Scanner {
 
     pub(crate) fn engine(&self) -> &Engine {
         &self.engine
+    }
+
+    pub(crate) fn can_resume(&self) -> bool {
+        !matches!(self.cursor, Some(Cursor::Masters(Masters::Abandoned)))
     }
 
     pub(crate) fn keys_scanned(&self) -> u64 {
@@ -159,7 +163,7 @@ async fn inspect_all(
 }
 
 async fn inspect(engine: &Engine, name: &str) -> Result<Option<Found>> {
-    let lock = async { engine.execute(Inspect::new(&engine.name(name)?)).await };
+    let lock = async { super::inspect(engine, &engine.name(name)?).await };
     match lock.await {
         Ok(lock) => Ok(lock.filter(is_listed).map(|lock| (name.to_owned(), lock))),
         // The key belongs to an application, or is not a valid lock name.
