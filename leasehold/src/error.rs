@@ -51,7 +51,7 @@ pub enum Error {
     Refused(Refusal),
     /// No reply arrived within the given timeout. The request may still have been executed.
     #[doc(alias = "RedisTimeoutException")]
-    #[error("timed out after {0:?} without a reply; the request may have been executed")]
+    #[error("timed out after {0:.1?} without a reply; the request may have been executed")]
     Timeout(std::time::Duration),
     /// The store is unreachable, or is temporarily unable to serve requests.
     #[doc(alias = "RedisConnectionException")]

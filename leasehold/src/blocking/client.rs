@@ -460,6 +460,15 @@ impl ClientBuilder {
         Self { inner }
     }
 
+    /// Sets the time that a request gets for its reply, even if a timed wait ends earlier.
+    ///
+    /// See the async [`min_request_time`](crate::ClientBuilder::min_request_time).
+    #[must_use]
+    pub fn min_request_time(self, time: Duration) -> Self {
+        let inner = self.inner.min_request_time(time);
+        Self { inner }
+    }
+
     /// Sets the default TTL of this client's locks and permits, which are renewed automatically.
     ///
     /// See the async [`ttl`](crate::ClientBuilder::ttl).

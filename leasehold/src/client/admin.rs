@@ -233,7 +233,8 @@ impl Client {
     /// # Errors
     ///
     /// Returns the errors of [`status`](Self::status). The call retries during an outage, and fails
-    /// if that lasts until `wait` has elapsed. The last request may take one more second.
+    /// if that lasts until `wait` has elapsed. The last request may take one more second, or the
+    /// [minimum request time](crate::ClientBuilder::min_request_time).
     ///
     /// # Cancel safety
     ///

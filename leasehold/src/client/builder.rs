@@ -80,6 +80,7 @@ pub struct ClientBuilder {
     connect_timeout: Duration,
     response_timeout: Duration,
     call_timeout: Duration,
+    min_request_time: Duration,
     ttl: Duration,
     pub(super) prefix: String,
     label: String,
@@ -100,6 +101,7 @@ impl Default for ClientBuilder {
             connect_timeout: Duration::from_secs(3),
             response_timeout: Duration::from_secs(2),
             call_timeout: Duration::from_secs(5),
+            min_request_time: engine::MIN_REQUEST_TIME,
             ttl: Ttl::DEFAULT.as_duration(),
             prefix: String::new(),
             label: String::new(),
@@ -145,6 +147,17 @@ impl ClientBuilder {
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {
         self.call_timeout = timeout;
+        self
+    }
+
+    /// Sets the time that a request gets for its reply, even if a timed wait ends earlier.
+    ///
+    /// Defaults to 1 second. The response timeout and the call timeout still apply, and a
+    /// [`RedLock`](crate::RedLock) uses its per-node timeout instead. A longer time lets a short
+    /// wait succeed on a slow network, but delays the error if the server stops replying.
+    #[must_use]
+    pub fn min_request_time(mut self, time: Duration) -> Self {
+        self.min_request_time = time;
         self
     }
 
@@ -486,6 +499,7 @@ impl ClientBuilder {
             client_info: engine::client_info(id, &self.label),
             prefix: self.validate().map(|()| self.prefix.clone()),
             call_timeout: self.call_timeout,
+            min_request_time: self.min_request_time,
             default_ttl: self.ttl,
             renewal_thread: self.renewal_thread,
             key_tracking: self.key_tracking,

@@ -24,7 +24,7 @@ use super::owned_hold::OwnedHold;
 use super::reaper::InFlightGuard;
 use super::reentrancy::OwnerSlot;
 use super::release::release_in_background;
-use super::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+use super::request::{AcquireRequest, WaitLimit};
 use super::retry::Retry;
 use super::shared::Shared;
 use super::slow_poll::{PollEvent, PollMode, PollResult, SlowPoll};
@@ -589,7 +589,7 @@ impl<'a> Acquisition<'a> {
     /// Returns how long to wait for the reply to a request that is sent `now`.
     fn request_deadline(&self, now: Timestamp) -> Timestamp {
         let shared = self.shared();
-        let (mut deadline, minimum) = (self.deadline, now.after(MIN_REQUEST_TIME));
+        let (mut deadline, minimum) = (self.deadline, now.after(shared.min_request_time));
         // A wait that is shorter than a round trip must still acquire a free lock. A store that is
         // known to be down gets no extra time.
         if deadline < minimum && self.failing_since.is_none() && shared.store.is_connected() {

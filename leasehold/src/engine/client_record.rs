@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::hold::Hold;
+use super::request::MIN_REQUEST_TIME;
 use super::shared::Shared;
 use crate::model::{ClientId, HoldId, Timestamp, Ttl};
 use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, WriteRecord};
@@ -201,10 +202,13 @@ impl RecordRefresher {
         let Some(mut record) = self.info.withdraw().filter(|_| self.info.may_be_stored()) else {
             return;
         };
-        let (store, options) = (&self.shared.store, RequestOptions::new(deadline));
+        let (store, mut options) = (&self.shared.store, RequestOptions::new(deadline));
         let now = self.shared.clock.now();
         let needed = self.state.lock().needed_until.since(now);
         if needed.is_zero() {
+            // The record expires anyway, so an outage need not delay the caller.
+            options.deadline = deadline.min(now.after(MIN_REQUEST_TIME));
+            options.fail_fast = true;
             store.submit(DeleteRecord::of(&record), options).await;
         } else {
             record.ttl = record_ttl(needed);

@@ -62,7 +62,7 @@ pub(crate) use lease::{adopt, downgrade, extend};
 pub(crate) use lease_set::LeaseSet;
 pub(crate) use observer::Observer;
 pub(crate) use owned_hold::OwnedHold;
-pub(crate) use request::{AcquireRequest, WaitLimit};
+pub(crate) use request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
 pub(crate) use state::{Engine, EngineConfig};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use upgrade::try_upgrade;

@@ -19,7 +19,7 @@ use super::kind::Kind;
 use super::lease::extend;
 use super::lease_set::LeaseSet;
 use super::owned_hold::OwnedHold;
-use super::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit, WaitTimer};
+use super::request::{AcquireRequest, WaitLimit, WaitTimer};
 use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Timestamp};
@@ -71,13 +71,13 @@ impl Member<'_> {
     }
 
     /// Acquires this step within `limit`. A request that does not wait for the lock is retried
-    /// until the caller's deadline, but for at least [`MIN_REQUEST_TIME`].
+    /// until the caller's deadline, but for at least the minimum request time.
     async fn acquire(&self, limit: WaitLimit, timer: &WaitTimer) -> Result<Option<Vec<OwnedHold>>> {
         let deadline = match limit {
             WaitLimit::NoWait => timer
                 .clock
                 .now()
-                .after(MIN_REQUEST_TIME)
+                .after(self.engine.shared.min_request_time)
                 .max(timer.deadline),
             WaitLimit::Timeout(_) | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
         };

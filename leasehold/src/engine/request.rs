@@ -7,8 +7,8 @@ use super::kind::Kind;
 use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, Ttl, WaiterTtl};
 use crate::store::Clock;
 
-/// The time that a request gets for its reply, even if the caller's wait ends earlier.
-pub(super) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
+/// The default time that a request gets for its reply, even if the caller's wait ends earlier.
+pub(crate) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
 
 /// The validated settings of one acquisition.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -28,6 +28,8 @@ pub(super) struct Shared {
     pub(super) shutdown: Shutdown,
     /// Limits a call that does not wait for a lock, including its retries.
     pub(super) call_timeout: Duration,
+    /// The time that a request gets for its reply, even if the caller's wait ends earlier.
+    pub(super) min_request_time: Duration,
     runtime: Runtime,
     /// The runtime of the watchdog, unless that is the client's own.
     renewal_runtime: Option<Handle>,
@@ -48,6 +50,7 @@ impl Shared {
     pub(super) fn new(
         store: Store,
         call_timeout: Duration,
+        min_request_time: Duration,
         renewal_thread: bool,
         key_tracking: bool,
     ) -> Self {
@@ -64,6 +67,7 @@ impl Shared {
             store,
             shutdown: Shutdown::default(),
             call_timeout,
+            min_request_time,
             turns: Turns::default(),
             stats: Stats::default(),
         }

@@ -41,6 +41,7 @@ pub(crate) struct EngineConfig {
     /// The TTL of handles that set no lease of their own.
     pub(crate) default_ttl: Duration,
     pub(crate) call_timeout: Duration,
+    pub(crate) min_request_time: Duration,
     pub(crate) renewal_thread: bool,
     pub(crate) key_tracking: bool,
     pub(crate) url: Option<StoreUrl>,
@@ -89,6 +90,7 @@ impl Engine {
         let shared = Arc::new(Shared::new(
             store,
             config.call_timeout,
+            config.min_request_time,
             config.renewal_thread,
             config.key_tracking,
         ));

@@ -11,18 +11,24 @@ use crate::engine::subscriptions::Subscription;
 use crate::error::Result;
 use crate::model::{LockKind, Name};
 use crate::op::any::Inspect;
-use crate::store::Store;
+use crate::store::{RequestOptions, Store};
 
 /// Returns `false` only if a reply at the end of `wait` still shows a holder.
 pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration) -> Result<bool> {
     let (shared, clock) = (&engine.shared, engine.shared.clock);
     let deadline = clock.now().after(wait);
-    let inspect = |store: &Store, options| store.submit(Inspect::new(name), options);
+    let inspect = |store: &Store, mut options: RequestOptions| {
+        if store.is_connected() {
+            let minimum = shared.min_request_time.min(shared.call_timeout);
+            options.deadline = options.deadline.max(clock.now().after(minimum));
+        }
+        store.submit(Inspect::new(name), options)
+    };
     let wait = pin!(async {
         let mut subscription = None;
         loop {
-            let reply_by = deadline.max(clock.now().after(MIN_REQUEST_TIME));
-            let lock = shared.execute_until(reply_by, inspect).await?;
+            let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
+            let lock = shared.execute_until(retry_until, inspect).await?;
             let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
                 return Ok(true);
             };
