@@ -106,6 +106,7 @@ fn environment(command: &clap::Command) -> Roff {
             .text([roman(meaning)]);
     };
     entry("LEASEHOLD_DIR", "Directory of the local store");
+    entry("LEASEHOLD_LOG", "Default for --log");
     entry("LEASEHOLD_URL", "Default for --url");
     entry("LEASEHOLD_URL_FILE", "Default for --url-file");
     for arg in command.get_arguments() {

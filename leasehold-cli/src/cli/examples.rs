@@ -23,10 +23,10 @@ pub(super) const RUN: &str = "Examples:
   leasehold run --url redis://db -q -n -E 0 lock:sync -- ./sync.sh
 
   # In cron on several hosts, run the job once per hour
-  leasehold run --url redis://db -q -E 0 --once-per 1h lock:report -- ./report.sh
+  leasehold run --url redis://db -q -E 0 --once-per 1h lock:report -- ./report
 
   # Run once per calendar day in London, with one retry
-  leasehold run --once-per 1d --tz Europe/London --attempts 2 lock:bill -- ./bill
+  leasehold run --once-per 1d --tz Europe/London --attempts 2 lock:pay -- ./pay
 
   # Run at most three conversions at a time, waiting up to 5 minutes
   leasehold run --permits 3 --wait 5m lock:convert -- ./convert.sh

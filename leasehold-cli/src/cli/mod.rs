@@ -240,10 +240,10 @@ pub(crate) struct Global {
     /// Print the library's events on stderr, down to LEVEL
     ///
     /// `warn` shows failed renewals and lost connections, `debug` also each acquisition and
-    /// release, and `trace` each renewal.
-    #[arg(long, global = true, value_name = "LEVEL", env = "LEASEHOLD_LOG")]
+    /// release, and `trace` each renewal. The default is `LEASEHOLD_LOG`.
+    #[arg(long, global = true, value_name = "LEVEL")]
     #[arg(value_parser = log_level(), ignore_case = true, hide_short_help = true)]
-    pub(crate) log: Option<tracing::Level>,
+    pub(crate) log: Option<tracing::level_filters::LevelFilter>,
 
     #[arg(skip)]
     pub(crate) sources: Sources,

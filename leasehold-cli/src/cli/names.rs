@@ -47,7 +47,8 @@ pub(super) fn check_limits(matches: &ArgMatches) -> Result<(), String> {
 }
 
 /// Warns of lock names that are valid, but probably not what the user meant.
-pub(super) fn warn(matches: &ArgMatches) {
+pub(super) fn warn(subcommand: &str, matches: &ArgMatches) {
+    let is_lock = !["semaphore", "latch", "counter"].contains(&subcommand);
     let command = matches.try_get_many::<OsString>("command").ok().flatten();
     let command = Vec::from_iter(command.into_iter().flatten());
     for (position, name) in names(matches).enumerate() {
@@ -58,7 +59,7 @@ pub(super) fn warn(matches: &ArgMatches) {
                 "warning: {shown:?} is used as a lock name; put it after -- to run it, or before \
                  the other names to silence this warning"
             ));
-        } else if is_ambiguous_path(name, &command) {
+        } else if is_lock && is_ambiguous_path(name, &command) {
             print_stderr(&format!(
                 "warning: the lock name {shown:?} is only a string, so another path to the same \
                  file is another lock; use the path that realpath prints, or a name such as \

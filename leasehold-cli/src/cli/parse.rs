@@ -11,7 +11,7 @@ use leasehold::StoreUrl;
 
 use super::redact::{may_contain_password, redacted};
 use super::sources::Sources;
-use super::values::{duration, with_cleaning};
+use super::values::{duration, log_level_from_env, with_cleaning};
 use super::{Cli, Global, names};
 use crate::input::clean;
 use crate::output::{abbreviated, escaped};
@@ -28,6 +28,7 @@ impl Cli {
             names::check_limits(subcommand).map_err(|message| usage(&message))?;
         }
         let mut cli = Self::from_arg_matches(&matches)?;
+        cli.global.log = cli.global.log.or_else(log_level_from_env);
         cli.global.sources = Sources::new(&command, &matches);
         if args.get(1).and_then(|first| first.to_str()) != matches.subcommand_name() {
             keep_leading_options(args, &mut cli.global)?;
@@ -35,8 +36,8 @@ impl Cli {
         if let Some(run) = matches.subcommand_matches("run") {
             reject_split_values(args, run)?;
         }
-        if let Some((_, subcommand)) = matches.subcommand() {
-            names::warn(subcommand);
+        if let Some((name, subcommand)) = matches.subcommand() {
+            names::warn(name, subcommand);
         }
         Ok(cli)
     }

@@ -9,10 +9,10 @@ use clap::builder::{
     PossibleValuesParser, TypedValueParser,
 };
 use clap::{Arg, Command, Error, value_parser};
-use tracing::Level;
+use tracing::level_filters::LevelFilter;
 
 use crate::input::{clean, clean_path, is_padding, is_quote};
-use crate::output::shortened;
+use crate::output::{print_stderr, shortened};
 
 /// Makes the global options [clean] their values.
 ///
@@ -60,9 +60,26 @@ fn file(path: PathBuf) -> Result<PathBuf, &'static str> {
     path.ok_or("expected a file name")
 }
 
-pub(super) fn log_level() -> impl TypedValueParser<Value = Level> {
-    let levels = PossibleValuesParser::new(["error", "warn", "info", "debug", "trace"]);
-    Cleaned(levels.try_map(|level| level.parse::<Level>()))
+const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
+
+pub(super) fn log_level() -> impl TypedValueParser<Value = LevelFilter> {
+    Cleaned(PossibleValuesParser::new(LOG_LEVELS).try_map(|level| level.parse::<LevelFilter>()))
+}
+
+/// Reads `LEASEHOLD_LOG`. An invalid value is only a warning, because no lock depends on it.
+pub(super) fn log_level_from_env() -> Option<LevelFilter> {
+    let value = std::env::var_os("LEASEHOLD_LOG")?;
+    let level = clean(&value.to_string_lossy()).to_ascii_lowercase();
+    if LOG_LEVELS.contains(&level.as_str()) {
+        return level.parse().ok();
+    }
+    if !level.is_empty() {
+        let levels = LOG_LEVELS.join(", ");
+        print_stderr(&format!(
+            "warning: LEASEHOLD_LOG is ignored, because it is not one of {levels}"
+        ));
+    }
+    None
 }
 
 /// Parses `FROM=TO`.

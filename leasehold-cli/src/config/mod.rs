@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold::HoldId;
+use tracing::level_filters::LevelFilter;
 
 mod counts;
 mod job;
@@ -102,7 +103,7 @@ impl TryFrom<Cli> for Config {
     type Error = UsageError;
 
     fn try_from(cli: Cli) -> Result<Self, UsageError> {
-        let log = cli.global.log;
+        let log = cli.global.log.and_then(LevelFilter::into_level);
         let store = StoreConfig::new(cli.global, |name| std::env::var_os(name))?;
         let quiet = cli.command.is_quiet();
         let task = match cli.command {

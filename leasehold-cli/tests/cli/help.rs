@@ -161,3 +161,29 @@ fn the_manual_lists_every_exit_code() {
         assert!(MANUAL.contains(&format!("\n| {code} |")), "{code}");
     }
 }
+
+#[test]
+fn no_example_wraps() {
+    for name in subcommands() {
+        for line in section(&output(&[&name, "--help"]), "Examples:") {
+            assert!(
+                line.starts_with("  #") || line.contains("leasehold "),
+                "{name}: {line}"
+            );
+        }
+    }
+}
+
+#[test]
+fn completions_have_the_options_of_every_subcommand() {
+    let scripts =
+        ["bash", "zsh", "fish"].map(|shell| output(&["completions", shell]).replace(" -l ", " --"));
+    for name in subcommands() {
+        for flag in flags(&output(&[&name, "--help"]), "Options:") {
+            assert!(
+                scripts.iter().all(|script| script.contains(flag)),
+                "{name} {flag}"
+            );
+        }
+    }
+}

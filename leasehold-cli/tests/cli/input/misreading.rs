@@ -118,3 +118,30 @@ fn a_hundred_years_are_within_the_limit_of_a_hundred_years() {
         assert_clean(&exec(&Fixture::local(), &[], line), line);
     }
 }
+
+#[test]
+fn only_a_lock_name_is_reported_as_a_path() {
+    for line in [
+        "counter /api/ add",
+        "latch ./a set 1",
+        "semaphore ./a set 1",
+    ] {
+        assert_clean(
+            &exec(&Fixture::local(), &[("LEASEHOLD_URL", "local:")], line),
+            line,
+        );
+    }
+}
+
+#[test]
+fn the_log_variable_never_fails_a_command() {
+    let fixture = Fixture::local();
+    let run = |level| exec(&fixture, &[("LEASEHOLD_LOG", level)], "run -q k -- true");
+    for level in ["", " ", "off", "OFF"] {
+        assert_clean(&run(level), level);
+    }
+    for level in ["1", "leasehold=debug", "s3cret"] {
+        assert_reports(&run(level), 0, &["LEASEHOLD_LOG is ignored"]);
+    }
+    assert_reports(&run(" Debug "), 0, &["Z DEBUG "]);
+}
