@@ -22,6 +22,10 @@ pub(crate) enum CommandError {
 }
 
 impl CommandError {
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Self::Library(error) | Self::NoQuorum(error, _) if error.is_retryable())
+    }
+
     /// Names the servers of `lock` by address.
     pub(crate) fn with_addresses(self, lock: &RedLock) -> Self {
         match self {

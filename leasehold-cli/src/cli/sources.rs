@@ -68,6 +68,8 @@ pub(crate) struct Sources {
     by_option: BTreeMap<String, String>,
     /// An enclosing `run` seems to have supplied the URL, so it cannot have a password.
     pub(crate) is_url_inherited: bool,
+    /// The address of the store, which a timeout error lacks.
+    pub(crate) address: Option<String>,
 }
 
 impl Sources {
@@ -86,7 +88,7 @@ impl Sources {
         });
         Self {
             by_option: sources.collect(),
-            is_url_inherited: false,
+            ..Self::default()
         }
     }
 
@@ -130,6 +132,9 @@ impl Sources {
             && let Some(source) = self.of_subject(message)
         {
             return format!("{source}: {}", self.translate(message));
+        }
+        if let (Error::Timeout(_), Some(address)) = (error, &self.address) {
+            return format!("{address}: {error}");
         }
         self.translate(&error.to_string())
     }

@@ -24,8 +24,10 @@ pub(super) async fn acquire(store: &StoreConfig, mut task: Acquire) -> Result<Ex
     let exit = acquire_and_print(&client, &task, &mut signals, &mut cleanup).await;
     let expected = Expected::Lock(task.locks.kind);
     let exit = hints::add_hints(&client, &task.locks.names, expected, exit).await;
-    cleanup.set_deadline(task.lease);
-    let _ = cleanup.run(&mut signals, client.close()).await;
+    let close = async { client.close().await.unreleased == 0 };
+    cleanup
+        .close(&mut signals, &task.locks, task.lease, close)
+        .await;
     exit
 }
 

@@ -6,25 +6,29 @@ use leasehold::{Client, Error, RedLock, Refusal};
 use tokio::task::JoinSet;
 
 use super::client::lock_status;
-use super::deadline::Deadline;
 use super::red_lock::snapshot::Snapshot;
-use crate::config::LockRef;
+use crate::config::{LockRef, WaitLimit};
 use crate::view;
 
 /// How long an unresponsive server of a RedLock may delay the message.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Fails if the wait has expired and the store cannot serve `names` now.
+/// Fails if a busy result follows a wait, and the store cannot serve `names` now.
 ///
 /// A waiter sleeps until it is notified, so it may not have noticed that the server stopped.
-pub(super) async fn check_available(
+pub(super) async fn confirm(
     client: &Client,
     names: &[String],
-    deadline: Deadline,
+    wait_limit: WaitLimit,
 ) -> Result<(), Error> {
-    if !deadline.has_expired() {
+    if wait_limit.is_zero() {
         return Ok(());
     }
+    check_available(client, names).await
+}
+
+/// Fails if the store cannot serve `names`, without retrying for the whole call timeout.
+pub(super) async fn check_available(client: &Client, names: &[String]) -> Result<(), Error> {
     let mut reads = JoinSet::new();
     for name in names {
         let (client, name) = (client.clone(), name.clone());

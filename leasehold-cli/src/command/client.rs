@@ -1,5 +1,7 @@
 //! Builds and connects clients.
 
+use std::time::Duration;
+
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, StoreUrl, Wire};
 
 use super::notice;
@@ -9,6 +11,8 @@ use crate::config::{LockRef, StoreConfig};
 /// Returns a builder with the connection options applied. Reads the TLS files.
 pub(super) fn builder(store: &StoreConfig, label: &str) -> Result<ClientBuilder, Error> {
     let builder = Client::builder().prefix(&store.prefix).label(label);
+    // `--wait` limits the wait for a lock. A request has the same timeouts as with `--no-wait`.
+    let builder = builder.min_request_time(Duration::MAX);
     let mut builder = store.tls.apply(builder, &store.sources)?;
     let address_map = store.address_map.iter().map(|(from, to)| (from, to));
     builder = builder.map_addresses(address_map);

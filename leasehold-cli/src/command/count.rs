@@ -9,7 +9,6 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::dry_run_client;
-use super::deadline::Deadline;
 use super::{busy, notice, progress};
 use crate::config::{Count, CountOp, LockRef, StoreConfig, WaitLimit};
 use crate::error::CommandError;
@@ -29,16 +28,8 @@ pub(super) async fn count(
     task: &Count,
     wait_limit: WaitLimit,
 ) -> Result<Exit, CommandError> {
-    let deadline = Deadline::start(wait_limit);
-    let verified = async {
-        let outcome = execute(client, task, wait_limit).await?;
-        if let Outcome::Busy(_) = outcome {
-            busy::check_available(client, std::slice::from_ref(&task.name), deadline).await?;
-        }
-        Ok(outcome)
-    };
     let outcome = tokio::select! {
-        outcome = deadline.limit(verified) => outcome?,
+        outcome = execute(client, task, wait_limit) => outcome?,
         never = show_progress(client, task) => match never {},
     };
     match outcome {
@@ -54,6 +45,18 @@ pub(super) async fn count(
         }
     }
     Ok(Exit::Success)
+}
+
+/// Returns what to print if the store does not confirm the rollback of `task`.
+pub(super) fn rollback_warning(task: &Count) -> Option<String> {
+    let CountOp::Acquire(permits) = task.op else {
+        return None;
+    };
+    Some(format!(
+        "the rollback was not confirmed, so semaphore {:?} may have lost permits; if `leasehold \
+         semaphore NAME` shows too few, run `leasehold semaphore NAME release {permits}`",
+        task.name
+    ))
 }
 
 /// Validates the name on an in-memory store, before any request is sent.
@@ -91,6 +94,7 @@ async fn execute(client: &Client, task: &Count, wait_limit: WaitLimit) -> Result
     let latch = || client.latch(&task.name);
     let counter = || client.counter(&task.name);
     let float = || client.float_counter(&task.name);
+    let confirm_busy = || busy::confirm(client, std::slice::from_ref(&task.name), wait_limit);
     match task.op {
         CountOp::GetPermits => with_value(semaphore().available_permits().await),
         CountOp::SetPermits(permits) => {
@@ -103,6 +107,7 @@ async fn execute(client: &Client, task: &Count, wait_limit: WaitLimit) -> Result
             if acquire(&semaphore(), permits, wait_limit).await? {
                 return Ok(Outcome::Done);
             }
+            confirm_busy().await?;
             let missing = missing_semaphore(client, &task.name).await?;
             Ok(Outcome::Busy(missing.unwrap_or_else(|| {
                 format!("semaphore {:?} has too few available permits", task.name)
@@ -123,6 +128,7 @@ async fn execute(client: &Client, task: &Count, wait_limit: WaitLimit) -> Result
         CountOp::WaitForLatch => Ok(if wait(&latch(), wait_limit).await? {
             Outcome::Done
         } else {
+            confirm_busy().await?;
             Outcome::Busy(format!("latch {:?} has not reached zero", task.name))
         }),
         CountOp::DeleteLatch => without_value(latch().delete().await),

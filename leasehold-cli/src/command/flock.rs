@@ -11,9 +11,8 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LockKind, Member, MultiLock};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
-use super::deadline::Deadline;
 use super::locks::{AnyGuard, AnyLock};
 use crate::config::{Kind, Run, WaitLimit};
 
@@ -23,6 +22,8 @@ const MAX_RETRIES: u32 = 10;
 /// How long to wait for a name to be free before requesting it again. It may have become a mutex
 /// that passes from one waiter to the next.
 const MAX_WAIT: Duration = Duration::from_secs(2);
+/// The minimum time between two such waits. A key that has no holder ends each of them at once.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Acquires the locks. Returns `None` if one is still busy when the wait limit expires.
 pub(super) async fn acquire(
@@ -32,10 +33,11 @@ pub(super) async fn acquire(
 ) -> Result<Option<AnyGuard>, Error> {
     let (start, shared) = (Instant::now(), task.locks.kind == Kind::Read);
     let (mut other_kind, mut retries) = (vec![], 0);
-    let deadline = Deadline::start(task.wait_limit);
+    let remaining = || task.wait_limit.after(start.elapsed());
+    let mut next_wait = start;
     loop {
         let locks = locks(client, task, &other_kind);
-        let error = match locks.acquire(task.wait_limit.after(start.elapsed())).await {
+        let error = match locks.acquire(remaining()).await {
             Ok(Some(guard)) if shared && !other_kind.is_empty() => {
                 // An unconfirmed release continues in the background.
                 let _ = guard.release().await;
@@ -46,19 +48,21 @@ pub(super) async fn acquire(
             result => return result,
         };
         let names = match find_other_kind(client, &task.locks.names, shared).await {
-            Err(error) if error.is_retryable() && task.wait_limit != WaitLimit::NoWait => continue,
+            Err(error) if error.is_retryable() && !remaining().is_zero() => continue,
             found => found?.ok_or_else(|| error.clone())?,
         };
         if explicit && names != other_kind {
             (other_kind, retries) = (names, 0);
         } else if !explicit && let Some(name) = names.first() {
-            let wait = match task.wait_limit.after(start.elapsed()) {
+            sleep_until(next_wait).await;
+            next_wait = Instant::now() + MIN_INTERVAL;
+            let wait = match remaining() {
                 WaitLimit::Unbounded => MAX_WAIT,
                 WaitLimit::Timeout(wait) if !wait.is_zero() => wait.min(MAX_WAIT),
                 _ => return Ok(None),
             };
             match client.wait_until_free(name, wait).await {
-                Err(error) if !error.is_retryable() || deadline.has_expired() => return Err(error),
+                Err(error) if !error.is_retryable() || remaining().is_zero() => return Err(error),
                 // The next request outlasts an outage, or reports it.
                 _ => retries = 0,
             }

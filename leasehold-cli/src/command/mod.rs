@@ -5,7 +5,6 @@ mod attempt;
 mod busy;
 mod client;
 mod count;
-mod deadline;
 mod doctor;
 mod elect;
 mod execution;
@@ -33,7 +32,6 @@ mod wait;
 mod warnings;
 
 use leasehold::{Client, Error};
-use tokio::time::timeout;
 
 use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
 use crate::error::{CommandError, report};
@@ -44,7 +42,8 @@ use session::connect_within;
 
 /// Starts a runtime and runs the subcommand on it.
 pub(crate) fn run(config: Config) -> Exit {
-    let sources = config.store.sources.clone();
+    let mut sources = config.store.sources.clone();
+    sources.address = (config.store.urls.len() == 1).then(|| config.store.address());
     warnings::install(sources.clone(), config.log);
     notice::set_quiet(config.quiet);
     runtime::block_on(async {
@@ -79,12 +78,16 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
     }
     let (client, wait_limit) = connect_within(&config.store, "", request.wait_limit()).await?;
     let (names, expected) = hints::expected_by(&request);
+    let rollback_warning = match &request {
+        Request::Count(task) => count::rollback_warning(task),
+        _ => None,
+    };
     let result = execute(&client, request, wait_limit).await;
     let result = hints::add_hints(&client, &names, expected, result).await;
-    if matches!(wait_limit, WaitLimit::Timeout(_)) {
-        let _ = timeout(deadline::CLOSE_TIMEOUT, client.close()).await;
-    } else {
-        client.close().await;
+    if client.close().await.unreleased > 0
+        && let Some(warning) = rollback_warning
+    {
+        warnings::warn(&warning);
     }
     result
 }

@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::client::too_many_urls;
-use super::deadline::CLOSE_TIMEOUT;
 use super::session::connect_all;
 use super::{hints, unlock, wait};
 use crate::config::{LockRef, Request, StoreConfig, WaitLimit};
@@ -22,6 +21,8 @@ use snapshot::Snapshot;
 
 /// How long a server may take to connect and reply, if the subcommand does not retry.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long closing may take. These subcommands acquire nothing, so it has nothing to release.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The name that `doctor` reads. It never creates the key.
 const PROBE_NAME: &str = "leasehold:doctor";
 
@@ -106,7 +107,9 @@ async fn force_unlock(
     unlock::print_outcome(target, was_held, &evicted)
 }
 
-/// Evicts `holds` from the servers that have one of them.
+/// Evicts `holds` from the servers that have them. Fails if their client may keep a majority.
+///
+/// Its other keys are only listed, because they could belong to a newer hold of the same process.
 async fn evict(
     store: &StoreConfig,
     clients: &[Client],
@@ -136,8 +139,18 @@ async fn evict(
     if let Some(error) = failure.filter(|_| evicted.is_empty()) {
         return Err(error.into());
     }
-    let state = Snapshot::read(&lock).await.map(|after| after.verdict());
-    unlock::print_evicted(target, &evicted, state)
+    let after = Snapshot::read(&lock).await?;
+    let exit = unlock::print_evicted(target, &evicted, Ok(after.verdict()))?;
+    let remaining = after.remaining_majority(&snapshot, holds);
+    if remaining.is_empty() {
+        return Ok(exit);
+    }
+    print_stderr(&format!(
+        "the holder may still have a majority, because each server has its own hold ID; to evict \
+         it, repeat the command with --hold {}",
+        remaining.join(" --hold ")
+    ));
+    Ok(Exit::Busy(Exit::BUSY))
 }
 
 /// Checks for `doctor` whether the servers make a RedLock that tolerates the failure of one.

@@ -13,7 +13,7 @@ use super::hints::{self, Expected};
 use super::locks::AnyGuard;
 use super::once_per;
 use super::session::{Acquisition, Cleanup, connect_all};
-use crate::config::{Mode, Run, StoreConfig, WaitLimit};
+use crate::config::{LeaseMode, Mode, Run, StoreConfig, WaitLimit};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
@@ -22,6 +22,10 @@ use crate::signals::Signals;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
 const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest TTL that may replace a rollback, if a timed wait ends during an outage.
+const SHORT_TTL: Duration = Duration::from_secs(30);
+/// The time for that rollback. With the cleanup margin, a client that needs none closes within it.
+const SHORT_ROLLBACK: Duration = Duration::from_millis(250);
 
 pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, CommandError> {
     validate(store, &task).await?;
@@ -46,22 +50,29 @@ pub(super) async fn run(store: &StoreConfig, mut task: Run) -> Result<Exit, Comm
         Mode::OncePer(_) | Mode::Elect(_) => Expected::Mutex,
     };
     let exit = hints::add_hints(&clients[0], &task.locks.names, expected, exit).await;
-    // A cancelled acquisition may have left a hold with a full lease, which `close` releases.
-    cleanup.set_deadline(task.lease.length());
-    let _ = cleanup.run(&mut signals, close(clients)).await;
+    if matches!(task.wait_limit, WaitLimit::Timeout(_))
+        && matches!(task.lease, LeaseMode::Renewed(ttl) if ttl <= SHORT_TTL)
+        && exit.as_ref().is_err_and(CommandError::is_outage)
+    {
+        cleanup.set_deadline(SHORT_ROLLBACK);
+    }
+    let (lease, close) = (task.lease.length(), close(clients));
+    cleanup.close(&mut signals, &task.locks, lease, close).await;
     exit
 }
 
-/// Closes the clients concurrently, because some servers may be unresponsive.
-async fn close(clients: Vec<Client>) {
-    let (mut closing, majority) = (JoinSet::new(), clients.len() / 2 + 1);
-    for client in clients {
-        closing.spawn(async move { client.close().await });
-    }
+/// Closes the clients concurrently, because some servers may be unresponsive. Returns `true` if
+/// the first majority has confirmed every release.
+async fn close(clients: Vec<Client>) -> bool {
+    let majority = clients.len() / 2 + 1;
+    let mut closing: JoinSet<_> = clients.into_iter().map(Client::close).collect();
+    let mut confirmed = true;
     for _ in 0..majority {
-        closing.join_next().await;
+        confirmed &=
+            matches!(closing.join_next().await, Some(Ok(report)) if report.unreleased == 0);
     }
     let _ = timeout(MINORITY_CLOSE_TIMEOUT, closing.join_all()).await;
+    confirmed
 }
 
 /// Validates all settings on in-memory stores, before any request is sent.

@@ -8,9 +8,9 @@ use leasehold::{Client, Error};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::client::{builder, connect};
-use super::deadline::{CLOSE_TIMEOUT, Deadline, OVERRUN, no_reply};
 use super::locks::{AnyGuard, AnyLock};
 use super::rotation::follow_url_file;
+use super::warnings::warn;
 use super::{busy, notice, progress};
 use crate::config::{Kind, LockSpec, StoreConfig, WaitLimit};
 use crate::error::CommandError;
@@ -23,6 +23,8 @@ use crate::signals::Signals;
 const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How long cleanup may continue after the lease has expired.
 const CLEANUP_MARGIN: Duration = Duration::from_secs(1);
+/// How long the search for the holders may delay a busy message.
+const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates one client per URL, and returns the remaining wait limit.
 ///
@@ -48,7 +50,7 @@ pub(super) async fn connect_all(
 /// Connects, and returns the remaining wait limit.
 ///
 /// Retries only if the wait has a timeout. Otherwise a mistyped address would block forever.
-/// A very short wait is extended, so that it can still acquire a free lock.
+/// The wait does not cancel an attempt, which has its own timeout.
 pub(super) async fn connect_within(
     store: &StoreConfig,
     label: &str,
@@ -58,25 +60,22 @@ pub(super) async fn connect_within(
         return Ok((connect(store, label).await?, wait_limit));
     };
     let start = Instant::now();
-    let mut last_error = None;
+    let mut has_reported = false;
     loop {
-        let allowed = wait.max(OVERRUN).saturating_sub(start.elapsed());
-        let Ok(result) = timeout(allowed, connect(store, label)).await else {
-            return Err(last_error.unwrap_or_else(|| no_reply(&store.address(), start)));
-        };
+        let result = connect(store, label).await;
         let remaining = wait.saturating_sub(start.elapsed());
         match result {
             Ok(client) => return Ok((client, WaitLimit::Timeout(remaining))),
             Err(error) if remaining.is_zero() || !error.is_retryable() => return Err(error),
-            Err(error) if last_error.is_none() => {
-                last_error = Some(error.clone());
+            Err(error) if !has_reported => {
+                has_reported = true;
                 let error = store.sources.describe(&error);
                 print_stderr(&format!(
                     "{error}; retrying for {}",
                     format_duration(remaining)
                 ));
             }
-            Err(error) => last_error = Some(error),
+            Err(_) => {}
         }
         sleep(CONNECT_RETRY_DELAY.min(remaining)).await;
     }
@@ -113,6 +112,7 @@ impl Acquisition<'_> {
         signals: &mut Signals,
         cleanup: &mut Cleanup,
     ) -> Result<Result<AnyGuard, Exit>, CommandError> {
+        cleanup.is_rollback = true;
         let result = tokio::select! {
             biased;
             number = signals.interrupted() => {
@@ -122,10 +122,7 @@ impl Acquisition<'_> {
             result = self.complete(attempt) => result,
             never = self.show_progress() => match never {},
         };
-        if matches!(self.wait_limit, WaitLimit::Timeout(_)) && !matches!(result, Ok(Ok(_))) {
-            // A hold that is not rolled back by then expires with its lease.
-            cleanup.deadline = Some(Instant::now() + CLOSE_TIMEOUT);
-        }
+        cleanup.is_rollback = !matches!(result, Ok(Ok(_)));
         let attempt = result.map_err(|error| match self.locks {
             AnyLock::RedLock(lock) => CommandError::from(error).with_addresses(lock),
             _ => error.into(),
@@ -136,23 +133,23 @@ impl Acquisition<'_> {
         }))
     }
 
-    /// Runs `attempt` within the wait limit. Verifies a busy result, and adds the holders to it.
+    /// Runs `attempt`, verifies a busy result, and adds the holders to it.
     async fn complete(
         &self,
         attempt: impl Future<Output = Result<Attempt, Error>>,
     ) -> Result<Attempt, Error> {
-        let deadline = Deadline::start(self.wait_limit);
-        let message = match deadline.limit(attempt).await? {
+        let message = match attempt.await? {
             Ok(guard) => return Ok(Ok(guard)),
             Err(message) => message,
         };
         // A RedLock has just asked all of its servers.
         if let [client] = self.clients {
-            let check = busy::check_available(client, &self.spec.names, deadline);
-            deadline.limit(check).await?;
+            busy::confirm(client, &self.spec.names, self.wait_limit).await?;
         }
-        let holders = async { Ok(timeout(OVERRUN, self.holders()).await.ok().flatten()) };
-        let holders = deadline.limit(holders).await.ok().flatten();
+        let holders = timeout(HOLDERS_TIMEOUT, self.holders())
+            .await
+            .ok()
+            .flatten();
         Ok(Err(busy::with_holders(message, holders)))
     }
 
@@ -173,6 +170,8 @@ impl Acquisition<'_> {
 #[derive(Debug)]
 pub(super) struct Cleanup {
     deadline: Option<Instant>,
+    /// Whether the acquisition has ended without a guard.
+    is_rollback: bool,
     /// Whether a signal has already requested an exit. The next one aborts the cleanup.
     pub(super) signalled: bool,
 }
@@ -181,6 +180,7 @@ impl Cleanup {
     pub(super) const fn new() -> Self {
         Self {
             deadline: None,
+            is_rollback: false,
             signalled: false,
         }
     }
@@ -190,6 +190,27 @@ impl Cleanup {
     pub(super) fn set_deadline(&mut self, remaining: Duration) {
         let deadline = || Instant::now() + remaining + CLEANUP_MARGIN;
         self.deadline.get_or_insert_with(deadline);
+    }
+
+    /// Runs `close`, which returns whether the store has confirmed every release. Warns if a failed
+    /// acquisition may have left a hold, which would have a full `lease`.
+    pub(super) async fn close(
+        &mut self,
+        signals: &mut Signals,
+        spec: &LockSpec,
+        lease: Duration,
+        close: impl Future<Output = bool>,
+    ) {
+        self.set_deadline(lease);
+        if self.run(signals, close).await != Some(true) && self.is_rollback {
+            warn(&format!(
+                "the rollback was not confirmed, so {} may stay locked for {}; if `leasehold \
+                 status NAME` shows pid {}, run `leasehold unlock NAME --force --hold ID`",
+                quoted(&spec.names, " and "),
+                format_duration(lease),
+                std::process::id()
+            ));
+        }
     }
 
     /// Runs `work`. Returns `None` if the deadline passes or a second signal arrives first.

@@ -1,6 +1,6 @@
 //! `leasehold unlock --force`.
 
-use leasehold::{Client, Error, Holder, Refusal, Status, Wire};
+use leasehold::{Client, Error, HoldId, Holder, LockKind, Refusal, Status, Wire};
 
 use super::client::lock_status;
 use crate::config::LockRef;
@@ -76,6 +76,14 @@ pub(super) async fn evict(
     status: &Status,
     holds: &[String],
 ) -> Result<Vec<String>, Error> {
+    // A semaphore is only a number once its last permit has been released.
+    let is_permit = |id: &String| id.parse::<HoldId>().is_ok() && !id.contains(':');
+    if status.kind == LockKind::Number && !holds.iter().all(is_permit) {
+        return Err(Error::Protocol(format!(
+            "key {:?} holds a number (a semaphore, latch or counter), not a lock",
+            status.name
+        )));
+    }
     let mut evicted = vec![];
     for id in holds {
         let listed = (status.holders.iter()).find(|holder| holder.hold.as_str() == id);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, LockKind, RedLock, Status};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::client::lock_status;
 use super::locks::OUTAGE_TIMEOUT;
@@ -17,8 +17,6 @@ use crate::view;
 /// The delay after the first poll. It doubles after each poll.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the final poll may run past the deadline.
-const FINAL_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn wait(
     client: &Client,
@@ -109,7 +107,7 @@ async fn poll_until_free(
     }
 }
 
-/// Returns the lock's status, or a timeout error shortly after `deadline`.
+/// Returns the lock's status. After `deadline`, it does not wait for an outage to end.
 async fn poll(
     client: &Client,
     lock: &LockRef,
@@ -118,9 +116,16 @@ async fn poll(
     let Some(deadline) = deadline else {
         return lock_status(client, lock).await;
     };
-    let deadline = deadline.max(Instant::now()) + FINAL_POLL_TIMEOUT;
-    let status = timeout_at(deadline, lock_status(client, lock)).await;
-    status.unwrap_or(Err(Error::Timeout(FINAL_POLL_TIMEOUT)))
+    let outage = async {
+        loop {
+            sleep_until(deadline.max(Instant::now() + MAX_POLL_INTERVAL)).await;
+            busy::check_available(client, std::slice::from_ref(&lock.name)).await?;
+        }
+    };
+    tokio::select! {
+        status = lock_status(client, lock) => status,
+        failed = outage => failed,
+    }
 }
 
 /// Returns `true` if the wait is over.

@@ -114,6 +114,11 @@ pub(crate) enum WaitLimit {
 }
 
 impl WaitLimit {
+    /// Returns `true` if there is no time to wait.
+    pub(crate) fn is_zero(self) -> bool {
+        matches!(self, Self::NoWait | Self::Timeout(Duration::ZERO))
+    }
+
     /// Returns the limit that remains after waiting for `elapsed`.
     pub(crate) fn after(self, elapsed: Duration) -> Self {
         match self {

@@ -13,6 +13,8 @@ on_each_store![
     unlock_with_a_hold_id_keeps_the_other_holders,
     status_shows_how_long_a_lock_has_been_held,
     log_prints_the_events_of_its_level,
+    an_expired_reader_is_not_a_holder,
+    unlock_with_a_hold_id_rejects_a_counter,
 ];
 
 const KINDS: [&str; 6] = [
@@ -159,4 +161,37 @@ fn a_message_is_one_write() {
         message.starts_with("leasehold: lock") && message.ends_with('\n'),
         "{message}"
     );
+}
+
+fn an_expired_reader_is_not_a_holder(fixture: &Fixture) {
+    let live = acquire(fixture, "k --kind read");
+    let expired = expect(fixture, "acquire k --kind read --lease 2s", 0).stdout;
+    let expired = expired.trim();
+    eventually("the lease to expire", || {
+        !expect(fixture, "status k", 0).stdout.contains(expired)
+    });
+    let unlock = format!("unlock k --force --hold {expired}");
+    for (line, code) in [("ls", 0), ("run -n k -- true", 75), (&unlock, 76)] {
+        let text = format!("{:?}", expect(fixture, line, code));
+        assert!(text.contains(&live) && !text.contains(expired), "{text}");
+    }
+}
+
+fn unlock_with_a_hold_id_rejects_a_counter(fixture: &Fixture) {
+    expect(fixture, "counter c set 5", 0);
+    for hold in ["5", &acquire(fixture, "k")] {
+        expect(fixture, &format!("unlock c --force --hold {hold}"), 65);
+    }
+    assert_eq!(expect(fixture, "counter c", 0).stdout, "5\n");
+}
+
+#[test]
+fn a_read_write_lock_without_holders_is_polled_slowly() {
+    let fixture = Fixture::redis();
+    fixture.server().command("HSET k mode read");
+    expect(&fixture, "run -w 1 k -- true", 75);
+    let stats = fixture.server().command("INFO commandstats");
+    let (_, calls) = stats.split_once("cmdstat_evalsha:calls=").unwrap();
+    let calls: u32 = calls.split(',').next().unwrap().parse().unwrap();
+    assert!(calls < 100, "{calls}");
 }

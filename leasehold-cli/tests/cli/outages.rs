@@ -1,8 +1,45 @@
-//! An outage during a wait is an error, and `--wait` limits it.
+//! An outage during a wait is an error, and `--wait` cancels neither requests nor rollbacks.
 
-use crate::support::{Fixture, Process, eventually};
+use std::time::Duration;
 
-const WAIT: &str = "-q -E 0 -w 8";
+use leasehold_test::Proxy;
+use leasehold_test::proxy::{Action, Point, Trigger};
+
+use crate::support::{Fixture, Process, ProcessOutput, Server, alive, eventually, stopped, timed};
+
+/// Starts a waiter and suspends it during its wait, so that no load can end the wait before the
+/// test is ready. Starts over with a longer `-w` if the process was too slow.
+fn suspended_waiter(servers: &[&Server], start: impl Fn(&str) -> Process) -> Process {
+    let channels = || {
+        String::from_iter(
+            servers
+                .iter()
+                .map(|server| server.command("PUBSUB CHANNELS")),
+        )
+    };
+    let before = channels().len();
+    for seconds in [3, 6, 12, 12, 12] {
+        let (waiter, elapsed) = timed(|| {
+            let mut waiter = start(&format!("-q -E 0 -w {seconds}"));
+            let pid = waiter.pid();
+            eventually("a subscription", || {
+                channels().len() > before || !alive(&pid)
+            });
+            waiter.signal("STOP");
+            eventually("the waiter to stop", || stopped(&pid) || !alive(&pid));
+            stopped(&pid).then_some(waiter)
+        });
+        if let Some(waiter) = waiter.filter(|_| elapsed.as_secs() < seconds) {
+            return waiter;
+        }
+        eventually("the subscription to end", || channels().len() <= before);
+    }
+    panic!("the command does not wait");
+}
+
+async fn proxy(fixture: &Fixture) -> Proxy {
+    Proxy::start(fixture.server().port().parse().unwrap()).await
+}
 
 fn start(fixture: &Fixture, line: &str) -> Process {
     fixture.start(&Vec::from_iter(line.split(' ')))
@@ -33,16 +70,21 @@ fn assert_unavailable_after(outage: impl Fn(&Fixture)) {
     for (setup, _) in cases {
         assert_eq!(start(&fixture, setup).wait().code, 0, "{setup}");
     }
-    let waiters = cases.map(|(_, line)| (line, start(&fixture, &format!("{line} {WAIT}"))));
-    eventually("every waiter to subscribe", || {
-        let channels = fixture.server().command("PUBSUB CHANNELS");
-        channels.starts_with(&format!("*{}\r", cases.len()))
+    let mut waiters = cases.map(|(_, line)| {
+        let start = |wait: &str| start(&fixture, &format!("{line} {wait}"));
+        (line, suspended_waiter(&[fixture.server()], start))
     });
     outage(&fixture);
+    for (_, waiter) in &mut waiters {
+        waiter.signal("CONT");
+    }
     for (line, waiter) in waiters {
         let result = waiter.wait();
         assert_eq!(result.code, 69, "{line}: {result:?}");
-        assert_ne!(result.stderr, "", "{line}");
+        assert!(
+            result.stderr.contains(&fixture.server().port()),
+            "{line}: {result:?}"
+        );
     }
 }
 
@@ -62,18 +104,139 @@ fn a_server_that_has_paused_writes_is_not_reported_as_busy() {
 }
 
 #[test]
-fn the_wait_ends_a_connection_attempt_before_its_own_timeout() {
+fn a_quorum_that_is_lost_during_a_wait_is_not_reported_as_busy() {
+    let (fixture, nodes) = (Fixture::local(), [(); 3].map(|()| Fixture::redis()));
+    for node in &nodes {
+        assert_eq!(start(node, "acquire x --lease 1h").wait().code, 0);
+    }
+    let servers = nodes.each_ref().map(Fixture::server);
+    let urls = servers.map(Server::url).join(" --url ");
+    let run = |wait: &str| start(&fixture, &format!("run --url {urls} {wait} x -- true"));
+    let mut waiter = suspended_waiter(&servers, run);
+    servers[1].signal("KILL");
+    servers[2].signal("STOP");
+    waiter.signal("CONT");
+    let result = waiter.wait();
+    assert_eq!(result.code, 69, "{result:?}");
+    for server in servers {
+        assert!(result.stderr.contains(&server.port()), "{result:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_that_ends_with_its_period_checks_the_server() {
+    let fixture = Fixture::redis();
+    assert_eq!(start(&fixture, "acquire j --lease 1h").wait().code, 0);
+    let proxy = proxy(&fixture).await;
+    proxy.reject(
+        Trigger::script("any_inspect").repeating(),
+        "LOADING the dataset",
+    );
+    let line = format!(
+        "run --url {} -q -E0 -w 1h --once-per 1s j -- true",
+        proxy.url()
+    );
+    let result = start(&fixture, &line).wait();
+    assert_eq!(result.code, 69, "{result:?}");
+}
+
+#[test]
+fn wait_names_the_cause_of_an_outage() {
+    let fixture = Fixture::redis();
+    let server = fixture.server();
+    assert_eq!(start(&fixture, "acquire k --lease 1h").wait().code, 0);
+    server.command("CONFIG RESETSTAT");
+    let waiter = start(&fixture, "wait k -w 4");
+    eventually("the first poll", || {
+        server.command("INFO commandstats").contains("cmdstat_llen")
+    });
+    server.signal("KILL");
+    let result = waiter.wait();
+    assert_eq!(result.code, 69, "{result:?}");
+    assert!(result.stderr.contains("Connection refused"), "{result:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_wait_cancels_no_request_to_a_slow_server() {
+    let fixture = Fixture::redis();
+    for setup in ["acquire m --lease 1h", "acquire r --lease 1h --kind read"] {
+        assert_eq!(start(&fixture, setup).wait().code, 0);
+    }
+    let proxy = proxy(&fixture).await;
+    let delay = Action::Delay(Duration::from_millis(600));
+    proxy.inject(
+        Trigger::command("EVALSHA").repeating(),
+        Point::AfterExecution,
+        delay,
+    );
+    let cases = [
+        ("run -w 0 a -- true", 0),
+        ("run -w 0 --once-per 36500d b -- true", 0),
+        ("run -w 0.5 --kind fair c -- true", 0),
+        ("run -w 2 --once-per 36500d m -- true", 75),
+        ("run -w 1 -x r -- true", 75),
+        ("wait -w 0 m", 75),
+    ];
+    let run = |line| start(&fixture, &format!("--url {} {line}", proxy.url()));
+    for (process, line, code) in cases.map(|(line, code)| (run(line), line, code)) {
+        let result = process.wait();
+        assert_eq!(result.code, code, "{line}: {result:?}");
+    }
+}
+
+#[test]
+fn a_connection_attempt_gets_its_own_timeout_whatever_the_wait() {
     let fixture = Fixture::redis();
     fixture.server().signal("STOP");
-    let lines = [
-        "run -w 0 a -- true",
-        "acquire -w 1 a --lease 1h",
-        "wait -w 1 a",
-    ];
-    for waiter in lines.map(|line| start(&fixture, line)) {
-        let (result, port) = (waiter.wait(), fixture.server().port());
+    let runs = ["-n", "-w 0", "-w 1"].map(|wait| start(&fixture, &format!("run {wait} a -- true")));
+    for result in runs.map(Process::wait) {
         assert_eq!(result.code, 69, "{result:?}");
-        let cause = format!("{port} did not reply before --wait ended");
-        assert!(result.stderr.contains(&cause), "{result:?}");
+        assert!(result.stderr.contains("within 3s"), "{result:?}");
     }
+}
+
+/// Runs `line`, whose grant loses its reply as an outage begins. The outage ends after the wait
+/// if the server `recovers`. If connecting has used up the wait, the command then succeeds.
+async fn lose_grant(fixture: &Fixture, line: &str, recovers: bool) -> ProcessOutput {
+    let proxy = proxy(fixture).await;
+    let grant = Trigger::matching(|request| request.iter().any(|word| word == "k"));
+    let grant = proxy.inject(grant, Point::AfterExecution, Action::Stall);
+    let line = format!("--url {} {line} -q -w 1", proxy.url());
+    let process = start(fixture, &line);
+    grant.fired().await;
+    let closed = leasehold_test::Port::reserve();
+    proxy.set_upstream(closed.number());
+    proxy.disconnect_all();
+    if recovers {
+        // The process has no output between the end of its wait and the end of the rollback.
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        proxy.set_upstream(fixture.server().port().parse().unwrap());
+    }
+    process.wait()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rollback_of_a_permit_outlasts_the_wait_or_is_reported() {
+    let fixture = Fixture::redis();
+    for setup in ["semaphore k set 5", "semaphore k acquire"] {
+        assert_eq!(start(&fixture, setup).wait().code, 0);
+    }
+    let granted = lose_grant(&fixture, "semaphore k acquire", true).await.code == 0;
+    let left = start(&fixture, "semaphore k").wait().stdout;
+    assert_eq!(left, if granted { "3\n" } else { "4\n" });
+    let result = lose_grant(&fixture, "semaphore k acquire 2", false).await;
+    assert!(result.stderr.contains("NAME release 2"), "{result:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rollback_of_a_fixed_lease_outlasts_the_wait_or_is_reported() {
+    let fixture = Fixture::redis();
+    assert_eq!(start(&fixture, "run k -- true").wait().code, 0);
+    let result = lose_grant(&fixture, "acquire k --lease 1h", true).await;
+    assert_eq!(fixture.is_free("k"), result.code != 0, "{result:?}");
+    let result = lose_grant(&fixture, "run k --lease 1h -c true", false).await;
+    assert!(
+        result.stderr.contains("may stay locked for 1h"),
+        "{result:?}"
+    );
 }

@@ -372,26 +372,16 @@ async fn addresses_contain_no_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_that_is_lost_during_a_wait_is_not_reported_as_busy() {
-    let (fixture, mut servers) = (Fixture::local(), start_three_servers().await);
-    for server in servers.chunks(1) {
-        expect(server, &["acquire", "x", "--lease=1h"], 0);
-    }
-    let run = ["run", "-q", "-E0", "-w6", "x", "--", "true"];
-    let waiter = Process::spawn(&mut command(&fixture, &servers, &run));
-    leasehold_test::eventually("a subscription", async || {
-        let mut channels = vec![];
-        for server in &servers {
-            channels.extend(server.query::<Vec<String>>(&["PUBSUB", "CHANNELS"]).await);
-        }
-        !channels.is_empty()
-    })
-    .await;
-    servers[1].kill();
-    servers[2].pause();
-    let output = waiter.wait();
-    assert_eq!(output.code, 69, "{output:?}");
-    assert_states(no_quorum(&output), &servers, &["", REFUSED, ""]);
+async fn unlock_lists_the_hold_ids_with_which_a_holder_keeps_its_majority() {
+    let (fixture, servers) = (Fixture::local(), start_three_servers().await);
+    let holder = hold(&fixture, &servers, &[]);
+    let ids: Vec<String> = servers[0].query(&["HKEYS", "x"]).await;
+    let mut unlock = vec!["unlock", "x", "--force", "--hold", &ids[0]];
+    let stderr = expect(&servers, &unlock, 75).stderr;
+    let (_, options) = stderr.split_once("the command with").unwrap();
+    unlock.extend(options.split_whitespace());
+    expect(&servers, &unlock, 0);
+    assert_eq!(holder.wait().code, 76);
 }
 
 #[tokio::test(flavor = "multi_thread")]

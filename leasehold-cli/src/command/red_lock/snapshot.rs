@@ -150,6 +150,23 @@ impl Snapshot {
         (!holders.is_empty()).then(|| format!("holder: {}", holders.join(" and ")))
     }
 
+    /// Returns the IDs that the clients of `evicted` may have kept since `before`, if they could
+    /// still be a majority.
+    pub(super) fn remaining_majority(&self, before: &Self, evicted: &[String]) -> Vec<&str> {
+        let is_evicted = |holder: &&Holder| evicted.iter().any(|id| id == holder.hold.as_str());
+        let is_kept = |holder: &&Holder| {
+            let mut evicted = before.all_holders().filter(is_evicted);
+            before.all_holders().any(|old| old.hold == holder.hold)
+                && evicted.any(|old| is_same_client(old, holder) != Some(false))
+        };
+        let kept = self.all_holders().filter(is_kept);
+        let kept = Vec::from_iter(kept.map(|holder| holder.hold.as_str()));
+        if kept.len() + self.count(|server| !server.has_replied()) < self.quorum() {
+            return vec![];
+        }
+        kept
+    }
+
     /// Formats the verdict of `status`.
     pub(crate) fn verdict(&self) -> String {
         let total = self.servers.len();
