@@ -5,6 +5,7 @@ use std::sync::{Arc, RwLock, mpsc};
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, Credentials, MutexGuard};
+use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
     App, Cluster, Deployment, Group, LONG, Nemesis, Proxy, Random, Server, TTL,
     assert_outlasts_ttl, eventually, isolated_async, step,
@@ -119,7 +120,7 @@ async fn the_outcome_of_a_repeatable_run_needs_neither_the_runtime_nor_the_main_
     assert_outlasts_ttl(&guard.lease()).await;
     let _blocked = app.block().await;
     proxy.set_upstream(0);
-    proxy.disconnect(0);
+    proxy.set_connection_flow(0, Direction::Requests, Flow::Stopped);
     drop(guard);
     let job = Client::connect(&server.url())
         .await

@@ -5,14 +5,13 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use super::exit::EXIT_TIMEOUT;
 use super::hold::Hold;
 use super::reaper::PendingOutcome;
 use super::retry::Retry;
 use super::shared::Shared;
-use super::shutdown::ShutdownReason;
 use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
@@ -96,11 +95,10 @@ impl Recorder {
             pending: Some((engine.reaper.pending_outcome(), sender)),
         };
         let options = RequestOptions::new(now.after(wait));
-        let write = if self.may_be_repeated {
-            self.write_on_renewal_thread(shared, options)
-        } else {
-            self.write(shared, options)
-        };
+        let write = self.write(shared, options.clone());
+        if self.may_be_repeated {
+            self.repeat_on_renewal_thread(shared, options.deadline);
+        }
         engine.reaper.spawn(task.run(write));
         OutcomeWrite(ended)
     }
@@ -110,17 +108,20 @@ impl Recorder {
         log!(warn, "cannot record how the job's run ended", lock, error);
     }
 
-    /// The mutex is no longer renewed, so a blocked runtime must not delay the outcome.
-    fn write_on_renewal_thread(
-        self: &Arc<Self>,
-        shared: &Arc<Shared>,
-        options: RequestOptions,
-    ) -> Write {
-        self.end(shared);
-        let (this, client) = (Arc::clone(self), Arc::clone(shared));
-        let (sender, result) = oneshot::channel();
-        shared.spawn_renewal(async move { drop(sender.send(this.write(&client, options).await)) });
-        Box::pin(async { result.await.map_err(|_| ShutdownReason::RuntimeShutDown)? })
+    /// Writes the outcome again unless it is settled soon. The mutex is no longer renewed, so the
+    /// outcome must not wait for a blocked runtime or a stalled main connection.
+    fn repeat_on_renewal_thread(self: &Arc<Self>, shared: &Arc<Shared>, deadline: Timestamp) {
+        let (this, client) = (Arc::downgrade(self), Arc::downgrade(shared));
+        let (clock, delay) = (shared.clock, self.hold.remaining() / 8);
+        shared.spawn_renewal(async move {
+            clock.sleep(delay).await;
+            if let Some((this, client)) = this.upgrade().zip(client.upgrade()) {
+                let mut options = client.renewal_options(deadline);
+                options.track = false;
+                // The first write reports a failure.
+                let _ = this.write(&client, options).await;
+            }
+        });
     }
 
     /// Submits the outcome before returning. The future retries it until the deadline.
@@ -146,7 +147,11 @@ impl Recorder {
                     return Err(error);
                 }
                 // The store accepted the start of the run, so a refusal may be brief.
-                if !error.is_retryable() && !matches!(error, Error::Refused(_)) {
+                let is_worth_waiting = this.may_be_repeated && matches!(error, Error::Refused(_));
+                if !error.is_retryable()
+                    && !is_worth_waiting
+                    && !store.may_accept_login_again(&error)
+                {
                     break Err(error);
                 }
                 retry.back_off(shared.clock, options.deadline, error)?.await;
@@ -157,24 +162,18 @@ impl Recorder {
         })
     }
 
+    /// Submits the outcome once, unless it is settled. The first call ends the run.
     fn submit(&self, shared: &Shared, options: RequestOptions) -> Response<()> {
-        match self.end(shared) {
-            Some(update) => shared.store.submit(update, options),
-            None => Response::ready(()),
-        }
-    }
-
-    /// Ends the run at the first call. Returns its outcome, unless that is settled.
-    fn end(&self, shared: &Shared) -> Option<Update> {
         let (is_lost, now) = (self.hold.loss().is_some(), shared.clock.now());
         let mut state = self.state.lock();
         let update = match &*state {
             State::Running(outcome) => self.update(outcome, is_lost, now),
             State::Ended(update) => update.clone(),
-            State::Settled => return None,
+            State::Settled => return Response::ready(()),
         };
         *state = State::Ended(update.clone());
-        Some(update)
+        drop(state);
+        shared.store.submit(update, options)
     }
 
     fn update(&self, outcome: &RunOutcome, is_lost: bool, now: Timestamp) -> Update {
