@@ -25,7 +25,7 @@ use tokio::task::{coop, yield_now};
 
 use super::driver::{Driver, Standby};
 use super::handle::Handle;
-use super::window::Window;
+use super::window::{Window, Write};
 use crate::model::Timestamp;
 use crate::store::{Clock, InFlight};
 use crate::sync::Mutex;
@@ -175,14 +175,12 @@ async fn run(
         handle,
         batches: VecDeque::new(),
         window: Window::new(),
-        now: Clock::Boot.now(),
     };
     let driver_waker = Arc::new(DriverWaker::default());
     let waker = Waker::from(Arc::clone(&driver_waker));
     let (mut requests, mut last_write) = (vec![], 0);
     loop {
         let (before, now) = (requests.len(), Clock::Boot.now());
-        in_flight.now = now;
         in_flight.window.advance(now);
         while let Poll::Ready(1..) = poll!(pin!(urgent.recv_many(&mut requests, usize::MAX))) {}
         let is_full = loop {
@@ -199,14 +197,15 @@ async fn run(
         }
         if !requests.is_empty() {
             last_write = requests.len();
-            driver_waker.muted(|| in_flight.send_all(requests.drain(..)));
+            let write = in_flight.window.write(last_write, now);
+            driver_waker.muted(|| in_flight.send_all(requests.drain(..), write));
         }
         let poll_driver = |task: &mut Context<'_>| {
             driver_waker.task.register(task.waker());
             Poll::Ready(driver.as_mut().poll(&mut Context::from_waker(&waker)))
         };
         let is_closed = poll_fn(poll_driver).await.is_ready();
-        if in_flight.deliver_replies() && is_full {
+        if in_flight.deliver_replies(now) && is_full {
             *backlog_moved_at.lock() = now;
         }
         if is_closed {
@@ -251,14 +250,13 @@ impl Wake for DriverWaker {
 /// They need no waker: only the driver completes them, and the task polls them after it.
 struct InFlightBatches {
     handle: Handle,
-    /// Each with its number of requests and the time at which it was sent.
-    batches: VecDeque<(BoxFuture<'static, ()>, usize, Timestamp)>,
+    /// Each with its number of requests.
+    batches: VecDeque<(BoxFuture<'static, ()>, usize, Write)>,
     window: Window,
-    now: Timestamp,
 }
 
 impl InFlightBatches {
-    fn send_all(&mut self, requests: impl Iterator<Item = QueuedRequest>) {
+    fn send_all(&mut self, requests: impl Iterator<Item = QueuedRequest>, write: Write) {
         let mut commands = vec![];
         for request in requests {
             match request {
@@ -266,18 +264,22 @@ impl InFlightBatches {
                 QueuedRequest::Pipeline(_, reply) if !reply.ticket.take() => {}
                 QueuedRequest::Commands(request, reply) => commands.push((request, reply)),
                 QueuedRequest::Pipeline(pipeline, ReplySender { reply, .. }) => {
-                    self.send_commands(&mut commands);
-                    self.send(pipeline, 1, |replies| drop(reply.send(replies)));
+                    self.send_commands(&mut commands, write);
+                    self.send(pipeline, 1, write, |replies| drop(reply.send(replies)));
                 }
             }
             if commands.len() == MAX_BATCH {
-                self.send_commands(&mut commands);
+                self.send_commands(&mut commands, write);
             }
         }
-        self.send_commands(&mut commands);
+        self.send_commands(&mut commands, write);
     }
 
-    fn send_commands(&mut self, requests: &mut Vec<(Commands, Option<ReplySender<Value>>)>) {
+    fn send_commands(
+        &mut self,
+        requests: &mut Vec<(Commands, Option<ReplySender<Value>>)>,
+        write: Write,
+    ) {
         if requests.is_empty() {
             return;
         }
@@ -290,7 +292,7 @@ impl InFlightBatches {
                 Commands::Two(first, second) => pipeline.add_command(first).add_command(second),
             };
         }
-        self.send(pipeline, senders.len(), |replies| {
+        self.send(pipeline, senders.len(), write, |replies| {
             let mut replies = replies.map(Vec::into_iter);
             for (sender, has_two) in senders {
                 let reply = match &mut replies {
@@ -309,6 +311,7 @@ impl InFlightBatches {
         &mut self,
         pipeline: Pipeline,
         requests: usize,
+        write: Write,
         deliver: impl FnOnce(RedisResult<Vec<Value>>) + Send + 'static,
     ) {
         let mut handle = self.handle.clone();
@@ -317,18 +320,18 @@ impl InFlightBatches {
         });
         // The first poll hands the batch to the driver, whose channel has no limit.
         if !poll_without_waker(&mut batch) {
-            self.batches.push_back((batch, requests, self.now));
             self.window.on_sent(requests);
+            self.batches.push_back((batch, requests, write));
         }
     }
 
     /// Returns `true` if there were any.
-    fn deliver_replies(&mut self) -> bool {
+    fn deliver_replies(&mut self, now: Timestamp) -> bool {
         let before = self.batches.len();
-        while let Some((batch, requests, sent_at)) = self.batches.front_mut()
+        while let Some((batch, requests, write)) = self.batches.front_mut()
             && poll_without_waker(batch)
         {
-            self.window.on_replies(*requests, self.now.since(*sent_at));
+            self.window.on_replies(*requests, *write, now);
             self.batches.pop_front();
         }
         self.batches.len() < before

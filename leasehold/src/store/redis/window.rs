@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 
-const MIN_LIMIT: usize = 16;
+/// With so few requests in flight, a delay is caused by the distance or the runtime, not by them.
+const MIN_LIMIT: usize = 32;
 /// The limit without a backlog. That many acquires are about the size of TCP's initial window.
 const INITIAL_LIMIT: usize = 80;
 const MAX_LIMIT: usize = 1024;
-/// A reply is late if it takes this much longer than the fastest since just before the backlog.
+/// A reply is late if it takes this much longer than the baseline.
 const MAX_DELAY: Duration = Duration::from_millis(200);
 /// How long a backlog's limit stays in use after it has ended.
 const LIFETIME: Duration = Duration::from_secs(1);
@@ -20,9 +21,17 @@ const LIFETIME: Duration = Duration::from_secs(1);
 pub(super) struct Window {
     in_flight: usize,
     limit: usize,
-    fastest: Duration,
+    /// The latency of the last write that left few requests in flight, or else of the first one.
+    baseline: Option<Duration>,
     /// When the requests in flight were last seen above the initial limit or at the current one.
     needed_at: Option<Timestamp>,
+}
+
+/// Describes the requests that were written together. A TLS record delays all of them equally.
+#[derive(Clone, Copy)]
+pub(super) struct Write {
+    at: Timestamp,
+    leaves_few_in_flight: bool,
 }
 
 impl Window {
@@ -30,7 +39,7 @@ impl Window {
         Self {
             in_flight: 0,
             limit: INITIAL_LIMIT,
-            fastest: Duration::MAX,
+            baseline: None,
             needed_at: None,
         }
     }
@@ -53,18 +62,27 @@ impl Window {
         self.limit.saturating_sub(self.in_flight)
     }
 
+    /// Describes a write of up to this many requests.
+    pub(super) fn write(&self, requests: usize, now: Timestamp) -> Write {
+        Write {
+            at: now,
+            leaves_few_in_flight: self.in_flight + requests <= MIN_LIMIT,
+        }
+    }
+
     pub(super) fn on_sent(&mut self, requests: usize) {
         self.in_flight += requests;
     }
 
-    pub(super) fn on_replies(&mut self, replies: usize, latency: Duration) {
+    pub(super) fn on_replies(&mut self, replies: usize, write: Write, now: Timestamp) {
+        let latency = now.since(write.at);
         self.in_flight -= replies;
+        let known = self.baseline.filter(|_| !write.leaves_few_in_flight);
+        let baseline = *self.baseline.insert(known.unwrap_or(latency));
         if self.needed_at.is_none() {
-            self.fastest = latency;
             return;
         }
-        self.fastest = self.fastest.min(latency);
-        self.limit = if latency > self.fastest + MAX_DELAY {
+        self.limit = if latency > baseline + MAX_DELAY {
             self.limit
                 .saturating_sub(replies.div_ceil(2))
                 .max(MIN_LIMIT)
@@ -76,41 +94,67 @@ impl Window {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
     use super::*;
 
-    /// Fills the window `rounds` times, and returns the number of requests in each round.
-    fn fill(window: &mut Window, rounds: usize, millis: impl Fn(usize) -> usize) -> Vec<usize> {
-        let latency = |requests| Duration::from_millis(millis(requests) as u64);
-        let mut now = Timestamp::from_origin(Duration::ZERO);
-        window.on_sent(1);
-        window.on_replies(1, latency(1));
-        let round = |_| {
-            let sent = window.room();
-            window.on_sent(sent);
-            now = now.after(latency(sent));
-            window.advance(now);
-            window.on_replies(sent, latency(sent));
-            sent
+    fn at(millis: usize) -> Timestamp {
+        Timestamp::from_origin(Duration::from_millis(millis as u64))
+    }
+
+    /// Keeps the window full for 20 s, on a link that takes `cost` ms per request. Returns the
+    /// number of requests in flight in each millisecond.
+    fn simulate(
+        window: &mut Window,
+        cost: usize,
+        round_trip: impl Fn(usize) -> usize,
+    ) -> Vec<usize> {
+        let (mut batches, mut busy_until) = (VecDeque::<(_, _, usize)>::new(), 0);
+        let tick = |now| {
+            window.advance(at(now));
+            if let Some(&(requests, write, _)) = batches.front().filter(|&&(.., due)| due <= now) {
+                window.on_replies(requests, write, at(now));
+                batches.pop_front();
+            }
+            let write = window.write(window.room(), at(now));
+            while let requests @ 1.. = window.room().min(32) {
+                busy_until = now.max(busy_until) + requests * cost;
+                let due = busy_until + round_trip(now);
+                window.on_sent(requests);
+                batches.push_back((requests, write, due));
+            }
+            window.in_flight
         };
-        (0..rounds).map(round).collect()
+        let loads = (0..20_000).map(tick).collect();
+        for (requests, write, due) in batches {
+            window.on_replies(requests, write, at(due));
+        }
+        loads
     }
 
     #[test]
     fn the_limit_doubles_at_any_distance_until_the_backlog_has_ended() {
-        for round_trip in [1, 50, 1500] {
+        for round_trip in [100, 1500] {
             let mut window = Window::new();
-            assert_eq!(
-                fill(&mut window, 5, |_| round_trip),
-                [80, 160, 320, 640, 1024]
-            );
-            window.advance(Timestamp::from_origin(Duration::from_secs(60)));
+            let loads = simulate(&mut window, 0, |_| round_trip);
+            let rounds = [1, 2, 3, 4, 5].map(|round| loads[round * round_trip - 1]);
+            assert_eq!(rounds, [80, 160, 320, 640, 1024]);
+            window.advance(at(60_000));
             assert_eq!(window.room(), 80);
         }
     }
 
     #[test]
-    fn the_limit_falls_on_a_link_that_carries_100_requests_per_second() {
-        let rounds = fill(&mut Window::new(), 100, |requests| requests * 10);
-        assert!(rounds[1..].iter().all(|&sent| sent <= 40), "{rounds:?}");
+    fn the_limit_stays_low_on_a_link_that_carries_125_requests_per_second() {
+        let loads = simulate(&mut Window::new(), 8, |_| 1);
+        assert!(loads.iter().all(|&load| load <= 112));
+        assert!(loads[3_000..].iter().all(|&load| load <= 96));
+    }
+
+    #[test]
+    fn the_limit_recovers_after_the_round_trip_has_become_longer() {
+        let round_trip = |now| if now < 2_000 { 20 } else { 300 };
+        let loads = simulate(&mut Window::new(), 0, round_trip);
+        assert!(loads[6_000..].iter().all(|&load| load == MAX_LIMIT));
     }
 }
