@@ -16,6 +16,7 @@ use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::sync::Mutex;
 use crate::telemetry;
+use crate::threads::is_renewal_thread;
 
 /// A connection is closed after this many response timeouts without any reply.
 const MAX_TIMEOUTS: u32 = 2;
@@ -123,7 +124,8 @@ impl Connection {
     /// the server may have executed the request.
     ///
     /// The response timeout does not run while a backlog moves. Otherwise a queued request, such as
-    /// a release, would lose its place each time, and might never be sent.
+    /// a release, would lose its place each time, and might never be sent. On the renewal thread,
+    /// a backlog also postpones `deadline`.
     ///
     /// The timer runs on the caller's runtime, so a call times out even if the client's is blocked.
     pub(super) async fn receive<T>(
@@ -132,7 +134,16 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<T> {
         let started = Clock::Boot.now();
-        let limit = |since: Timestamp| deadline.min(since.after(self.response_timeout));
+        // A renewal has passed the queue, and its retry would follow as many written requests.
+        let (timeout, deadline) = if is_renewal_thread() {
+            (
+                self.response_timeout.min(deadline.since(started)),
+                Timestamp::NEVER,
+            )
+        } else {
+            (self.response_timeout, deadline)
+        };
+        let limit = |since: Timestamp| deadline.min(since.after(timeout));
         let (mut silent_since, mut next_check) = (started, started);
         let reply = loop {
             next_check = next_check.after(SLOW_REPLY).min(limit(silent_since));
