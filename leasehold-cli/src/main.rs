@@ -13,6 +13,7 @@ mod output;
 mod pages;
 mod platform;
 mod signals;
+mod stderr;
 mod supervise;
 mod view;
 

@@ -20,7 +20,7 @@ pub(crate) fn print_stderr(line: &str) {
 pub(crate) fn print_stderr_lines<'a>(lines: impl IntoIterator<Item = &'a str>) {
     let format = |line| format!("leasehold: {}\n", escaped(&shortened(line)));
     let text: String = lines.into_iter().map(format).collect();
-    let _ = io::stderr().write_all(text.as_bytes());
+    crate::stderr::write(text);
 }
 
 /// Prints one line on stdout and flushes it.

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 
 use crate::platform::open_terminal;
-use crate::platform::sys::{self, Action};
+use crate::platform::sys::{self, Action, Received};
 
 /// The signals that request termination.
 const TERMINATING: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
@@ -87,12 +87,27 @@ impl Signals {
 
     /// Waits for the next signal. Cancel safe.
     pub(crate) async fn next(&mut self) -> Caught {
-        match self.socket.read_u8().await.map(i32::from) {
-            Ok(SIGCONT) => Caught::Continued,
-            Ok(number) => Caught::Forward(number),
-            // The runtime is shutting down.
-            Err(_) => std::future::pending().await,
+        match self.receive().await.number {
+            SIGCONT => Caught::Continued,
+            number => Caught::Forward(number),
         }
+    }
+
+    /// Like [`Self::next`], but also returns the sender.
+    pub(crate) async fn receive(&mut self) -> Received {
+        let mut bytes = [0; _];
+        match self.socket.read(&mut bytes).await {
+            Ok(1..) => Received::decode(bytes),
+            // The runtime is shutting down.
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// Returns a signal that has arrived, even if the runtime has not noticed it yet.
+    pub(crate) fn try_receive(&self) -> Option<Received> {
+        let mut bytes = [0; _];
+        rustix::io::read(&self.socket, &mut bytes).ok()?;
+        Some(Received::decode(bytes))
     }
 
     /// Waits for a signal that cancels a wait, and returns its number. Cancel safe.

@@ -1,16 +1,18 @@
 //! Runs CMD under a lock that is already held, and then releases the lock.
 
 mod cause;
+mod stop;
 
 use std::ffi::OsString;
 use std::future::pending;
 use std::io;
-use std::pin::pin;
 use std::time::Duration;
 
-use leasehold::{ActiveRun, Error, Lease, LeaseState, RunOutcome};
+use leasehold::{ActiveRun, Client, Error, Lease, LeaseState, RunOutcome};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
+use self::stop::StopRequests;
 use super::locks::AnyGuard;
 use super::once_per;
 use super::session::Cleanup;
@@ -18,8 +20,9 @@ use crate::config::{Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
-use crate::signals::{Caught, Signals, is_terminating};
-use crate::supervise::{Job, Report, SupervisorHandle, describe_failure, reap_orphans};
+use crate::signals::{Signals, is_forwarded};
+use crate::stderr::NonBlocking;
+use crate::supervise::{Helpers, Job, Report, SupervisorHandle, describe_failure, reap_orphans};
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,19 +38,23 @@ pub(super) struct Finished {
 pub(super) async fn execute(
     task: &Run,
     store: &StoreConfig,
+    clients: &[Client],
     mut guard: AnyGuard,
     signals: &mut Signals,
     cleanup: &mut Cleanup,
 ) -> Result<Finished, CommandError> {
     let min_hold = sleep(task.min_hold);
+    // A full stderr must delay neither renewals, nor the deadline's updates, nor the release.
+    let _stderr = NonBlocking::start();
+    let (lease, (on_loss, loss)) = (guard.lease(), oneshot::channel());
     let execution = Execution {
         task,
         store,
         guard: &guard,
         signals,
         lost: false,
-        signalled: false,
-        stop_requested: false,
+        on_loss: Some(on_loss),
+        stop_requests: StopRequests::default(),
         terminated: false,
         has_exited: false,
         timed_out: false,
@@ -55,16 +62,20 @@ pub(super) async fn execute(
         finished: false,
         pause: None,
     };
-    let outcome = execution.supervise().await?;
-    cleanup.signalled = if outcome.lost {
-        outcome.stop_requested
-    } else {
-        outcome.signalled
+    let explain_loss = async {
+        if let Ok(pause) = loss.await {
+            let names = quoted(&task.locks.sorted_names(), " and ");
+            let cause = cause::describe(&names, &lease, task.lease, pause, store, clients).await;
+            cause.lines().for_each(print_stderr);
+        }
     };
-    let lease = guard.lease();
+    let (supervised, ()) = tokio::join!(execution.supervise(), explain_loss);
+    let (outcome, mut helpers) = supervised?;
+    cleanup.signalled = outcome.stop_requested;
     // Even an expired timer waits for the next tick.
-    if !outcome.lost && !outcome.signalled && !task.min_hold.is_zero() {
+    if !outcome.lost && !outcome.stop_requested && !task.min_hold.is_zero() {
         // `--min-hold` may keep this process alive for hours, so do not let orphans become zombies.
+        drop(std::mem::take(&mut helpers));
         let reap = async {
             reap_orphans().await;
             pending::<()>().await;
@@ -93,7 +104,8 @@ pub(super) async fn execute(
         }
         guard.hand_over().await
     };
-    let released = cleanup.run(signals, release).await;
+    let reap = async { drop(helpers) };
+    let (released, ()) = tokio::join!(biased; cleanup.run(signals, release), reap);
     let exit = if outcome.lost {
         Exit::Lost
     } else {
@@ -147,10 +159,9 @@ struct Execution<'a> {
     signals: &'a mut Signals,
     /// Whether the command is being terminated because the lock is lost or about to expire.
     lost: bool,
-    /// Whether this process has received a terminating signal.
-    signalled: bool,
-    /// Like `signalled`, but ignores a `SIGHUP` that arrived before the loss.
-    stop_requested: bool,
+    /// Starts the search for the cause of a loss, given the length of a recent pause.
+    on_loss: Option<oneshot::Sender<Option<Duration>>>,
+    stop_requests: StopRequests,
     /// Whether the supervisor is terminating the command, and has reported no survivors.
     terminated: bool,
     /// Whether the command exited before the supervisor began to terminate it.
@@ -169,7 +180,6 @@ struct Execution<'a> {
 struct Outcome {
     exit: Exit,
     lost: bool,
-    signalled: bool,
     stop_requested: bool,
     terminated: bool,
     timed_out: bool,
@@ -177,60 +187,72 @@ struct Outcome {
 
 impl Execution<'_> {
     /// Starts the command, and handles events until it has exited.
-    async fn supervise(mut self) -> Result<Outcome, CommandError> {
+    async fn supervise(mut self) -> Result<(Outcome, Helpers), CommandError> {
         let lease = self.guard.lease();
         let started = SupervisorHandle::start(Job {
             command: &self.task.command,
             names: &self.names(),
             lease: &lease,
             grace: self.task.grace,
+            max_hold: self.task.max_hold,
             hold_files: self.guard.hold_files()?,
             inherit_hold_files: self.task.inherit,
             environment: self.environment(),
         });
-        match started {
+        let helpers = match started {
             Ok(supervisor) => self.handle_events(supervisor, &lease).await,
-            Err(error) => report_setup_failure(&error),
+            Err(error) => {
+                report_setup_failure(&error);
+                Helpers::default()
+            }
+        };
+        // The job's last signal must not interrupt what follows.
+        while let Some(signal) = self.signals.try_receive() {
+            self.stop_requests.record(signal, self.lost);
         }
-        Ok(Outcome {
-            exit: self.exit.unwrap_or(Exit::Internal),
+        let exit = self.exit.unwrap_or(Exit::Internal);
+        let outcome = Outcome {
+            exit,
             lost: self.lost,
-            signalled: self.signalled,
-            stop_requested: self.stop_requested,
+            stop_requested: self.stop_requests.any(exit, self.lost),
             terminated: self.terminated && !self.has_exited,
             timed_out: self.timed_out,
-        })
+        };
+        Ok((outcome, helpers))
     }
 
-    async fn handle_events(&mut self, mut supervisor: SupervisorHandle, lease: &Lease) {
+    async fn handle_events(&mut self, mut supervisor: SupervisorHandle, lease: &Lease) -> Helpers {
         let period = LEASE_POLL_INTERVAL.min(self.task.lease.length() / 10);
         let mut lease_poll = interval_at(Instant::now() + period, period);
         lease_poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut max_hold = pin!(sleep(self.task.max_hold.unwrap_or(Duration::MAX)));
         loop {
             tokio::select! {
                 biased;
                 () = lease.lost(), if !self.lost => {
-                    // Notify the supervisor before printing, which blocks if stderr is a full pipe.
                     supervisor.terminate();
                     self.on_lock_lost(&supervisor);
                 }
-                () = &mut max_hold, if !self.lost => self.on_max_hold(&supervisor),
                 _ = lease_poll.tick() => {
                     self.detect_pause(&supervisor);
                     supervisor.sync(lease);
                 }
-                caught = self.signals.next() => self.on_signal(caught, &supervisor),
+                signal = self.signals.receive() => if is_forwarded(signal.number) {
+                    self.stop_requests.record(signal, self.lost);
+                    supervisor.forward(signal.number);
+                },
                 report = supervisor.next() => match report {
                     Some(report) => self.on_report(report, &supervisor),
                     None => break,
                 },
             }
         }
-        if !self.finished {
+        if self.finished {
+            supervisor.into_helpers()
+        } else {
             let survivors = supervisor.terminate_orphans().await;
             self.on_supervisor_killed();
             self.on_finished(survivors);
+            Helpers::default()
         }
     }
 
@@ -252,6 +274,10 @@ impl Execution<'_> {
                     .get_or_insert_with(|| Exit::Command(code.try_into().unwrap_or(u8::MAX)));
             }
             Report::Signaled(number) => self.exit = self.exit.or(Some(Exit::Signal(number))),
+            Report::TimedOut => self.on_max_hold(),
+            Report::OwnSignal(pid) => _ = self.stop_requests.own.insert(pid),
+            Report::AnonymousSignal(pid) => _ = self.stop_requests.anonymous.insert(pid),
+            Report::Closed => {}
             Report::Orphaned => self.has_exited = true,
             Report::Draining(pid) => self.report_drain(pid),
             Report::Expiring => {
@@ -263,20 +289,7 @@ impl Execution<'_> {
         }
     }
 
-    fn on_signal(&mut self, caught: Caught, supervisor: &SupervisorHandle) {
-        let Caught::Forward(number) = caught else {
-            return;
-        };
-        self.signalled |= is_terminating(number);
-        // A daemon that is still running takes SIGHUP as a request to reload.
-        let is_reload = number == libc::SIGHUP && !self.lost;
-        self.stop_requested |= is_terminating(number) && !is_reload;
-        supervisor.forward(number);
-    }
-
-    /// Terminates the command as if the lock were lost.
-    fn on_max_hold(&mut self, supervisor: &SupervisorHandle) {
-        supervisor.terminate();
+    fn on_max_hold(&mut self) {
         (self.lost, self.timed_out) = (true, true);
         let name = self.names();
         print_stderr(&format!(
@@ -358,9 +371,9 @@ impl Execution<'_> {
             LeaseState::Lost => format!("lost the lock on {name}; terminating the command"),
             _ => format!("the lease on {name} is about to expire; terminating the command"),
         });
-        let pause = self.pause.map(|(_, length)| length);
-        let cause = cause::describe(&name, &lease, self.task.lease, pause, &self.store.sources);
-        cause.lines().for_each(print_stderr);
+        if let Some(on_loss) = self.on_loss.take() {
+            let _ = on_loss.send(self.pause.map(|(_, length)| length));
+        }
     }
 }
 

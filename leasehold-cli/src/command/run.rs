@@ -116,7 +116,7 @@ async fn run_under_lock(
             Err(exit) => return Ok(exit),
         };
         report_acquired(task, &guard, start.elapsed());
-        let finished = execute(task, store, guard, signals, cleanup).await?;
+        let finished = execute(task, store, clients, guard, signals, cleanup).await?;
         if !(finished.may_restart && matches!(task.mode, Mode::Elect(_))) {
             return Ok(finished.exit);
         }

@@ -75,6 +75,7 @@ fn exit_if_tokio_lacks_a_thread() {
             return previous(panic);
         };
         print_stderr(&format!("cannot start a thread: {cause}"));
+        crate::stderr::flush();
         std::process::exit(Exit::Internal.code().into());
     }));
 }

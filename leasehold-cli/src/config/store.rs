@@ -116,7 +116,12 @@ impl StoreConfig {
 
     /// Names the first store in a message. Omits the user name, which may be a misplaced password.
     pub(crate) fn address(&self) -> String {
-        let Some(url) = self.parsed.first() else {
+        self.address_of(0)
+    }
+
+    /// Like [`Self::address`], for the URL at `index`.
+    pub(crate) fn address_of(&self, index: usize) -> String {
+        let Some(url) = self.parsed.get(index) else {
             return "the local store".to_owned();
         };
         let url = url.without_passwords().to_string_lossy();

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::CStr;
+use std::fmt::Display;
 use std::io::Read;
+use std::sync::OnceLock;
 use std::{fs, io};
 
 use rustix::process::{
@@ -16,6 +18,9 @@ use super::process::{Process, subtrees};
 
 /// How often a scan lists `/proc` at most, to find the processes that started during it.
 const MAX_LISTINGS: usize = 4;
+
+/// The unit of the times in `/proc`.
+const TICK_MS: u64 = 10;
 
 pub(super) struct Linux;
 
@@ -33,6 +38,31 @@ impl Platform for Linux {
         let _ = rustix::thread::set_name(name);
     }
 
+    fn has_name(&self, pid: Pid, name: &CStr) -> bool {
+        let comm = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
+        shows_our_pids() && comm.trim_ascii_end() == name.to_bytes()
+    }
+
+    fn process(&self, pid: Pid) -> Option<Process> {
+        read_stat(pid.as_raw_pid()).filter(|_| shows_our_pids())
+    }
+
+    fn children(&self, parent: Pid) -> Vec<Pid> {
+        let threads = fs::read_dir(format!("/proc/{parent}/task"))
+            .ok()
+            .filter(|_| shows_our_pids());
+        let mut children = Vec::new();
+        for thread in threads.into_iter().flatten().flatten() {
+            let list = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+            children.extend(
+                list.split(' ')
+                    .flat_map(str::parse)
+                    .filter_map(Pid::from_raw),
+            );
+        }
+        children
+    }
+
     fn disable_core_dump(&self) {
         let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     }
@@ -41,8 +71,8 @@ impl Platform for Linux {
         true
     }
 
-    fn adopt_orphans(&self, enabled: bool) -> io::Result<()> {
-        Ok(set_child_subreaper(enabled.then(getpid))?)
+    fn adopt_orphans(&self) -> io::Result<()> {
+        Ok(set_child_subreaper(Some(getpid()))?)
     }
 
     fn die_with_parent(&self) -> io::Result<()> {
@@ -70,6 +100,12 @@ impl Platform for Linux {
     }
 }
 
+/// Returns `true` if `/proc` belongs to the PID namespace of this process.
+fn shows_our_pids() -> bool {
+    static RESULT: OnceLock<bool> = OnceLock::new();
+    *RESULT.get_or_init(|| namespace_ids("self", "NSpid:").len() == 1)
+}
+
 /// Converts the IDs from a `/proc` that is `depth` PID namespaces above ours, as after
 /// `unshare --pid` without `--mount-proc`. Parents must precede their children.
 fn translate(processes: Vec<Process>, depth: usize) -> Vec<Process> {
@@ -93,7 +129,7 @@ fn translate(processes: Vec<Process>, depth: usize) -> Vec<Process> {
 }
 
 /// Returns an ID of the process in each of its PID namespaces, starting with that of `/proc`.
-fn namespace_ids(pid: Pid, label: &str) -> Vec<i32> {
+fn namespace_ids(pid: impl Display, label: &str) -> Vec<i32> {
     let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
     let ids = status.lines().find_map(|line| line.strip_prefix(label));
@@ -119,10 +155,15 @@ fn parse_stat(stat: &[u8]) -> Option<Process> {
     // A process whose main thread has exited shows as a zombie while its other threads run.
     let dead = matches!(fields.nth(14), None | Some("0" | "1")) && matches!(state, "Z" | "X");
     let mut process = Process::new(pid.parse().ok()?, parent, group, dead)?;
-    process.ignored = fields
-        .nth(12)
-        .and_then(|mask| mask.parse().ok())
-        .unwrap_or(0);
+    let mut number = |skip| {
+        fields
+            .nth(skip)
+            .and_then(|n| n.parse::<u64>().ok())
+            .unwrap_or(0)
+    };
+    process.started = number(1) * TICK_MS;
+    let (blocked, ignored, caught) = (number(9), number(0), number(0));
+    (process.ignored, process.survived) = (ignored, blocked | ignored | caught);
     Some(process)
 }
 

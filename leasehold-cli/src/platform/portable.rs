@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use rustix::process::{Resource, Rlimit, setrlimit};
+use rustix::process::{Pid, Resource, Rlimit, setrlimit};
 use rustix::time::ClockId;
 
 use super::process::Process;
@@ -24,6 +24,22 @@ pub(crate) trait Platform {
     /// Sets the name that ps(1) shows, if possible.
     fn set_process_name(&self, _name: &CStr) {}
 
+    /// Returns `true` if the process is known to have this name.
+    fn has_name(&self, _pid: Pid, _name: &CStr) -> bool {
+        false
+    }
+
+    /// Returns a process, if that is possible without reading the process table.
+    fn process(&self, _pid: Pid) -> Option<Process> {
+        None
+    }
+
+    /// Returns the children that can be found without reading the process table, even if it hides
+    /// them.
+    fn children(&self, _parent: Pid) -> Vec<Pid> {
+        Vec::new()
+    }
+
     /// Prevents a core dump of this process.
     fn disable_core_dump(&self) {
         let (current, maximum) = (Some(0), Some(0));
@@ -35,8 +51,8 @@ pub(crate) trait Platform {
         false
     }
 
-    /// Sets whether descendants whose parent exits become children of this process.
-    fn adopt_orphans(&self, _enabled: bool) -> io::Result<()> {
+    /// Makes descendants whose parent exits children of this process.
+    fn adopt_orphans(&self) -> io::Result<()> {
         Ok(())
     }
 

@@ -14,6 +14,10 @@ pub(crate) struct Process {
     pub(crate) dead: bool,
     /// Bit n - 1 is set if the process is known to ignore signal n.
     pub(super) ignored: u64,
+    /// The same for the signals that it ignores, blocks or catches.
+    pub(super) survived: u64,
+    /// When the process started, in milliseconds since boot, or 0 if that is unknown.
+    pub(crate) started: u64,
 }
 
 impl Process {
@@ -26,7 +30,13 @@ impl Process {
             group,
             dead,
             ignored: 0,
+            survived: 0,
+            started: 0,
         })
+    }
+
+    pub(crate) fn survives(&self, signal: i32) -> bool {
+        self.survived & (1 << (signal - 1)) != 0
     }
 
     pub(crate) fn ignores(&self, signal: i32) -> bool {

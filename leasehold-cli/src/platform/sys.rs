@@ -1,7 +1,11 @@
-//! The system calls for which no crate has a safe interface. This is the only `unsafe` code.
+//! The only `unsafe` code: system calls for which no crate has a safe interface, a hook that runs
+//! before `main`, and a write to the memory of `argv`.
+//!
+//! The fork functions have preconditions that the compiler cannot check. They are not marked
+//! `unsafe` only so that the keyword stays in this file.
 #![expect(unsafe_code, reason = "see the module's description")]
 
-use std::ffi::{CStr, c_char, c_int};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ops::Deref;
 use std::os::fd::{IntoRawFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
@@ -39,8 +43,9 @@ extern "C" fn preserve_inherited_state() {
         IGNORED_AT_START.fetch_or(u64::from(action == libc::SIG_IGN) << (number - 1), SeqCst);
     }
     for _ in (0..3).filter(|&stream| descriptor_flags(stream).is_none()) {
-        // SAFETY: The path is a C string. The file gets the stream's number, until the next exec.
-        unsafe { libc::open(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC) };
+        // The file gets the stream's number, until the next exec.
+        let file = rustix::fs::open(c"/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
+        let _ = file.map(IntoRawFd::into_raw_fd);
     }
 }
 
@@ -67,15 +72,41 @@ pub(crate) fn ignored_at_start(number: i32) -> bool {
 pub(crate) enum Action {
     Default,
     Ignore,
-    /// Writes the signal's number to the [`signal_socket`].
+    /// Writes a [`Received`] to the [`signal_socket`].
     Report,
 }
 
+/// A reported signal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Received {
+    pub(crate) number: i32,
+    /// `None` for the kernel, and for a process outside this PID namespace.
+    pub(crate) sender: Option<Pid>,
+}
+
+impl Received {
+    /// A pid has at most 22 bits.
+    pub(crate) fn decode([number, a, b, c]: [u8; 4]) -> Self {
+        Self {
+            number: number.into(),
+            sender: Pid::from_raw(i32::from_le_bytes([a, b, c, 0])),
+        }
+    }
+}
+
 pub(crate) fn set_action(number: i32, action: Action) {
-    extern "C" fn report(number: c_int) {
-        let (errno, bytes) = (Errno::last_raw(), number.to_le_bytes());
+    extern "C" fn report(number: c_int, info: &libc::siginfo_t, _: *mut c_void) {
+        // SAFETY: The kernel initializes the whole structure.
+        let sender = unsafe { info.si_pid() };
+        let (errno, bytes) = (Errno::last_raw(), (sender << 8 | number).to_le_bytes());
         // SAFETY: The buffer is valid, and the socket is never closed while signals are unblocked.
-        unsafe { libc::write(SIGNAL_SOCKET.load(SeqCst), bytes.as_ptr().cast(), 1) };
+        unsafe {
+            libc::write(
+                SIGNAL_SOCKET.load(SeqCst),
+                bytes.as_ptr().cast(),
+                bytes.len(),
+            )
+        };
         Errno::set_raw(errno);
     }
     // SAFETY: Zeros are a valid `sigaction`, and the handler is async-signal-safe.
@@ -85,14 +116,17 @@ pub(crate) fn set_action(number: i32, action: Action) {
         new.sa_sigaction = match action {
             Action::Default => libc::SIG_DFL,
             Action::Ignore => libc::SIG_IGN,
-            Action::Report => report as *const () as libc::sighandler_t,
+            Action::Report => {
+                new.sa_flags |= libc::SA_SIGINFO;
+                report as *const () as libc::sighandler_t
+            }
         };
         libc::sigfillset(&raw mut new.sa_mask);
         libc::sigaction(number, &raw const new, ptr::null_mut());
     }
 }
 
-/// Returns a non-blocking socket that receives one byte per reported signal, in place of any
+/// Returns a non-blocking socket that receives each reported signal, in place of any
 /// earlier socket.
 pub(crate) fn signal_socket() -> io::Result<UnixStream> {
     let (reader, writer) = UnixStream::pair()?;
@@ -108,26 +142,37 @@ pub(crate) fn kill(target: i32, number: i32) -> bool {
     Errno::result(unsafe { libc::kill(target, number) }) != Err(Errno::ESRCH)
 }
 
-/// Runs `main` in a child process, which then exits with 0, or with 1 after a panic.
+/// Runs `main` in a child process, which then exits with 0, or with 1 after a panic. `title`
+/// replaces its command line.
 ///
 /// The child has no other thread. So `main` may allocate, but must use no lock that another thread
 /// takes, such as those of tokio and of stderr.
-pub(crate) fn fork(main: impl FnOnce()) -> io::Result<Pid> {
+pub(crate) fn fork(title: Option<&CStr>, main: impl FnOnce()) -> io::Result<Pid> {
     // SAFETY: glibc, musl and macOS keep their allocators usable in the child. Any other lock that
     // was held stays held, so the child cannot see the data behind it.
     if let Some(child) = Pid::from_raw(Errno::result(unsafe { libc::fork() })?) {
         return Ok(child);
     }
+    let main = || {
+        if let Some(title) = title {
+            set_command_line(title);
+        }
+        main();
+    };
     let panicked = catch_unwind(AssertUnwindSafe(main)).is_err();
     // SAFETY: The call has no precondition. It skips the destructors of the parent's values.
     unsafe { libc::_exit(panicked.into()) }
 }
 
 /// Like [`fork`], but the child closes the descriptors that exec would close, except for `keep`.
-/// `main` must use no other.
-pub(crate) fn fork_keeping(keep: &[RawFd], main: impl FnOnce(io::Result<()>)) -> io::Result<Pid> {
-    let close = |name: &CStr| {
-        if let Some(open @ 3..) = name.to_str().ok().and_then(|name| name.parse().ok())
+/// `main` must neither use nor drop any other.
+pub(crate) fn fork_keeping(
+    title: &CStr,
+    keep: &[RawFd],
+    main: impl FnOnce(io::Result<()>),
+) -> io::Result<Pid> {
+    let close = |open: RawFd| {
+        if open >= 3
             && !keep.contains(&open)
             && descriptor_flags(open).is_some_and(|flags| flags & libc::FD_CLOEXEC != 0)
         {
@@ -135,30 +180,39 @@ pub(crate) fn fork_keeping(keep: &[RawFd], main: impl FnOnce(io::Result<()>)) ->
             unsafe { libc::close(open) };
         }
     };
-    fork(|| main(list_descriptors(close)))
+    fork(Some(title), || {
+        main(possible_descriptors().map(|all| all.for_each(close)));
+    })
 }
 
-/// Passes the number of each open descriptor to `visit`. The list's own is not close-on-exec.
-fn list_descriptors(visit: impl Fn(&CStr)) -> io::Result<()> {
-    let open = |path: &CStr| rustix::fs::open(path, OFlags::DIRECTORY, Mode::empty());
-    // After a fork, a large allocation makes the kernel copy much of the heap.
-    #[cfg(target_os = "linux")]
-    {
-        let mut buffer = [mem::MaybeUninit::uninit(); 2048];
-        let mut entries = rustix::fs::RawDir::new(open(c"/proc/self/fd")?, &mut buffer);
-        while let Some(entry) = entries.next() {
-            visit(entry?.file_name());
-        }
-    }
-    #[cfg(not(target_os = "linux"))]
-    for entry in Vec::from_iter(rustix::fs::Dir::new(open(c"/dev/fd")?)?) {
-        visit(entry?.file_name());
-    }
-    Ok(())
+/// Returns numbers that include every open descriptor.
+#[cfg(target_os = "linux")]
+fn possible_descriptors() -> io::Result<impl Iterator<Item = RawFd>> {
+    // Listing `/proc/self/fd` would be slower, because the kernel creates an inode per entry.
+    let mut status = [0; 512];
+    let length = rustix::io::read(std::fs::File::open("/proc/self/status")?, &mut status)?;
+    let mut lines = status[..length].split(|&byte| byte == b'\n');
+    let size = lines.find_map(|line| {
+        str::from_utf8(line.strip_prefix(b"FDSize:\t")?)
+            .ok()?
+            .parse()
+            .ok()
+    });
+    Ok(0..size.unwrap_or(1024))
 }
 
-/// Overwrites the command line that ps(1) shows. Only a child of [`fork`] may call this.
-pub(crate) fn set_command_line(title: &CStr) {
+#[cfg(not(target_os = "linux"))]
+fn possible_descriptors() -> io::Result<impl Iterator<Item = RawFd>> {
+    let entries: io::Result<Vec<_>> = std::fs::read_dir("/dev/fd")?
+        .map(|entry| Ok(entry?.file_name()))
+        .collect();
+    Ok(entries?
+        .into_iter()
+        .filter_map(|name| name.to_str()?.parse().ok()))
+}
+
+/// Overwrites the command line that ps(1) shows. The process must have only one thread.
+fn set_command_line(title: &CStr) {
     static LENGTH: OnceLock<usize> = OnceLock::new();
     let start = first_argument();
     let length = *LENGTH.get_or_init(|| {

@@ -10,13 +10,13 @@ use std::time::Duration;
 use leasehold::Lease;
 use nix::sys::signal::SigSet;
 use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::process::{Pid, WaitOptions, waitpid};
+use rustix::process::Pid;
 use tokio::io::AsyncReadExt;
 use tokio::time::sleep;
 
-use super::helper::Context;
+use super::helper::{Context, MONITOR};
 use super::launcher::Program;
-use super::processes::{Descendants, resume_if_stopped};
+use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Frame, Instruction, Report, Role, State};
 use super::termination::{POLL_INTERVAL_MS, Termination};
 use super::{clock, monitor};
@@ -30,6 +30,7 @@ pub(crate) struct Job<'a> {
     pub(crate) names: &'a str,
     pub(crate) lease: &'a Lease,
     pub(crate) grace: Duration,
+    pub(crate) max_hold: Option<Duration>,
     pub(crate) hold_files: Vec<File>,
     /// Whether the command gets copies of the hold files. The supervisor always has them.
     pub(crate) inherit_hold_files: bool,
@@ -46,12 +47,24 @@ pub(crate) struct SupervisorHandle {
     instructions: UnixStream,
     /// The times of the last two calls of [`Self::sync`], oldest first.
     synced: [u64; 2],
+    /// How many of the two processes may still have the hold files open.
+    open: u8,
+}
+
+/// The monitor and the supervisor while they exit. Dropping this reaps them.
+#[derive(Debug, Default)]
+pub(crate) struct Helpers(Vec<Pid>);
+
+impl Drop for Helpers {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(reap_helper);
+    }
 }
 
 impl SupervisorHandle {
     /// Starts the command.
     pub(crate) fn start(job: Job<'_>) -> io::Result<Self> {
-        platform().adopt_orphans(true)?;
+        platform().adopt_orphans()?;
         // A group identifies orphans where they cannot be adopted, but cannot share a terminal.
         let own_group = !platform().adopts_orphans() && open_terminal().is_err();
         let state = State::new(clock::millis(job.grace).max(1), own_group)?;
@@ -75,13 +88,15 @@ impl SupervisorHandle {
             program: Program::new(job.command, job.environment, signal_mask)?,
             names: job.names,
             state: &state,
+            timeout_at: clock::now().saturating_add(job.max_hold.map_or(u64::MAX, clock::millis)),
+            hold_files: job.hold_files.into(),
             reports: report_writer,
             instruction_reader,
             instruction_writer: &instructions,
         };
         // The handlers of this process must not run in the fork.
         SigSet::all().thread_set_mask()?;
-        let monitor = sys::fork_keeping(&keep, |closed| {
+        let monitor = sys::fork_keeping(MONITOR, &keep, |closed| {
             let result = closed.and_then(|()| monitor::main(&context));
             result.unwrap_or_else(|error| context.report_failure(&error));
         });
@@ -92,23 +107,33 @@ impl SupervisorHandle {
             reports,
             instructions,
             synced: [0, clock::now()],
+            open: 2,
         })
     }
 
-    /// Returns the next report, or `None` once both processes have exited. Cancel safe.
+    /// Returns the next report, or `None` once both processes have closed the hold files. Cancel
+    /// safe.
     pub(crate) async fn next(&mut self) -> Option<Report> {
+        if self.open == 0 {
+            return None;
+        }
         let mut frame = Frame::default();
         if self.reports.read(&mut frame).await.ok() == Some(frame.len()) {
-            return Some(Report::decode(frame));
+            let report = Report::decode(frame);
+            self.open -= u8::from(matches!(report, Report::Closed));
+            return Some(report);
         }
         // They are exiting, but may not have closed the hold files yet.
-        for pid in self.helpers() {
-            let _ = waitpid(Some(pid), WaitOptions::empty());
-        }
+        self.helpers().for_each(reap_helper);
         None
     }
 
-    /// The supervisor is a child of this process only if the monitor has died.
+    /// Call this after the last report.
+    pub(crate) fn into_helpers(self) -> Helpers {
+        Helpers(self.helpers().filter(|_| self.open == 0).collect())
+    }
+
+    /// The supervisor is a child of this process only if the monitor has exited.
     fn helpers(&self) -> impl Iterator<Item = Pid> {
         std::iter::once(self.monitor).chain(self.state.pid(Role::Supervisor))
     }
@@ -145,7 +170,7 @@ impl SupervisorHandle {
     pub(crate) async fn terminate_orphans(self) -> u64 {
         let mut descendants = Descendants::new(&self.state);
         descendants.add_job(&self.state);
-        let termination = Termination::start(&mut descendants, &self.state);
+        let mut termination = Termination::start(&mut descendants, &self.state);
         loop {
             match termination.poll(&mut descendants) {
                 Some(survivors) => return survivors,

@@ -1,6 +1,8 @@
 //! What the monitor and the supervisor have in common: their context, and how they wait.
 
+use std::cell::Cell;
 use std::ffi::CStr;
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -10,7 +12,12 @@ use nix::sys::signal::SigSet;
 
 use super::launcher::Program;
 use super::protocol::{Report, State};
-use crate::platform::{platform, sys};
+use crate::platform::platform;
+use crate::platform::sys::{self, Received};
+
+// The process names and command lines. No pattern for `leasehold` or the command selects them.
+pub(super) const MONITOR: &CStr = c"hold-monitor";
+pub(super) const SUPERVISOR: &CStr = c"hold-supervisor";
 
 /// The longest sleep between clock checks. Timers do not advance during system suspend.
 const MAX_SLEEP_MS: u16 = 500;
@@ -21,6 +28,9 @@ pub(super) struct Context<'a> {
     /// The lock names, for use in a message.
     pub(super) names: &'a str,
     pub(super) state: &'a State,
+    /// When `--max-hold` ends, in milliseconds since boot.
+    pub(super) timeout_at: u64,
+    pub(super) hold_files: Cell<Vec<File>>,
     /// `run` never writes to this socket, so it becomes readable when `run` dies.
     pub(super) reports: UnixStream,
     pub(super) instruction_reader: UnixStream,
@@ -30,6 +40,12 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     pub(super) fn report(&self, report: Report) {
         report.send(&self.reports);
+    }
+
+    /// Lets `run` release the lock without waiting for the exit of this process, which is slow.
+    pub(super) fn close_hold_files(&self) {
+        drop(self.hold_files.take());
+        self.report(Report::Closed);
     }
 
     /// Reports that a process could not be created, so that nothing runs.
@@ -48,12 +64,9 @@ pub(super) struct Helper {
 }
 
 impl Helper {
-    /// `name` replaces the process name and the command line, so that a pattern for `leasehold` or
-    /// for the command does not select this process.
     pub(super) fn start(name: &CStr) -> io::Result<Self> {
         platform().set_process_name(name);
-        sys::set_command_line(name);
-        platform().adopt_orphans(true)?;
+        platform().adopt_orphans()?;
         Ok(Self {
             signals: sys::signal_socket()?,
             run_has_died: false,
@@ -72,10 +85,10 @@ impl Helper {
 
     /// Returns the signals that have arrived. This includes `SIGCHLD`, so check for exited
     /// children between this call and the next wait.
-    pub(super) fn take_signals(&self) -> impl Iterator<Item = i32> + use<> {
-        let mut numbers = [0; 512];
-        let count = with_signals(|| (&self.signals).read(&mut numbers)).unwrap_or(0);
-        numbers.into_iter().take(count).map(i32::from)
+    pub(super) fn take_signals(&self) -> impl Iterator<Item = Received> + use<> {
+        let mut numbers = [[0; 4]; 128];
+        let count = with_signals(|| (&self.signals).read(numbers.as_flattened_mut())).unwrap_or(0);
+        numbers.into_iter().take(count / 4).map(Received::decode)
     }
 }
 

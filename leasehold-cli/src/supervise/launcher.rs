@@ -79,7 +79,7 @@ pub(super) fn fork(
     gate: &mut Gate,
 ) -> io::Result<Pid> {
     let supervisor = getpid();
-    sys::fork(|| {
+    sys::fork(None, || {
         state.register(Role::Command);
         let Err(error) = launch(program, supervisor, gate);
         Report::ExecFailed(error.raw_os_error().unwrap_or(libc::EINVAL)).send(reports);

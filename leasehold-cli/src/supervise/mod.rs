@@ -5,7 +5,9 @@
 //! leaves the caller's process group, and only `run` contacts the store.
 
 mod clock;
+mod deliveries;
 mod drain;
+mod foreground;
 mod handle;
 mod helper;
 mod launcher;
@@ -17,7 +19,7 @@ mod supervisor;
 mod suspension;
 mod termination;
 
-pub(crate) use handle::{Job, SupervisorHandle};
+pub(crate) use handle::{Helpers, Job, SupervisorHandle};
 pub(crate) use launcher::describe_failure;
 pub(crate) use processes::reap_orphans;
 pub(crate) use protocol::Report;

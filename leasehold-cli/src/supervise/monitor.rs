@@ -4,20 +4,21 @@
 
 use std::io;
 
-use rustix::process::{Pid, WaitOptions, setpgid, setsid, waitpid};
+use rustix::process::{WaitOptions, getppid, setpgid, setsid, waitpid};
 
-use super::helper::{Context, Helper};
+use super::helper::{Context, Helper, MONITOR, SUPERVISOR};
 use super::launcher::Gate;
-use super::processes::{Descendants, resume_if_stopped};
+use super::processes::{Descendants, reap_helper, resume_if_stopped};
 use super::protocol::{Instruction, Report};
 use super::supervisor;
 use super::termination::{POLL_INTERVAL_MS, Termination};
-use crate::platform::sys::{self, Action};
+use crate::platform::platform;
+use crate::platform::sys::{self, Action, Received};
 use crate::signals::is_forwarded;
 
 /// Fails only before the command starts.
 pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
-    let mut helper = Helper::start(c"hold-monitor")?;
+    let mut helper = Helper::start(MONITOR)?;
     // `run` has set the action of the others.
     for number in sys::signal_numbers().filter(|&number| !is_forwarded(number)) {
         sys::set_action(number, Action::Report);
@@ -26,8 +27,13 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         setpgid(None, None)?;
     }
     let mut gate = Gate::new()?;
-    let supervisor = sys::fork(|| {
+    let supervisor = sys::fork(Some(SUPERVISOR), || {
         supervisor::main(context, &mut gate).unwrap_or_else(|error| context.report_failure(&error));
+        context.state.finish();
+        if let Some(monitor) = getppid() {
+            sys::kill(monitor.as_raw_pid(), libc::SIGCHLD);
+        }
+        context.close_hold_files();
     })?;
     if !context.state.own_group {
         // A parent in another group of the same session would keep the caller's group from being
@@ -40,15 +46,31 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
 
     let mut descendants = Descendants::new(context.state);
     loop {
-        match exited_normally(supervisor) {
-            Some(true) => return Ok(()),
-            Some(false) => break,
-            None => resume_if_stopped(supervisor),
+        let has_exited = matches!(waitpid(Some(supervisor), WaitOptions::NOHANG), Ok(Some(_)));
+        if context.state.is_finished() {
+            context.close_hold_files();
+            if !platform().adopts_orphans() && !has_exited {
+                reap_helper(supervisor);
+            }
+            return Ok(());
+        } else if has_exited {
+            break;
         }
+        resume_if_stopped(supervisor);
         descendants.refresh();
         helper.wait(context, None, u64::MAX);
-        for number in helper.take_signals().filter(|&number| is_forwarded(number)) {
-            Instruction::MonitorSignalled(number).send(context.instruction_writer);
+        for Received { number, sender } in helper
+            .take_signals()
+            .filter(|signal| is_forwarded(signal.number))
+        {
+            // An enclosing `run` signals this session only when it terminates its whole job.
+            let has_name = |name| sender.is_some_and(|pid| platform().has_name(pid, name));
+            let reached_all = has_name(SUPERVISOR) || has_name(MONITOR);
+            Instruction::MonitorSignalled {
+                number,
+                reached_all,
+            }
+            .send(context.instruction_writer);
         }
     }
 
@@ -66,10 +88,4 @@ pub(super) fn main(context: &Context<'_>) -> io::Result<()> {
         helper.wait(context, None, POLL_INTERVAL_MS);
         drop(helper.take_signals());
     }
-}
-
-/// Returns `None` while the child is running.
-fn exited_normally(child: Pid) -> Option<bool> {
-    let (_, status) = waitpid(Some(child), WaitOptions::NOHANG).ok()??;
-    Some(status.exit_status() == Some(0))
 }

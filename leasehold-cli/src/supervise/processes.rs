@@ -1,17 +1,23 @@
 //! Finds, signals and reaps the command's processes.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 
-use libc::{SIGCONT, SIGKILL};
-use rustix::process::{Pid, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getpid, wait, waitid};
+use libc::{SIGCONT, SIGKILL, SIGTERM};
+use rustix::process::{
+    Pid, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getpid, wait, waitid, waitpid,
+};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::clock;
+use super::deliveries::Deliveries;
 use super::protocol::{Role, State};
 use crate::platform::{Process, platform, subtrees, sys};
+use crate::signals::is_terminating;
 
 /// How often to scan if neither adoption nor a process group identifies orphans.
 const SCAN_INTERVAL_MS: u64 = 500;
+/// How long a delivery looks for new children, so that a job that keeps forking cannot prolong it.
+const LISTING_TIMEOUT_MS: u64 = 20;
 /// How many pids after that of an exited process are checked for a child that replaced it.
 const SUCCESSORS: i32 = 64;
 
@@ -36,6 +42,7 @@ pub(super) struct Descendants {
     /// The IDs of the processes and groups that belong to the job, if orphans are not adopted.
     known: HashSet<Pid>,
     next_scan: Option<u64>,
+    deliveries: Deliveries,
 }
 
 impl Descendants {
@@ -58,22 +65,38 @@ impl Descendants {
 
     /// Returns the live descendants. Parents precede their children.
     pub(super) fn scan(&mut self) -> Vec<Process> {
-        let (this, Some(table)) = (getpid(), platform().processes()) else {
-            return Vec::new();
-        };
+        let mut found = self.scan_with_zombies();
+        found.retain(|process| !process.dead);
+        found
+    }
+
+    fn scan_with_zombies(&mut self) -> Vec<Process> {
+        let (this, table) = (getpid(), platform().processes());
+        let (is_complete, mut table) = (table.is_some(), table.unwrap_or_default());
+        let mut listed: HashSet<_> = table.iter().map(|process| process.pid).collect();
+        let hidden = self.children().filter(|&pid| listed.insert(pid));
+        table.extend(hidden.filter_map(|pid| child(pid, this)));
         let known = |id: Option<Pid>| id.filter(|id| self.known.contains(id));
         let mut found = subtrees(&table, |process| {
-            process.pid == this
+            process.parent == Some(this)
                 || known(Some(process.pid))
                     .or_else(|| known(process.group))
                     .is_some()
         });
-        found.retain(|process| process.pid != this && !process.dead);
-        if !platform().adopts_orphans() {
+        found.retain(|process| process.pid != this);
+        if is_complete && !platform().adopts_orphans() {
             let ids = |process: &Process| [Some(process.pid), known(process.group)];
-            self.known = found.iter().flat_map(ids).flatten().collect();
+            let live = found.iter().filter(|process| !process.dead);
+            self.known = live.flat_map(ids).flatten().collect();
         }
         found
+    }
+
+    /// Their pids cannot be reused until this process reaps them.
+    fn children(&self) -> impl Iterator<Item = Pid> + use<> {
+        self.command
+            .into_iter()
+            .chain(platform().children(getpid()))
     }
 
     /// Updates the known processes. Call this regularly, because their IDs may be reused.
@@ -89,33 +112,104 @@ impl Descendants {
 
     /// Returns the descendants whose parent is not a descendant.
     pub(super) fn roots(&mut self) -> Vec<Process> {
-        let mut all = self.scan();
-        let pids: HashSet<_> = all.iter().map(|process| Some(process.pid)).collect();
-        all.retain(|process| !pids.contains(&process.parent));
+        roots(&self.scan())
+    }
+
+    /// Records a signal that the `selected` groups have just received from elsewhere. Returns all
+    /// descendants, including zombies.
+    pub(super) fn record(&mut self, number: i32, selected: impl Fn(Group) -> bool) -> Vec<Process> {
+        let (now, all) = (clock::now(), self.scan_with_zombies());
+        self.deliveries.retain(&all);
+        for process in all.iter().filter(|process| selected(process.group)) {
+            self.deliveries.record(process, number, now);
+        }
         all
     }
 
     /// Sends the signals to every descendant whose group is `selected`.
     pub(super) fn signal(&mut self, numbers: &[i32], selected: impl Fn(Group) -> bool) {
-        let others = self
-            .scan()
-            .into_iter()
-            .map(|found| (found.pid, found.group));
-        let others = others.filter(|&(pid, _)| Some(pid) != self.command);
-        // The process table may hide the command.
-        let command = self.command.map(|pid| (pid, group_of(pid)));
+        let all = self.scan();
+        if numbers.iter().copied().any(is_terminating) {
+            self.deliveries.retain(&all);
+        }
         let whole = self.own_group.filter(|&group| selected(Some(group)));
-        let mut targets = Vec::from_iter(whole.map(|group| -group.as_raw_pid()));
-        for (pid, group) in command.into_iter().chain(others) {
-            if selected(group) && (whole.is_none() || group != whole) {
-                targets.push(pid.as_raw_pid());
+        if let Some(group) = whole {
+            for &number in numbers {
+                sys::kill(-group.as_raw_pid(), number);
+                for member in all.iter().filter(|process| process.group == whole) {
+                    self.deliveries.record(member, number, clock::now());
+                }
             }
         }
-        for &number in numbers {
-            for &target in &targets {
-                sys::kill(target, number);
+        self.deliver(all, numbers, |process, _| {
+            selected(process.group) && (whole.is_none() || process.group != whole)
+        });
+    }
+
+    /// Sends `SIGTERM` to the orphans that no signal has asked to exit, and to such descendants of
+    /// theirs in the same groups. Returns all orphans.
+    ///
+    /// Many programs abort their cleanup on a second signal, and a process whose parent has
+    /// received one may be a part of that cleanup.
+    pub(super) fn terminate_missed(&mut self) -> Vec<Process> {
+        let all = self.scan();
+        let orphans = roots(&all);
+        let missed = orphans
+            .iter()
+            .filter(|orphan| self.deliveries.missed(orphan));
+        let (pids, groups): (HashSet<_>, HashSet<_>) =
+            missed.map(|orphan| (orphan.pid, orphan.group)).unzip();
+        let targets = subtrees(&all, |process| pids.contains(&process.pid));
+        self.deliver(targets, &[SIGTERM, SIGCONT], |process, deliveries| {
+            groups.contains(&process.group) && deliveries.missed(process)
+        });
+        orphans
+    }
+
+    /// Signals the `selected` processes among `found` and the children that the scan has missed.
+    fn deliver(
+        &mut self,
+        found: Vec<Process>,
+        numbers: &[i32],
+        selected: impl Fn(&Process, &Deliveries) -> bool,
+    ) {
+        let mut seen: HashSet<_> = found.iter().map(|process| process.pid).collect();
+        let (mut queue, mut signalled) = (VecDeque::from(found), Vec::new());
+        let (&[first, ref others @ ..], start) = (numbers, clock::now()) else {
+            return;
+        };
+        while let Some(process) = queue.pop_front() {
+            if !selected(&process, &self.deliveries) {
+                continue;
+            }
+            // List them before the signal, whose handler may start more.
+            let may_list = is_terminating(first) && clock::now() < start + LISTING_TIMEOUT_MS;
+            let children = may_list.then(|| platform().children(process.pid));
+            sys::kill(process.pid.as_raw_pid(), first);
+            self.deliveries.record(&process, first, clock::now());
+            signalled.push(process.pid);
+            let missed = children
+                .into_iter()
+                .flatten()
+                .filter(|&pid| seen.insert(pid));
+            queue.extend(missed.filter_map(|pid| child(pid, process.pid)));
+        }
+        for &number in others {
+            for pid in &signalled {
+                sys::kill(pid.as_raw_pid(), number);
             }
         }
+    }
+
+    /// Sends `SIGKILL` to every descendant, starting with those that need no scan.
+    pub(super) fn kill(&mut self) {
+        if platform().adopts_orphans() {
+            let signalled = std::mem::take(&mut self.deliveries).into_existing();
+            for pid in self.children().chain(signalled) {
+                sys::kill(pid.as_raw_pid(), SIGKILL);
+            }
+        }
+        self.signal(&[SIGKILL], |_| true);
     }
 
     /// Reaps the children that have exited, and returns the command's status if it is among them.
@@ -147,6 +241,27 @@ impl Descendants {
     }
 }
 
+fn roots(all: &[Process]) -> Vec<Process> {
+    let pids: HashSet<_> = all.iter().map(|process| Some(process.pid)).collect();
+    Vec::from_iter(
+        all.iter()
+            .filter(|process| !pids.contains(&process.parent))
+            .copied(),
+    )
+}
+
+/// Describes a child of `parent`, even if the process table hides it.
+fn child(pid: Pid, parent: Pid) -> Option<Process> {
+    platform().process(pid).or_else(|| {
+        Process::new(
+            pid.as_raw_pid(),
+            parent.as_raw_pid(),
+            Pid::as_raw(group_of(pid)),
+            false,
+        )
+    })
+}
+
 fn has_child(id: WaitId<'_>) -> bool {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     waitid(id, options).is_ok()
@@ -158,6 +273,15 @@ pub(super) fn resume_if_stopped(pid: Pid) {
         WaitId::Pid(pid),
         WaitIdOptions::STOPPED | WaitIdOptions::NOHANG,
     ) {
+        sys::kill(pid.as_raw_pid(), SIGCONT);
+    }
+}
+
+/// Waits for a helper process that is exiting. Does nothing unless it is a child of this process.
+pub(super) fn reap_helper(pid: Pid) {
+    while let Ok(Some((_, status))) = waitpid(Some(pid), WaitOptions::UNTRACED)
+        && status.stopped()
+    {
         sys::kill(pid.as_raw_pid(), SIGCONT);
     }
 }

@@ -26,8 +26,8 @@ pub(super) enum Instruction {
     Terminate,
     /// `run` has received a signal, at some time after `since`.
     RunSignalled { number: i32, since: u64 },
-    /// The monitor has received this signal.
-    MonitorSignalled(i32),
+    /// The monitor has received a signal, possibly together with every process of the job.
+    MonitorSignalled { number: i32, reached_all: bool },
 }
 
 impl Instruction {
@@ -35,7 +35,10 @@ impl Instruction {
         match self {
             Self::Terminate => send(socket, 0, 0, 0),
             Self::RunSignalled { number, since } => send(socket, 1, number, since),
-            Self::MonitorSignalled(number) => send(socket, 2, number, 0),
+            Self::MonitorSignalled {
+                number,
+                reached_all,
+            } => send(socket, 2, number, reached_all.into()),
         }
     }
 
@@ -43,11 +46,17 @@ impl Instruction {
     pub(super) fn receive(mut socket: &UnixStream) -> Option<Self> {
         let mut frame = Frame::default();
         socket.read_exact(&mut frame).ok()?;
-        let [tag, number, since @ ..] = frame;
-        let (number, since) = (number.into(), u64::from_ne_bytes(since));
+        let [tag, number, large @ ..] = frame;
+        let (number, large) = (number.into(), u64::from_ne_bytes(large));
         Some(match tag {
-            1 => Self::RunSignalled { number, since },
-            2 => Self::MonitorSignalled(number),
+            1 => Self::RunSignalled {
+                number,
+                since: large,
+            },
+            2 => Self::MonitorSignalled {
+                number,
+                reached_all: large != 0,
+            },
             _ => Self::Terminate,
         })
     }
@@ -72,6 +81,14 @@ pub(crate) enum Report {
     SupervisorKilled,
     /// Supervision has ended. This many processes could not be killed.
     Finished(u64),
+    /// The command has run for `--max-hold`. [`Self::Expiring`] follows.
+    TimedOut,
+    /// The job's process with this pid has signalled the caller's group.
+    OwnSignal(u64),
+    /// The terminal (0), or a process that no longer exists, has signalled the caller's group.
+    AnonymousSignal(u64),
+    /// The monitor or the supervisor has closed its hold files.
+    Closed,
 }
 
 impl Report {
@@ -86,6 +103,10 @@ impl Report {
             Self::Signaled(number) => send(socket, 6, number, 0),
             Self::SupervisorKilled => send(socket, 7, 0, 0),
             Self::Finished(survivors) => send(socket, 8, 0, survivors),
+            Self::TimedOut => send(socket, 9, 0, 0),
+            Self::OwnSignal(pid) => send(socket, 10, 0, pid),
+            Self::AnonymousSignal(pid) => send(socket, 11, 0, pid),
+            Self::Closed => send(socket, 12, 0, 0),
         }
     }
 
@@ -100,7 +121,11 @@ impl Report {
             5 => Self::Exited(small),
             6 => Self::Signaled(small),
             7 => Self::SupervisorKilled,
-            _ => Self::Finished(large),
+            8 => Self::Finished(large),
+            9 => Self::TimedOut,
+            10 => Self::OwnSignal(large),
+            11 => Self::AnonymousSignal(large),
+            _ => Self::Closed,
         }
     }
 }
@@ -115,7 +140,7 @@ pub(super) enum Role {
 /// What a process needs to end the job, whichever others are stopped or dead.
 #[derive(Debug)]
 pub(super) struct State {
-    memory: SharedMemory<3>,
+    memory: SharedMemory<4>,
     /// Milliseconds between `SIGTERM` and `SIGKILL`.
     pub(super) grace: u64,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
@@ -138,6 +163,15 @@ impl State {
 
     pub(super) fn extend_deadline(&self, deadline: u64) {
         self.memory[0].fetch_max(deadline, SeqCst);
+    }
+
+    /// Returns `true` once the supervisor has seen the job to its end.
+    pub(super) fn is_finished(&self) -> bool {
+        self.memory[3].load(SeqCst) != 0
+    }
+
+    pub(super) fn finish(&self) {
+        self.memory[3].store(1, SeqCst);
     }
 
     pub(super) fn pid(&self, role: Role) -> Option<Pid> {

@@ -21,14 +21,16 @@ pub(super) struct Relay {
 struct Pending {
     number: i32,
     due: u64,
-    by_run: u32,
-    by_monitor: u32,
+    by_run: bool,
+    by_monitor: bool,
+    reached_all: bool,
 }
 
 /// A signal for the command.
 pub(super) struct Relayed {
     pub(super) number: i32,
-    pub(super) count: u32,
+    /// Whether every process of the job already has it.
+    pub(super) reached_all: bool,
     /// Whether the members of the caller's group already have it.
     pub(super) reached_group: bool,
 }
@@ -40,21 +42,25 @@ impl Relay {
     }
 
     pub(super) fn run_received(&mut self, number: i32, since: u64, now: u64) {
-        let pending = self.pending(number, now);
-        pending.by_run += 1;
-        if pending.by_run == 1 {
+        if !self.pending.iter().any(|p| p.number == number && p.by_run) {
             // An older signal was for the supervisor alone.
             self.own
                 .retain(|&own, (_, at)| own != number || *at >= since);
         }
+        self.pending(number, now, |p| !p.by_run).by_run = true;
     }
 
-    pub(super) fn monitor_received(&mut self, number: i32, now: u64) {
-        self.pending(number, now).by_monitor += 1;
+    pub(super) fn monitor_received(&mut self, number: i32, reached_all: bool, now: u64) {
+        let pending = self.pending(number, now, |p| !p.by_monitor);
+        (pending.by_monitor, pending.reached_all) = (true, reached_all);
     }
 
-    fn pending(&mut self, number: i32, now: u64) -> &mut Pending {
-        let index = self.pending.iter().position(|p| p.number == number);
+    /// Returns the oldest signal that `lacks_copy`, or adds one.
+    fn pending(&mut self, number: i32, now: u64, lacks_copy: fn(&Pending) -> bool) -> &mut Pending {
+        let index = self
+            .pending
+            .iter()
+            .position(|p| p.number == number && lacks_copy(p));
         let index = index.unwrap_or_else(|| {
             let due = now + DELAY_MS;
             self.pending.push(Pending {
@@ -73,15 +79,18 @@ impl Relay {
 
     pub(super) fn pop_due(&mut self, now: u64) -> Option<Relayed> {
         let pending = (self.next_due()? <= now).then(|| self.pending.remove(0))?;
-        let (number, count) = (pending.number, pending.by_run.max(pending.by_monitor));
+        let number = pending.number;
         let (own, _) = self.own.entry(number).or_default();
-        let matched = count.min(*own);
-        *own -= matched;
-        let reached_group = matched > 0 && pending.by_monitor == 0;
-        let count = if reached_group { matched } else { count };
+        let reached_group = *own > 0 && !pending.by_monitor;
+        // The copy of `run` may be late, and must then still find that of the supervisor.
+        *own = own.saturating_sub((pending.by_run || !pending.reached_all).into());
+        if reached_group && *own == 0 {
+            // The sender has signalled both `run` and its group.
+            self.pending.retain(|p| p.number != number || p.by_monitor);
+        }
         Some(Relayed {
             number,
-            count,
+            reached_all: pending.reached_all,
             reached_group,
         })
     }
@@ -92,16 +101,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_signal_has_its_own_due_time_unless_the_group_received_one() {
+        for (to_group, expected) in [(false, Some(1070)), (true, None)] {
+            let mut relay = Relay::default();
+            relay.run_received(2, 800, 1000);
+            relay.run_received(2, 800, 1020);
+            if to_group {
+                relay.supervisor_received(2, 1020);
+            }
+            assert_eq!(relay.pop_due(1050).unwrap().reached_group, to_group);
+            assert_eq!(relay.next_due(), expected);
+        }
+    }
+
+    #[test]
     fn only_a_recent_signal_to_run_and_the_supervisor_has_reached_the_group() {
         for (supervisor_at, monitor, expected) in [(900, 0, true), (100, 0, false), (900, 1, false)]
         {
             let mut relay = Relay::default();
             relay.supervisor_received(15, supervisor_at);
             relay.run_received(15, 800, 1000);
-            (0..monitor).for_each(|_| relay.monitor_received(15, 1000));
+            (0..monitor).for_each(|_| relay.monitor_received(15, false, 1000));
             assert!(relay.pop_due(1000).is_none());
             let relayed = relay.pop_due(1050).unwrap();
-            assert_eq!((relayed.count, relayed.reached_group), (1, expected));
+            assert_eq!((relayed.reached_group, relay.next_due()), (expected, None));
             relay.run_received(15, 800, 1050);
             assert!(!relay.pop_due(1100).unwrap().reached_group);
         }

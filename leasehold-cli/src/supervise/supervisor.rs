@@ -3,24 +3,26 @@
 use std::io;
 
 use libc::{SIGCONT, SIGTERM, SIGWINCH};
-use rustix::process::{WaitStatus, getpid, setpgid};
+use rustix::process::{Pid, WaitStatus, getpid, setpgid};
 
 use super::drain::Drain;
-use super::helper::{Context, Helper};
+use super::foreground::Foreground;
+use super::helper::{Context, Helper, SUPERVISOR};
 use super::launcher::{self, Gate};
 use super::processes::{Descendants, Group, group_of};
 use super::protocol::{Instruction, Report, Role};
 use super::relay::Relay;
 use super::termination::{POLL_INTERVAL_MS, Termination};
 use super::{clock, suspension};
-use crate::signals::is_forwarded;
+use crate::platform::sys::{self, Received};
+use crate::signals::{is_forwarded, is_terminating};
 
 /// The upper limit on the grace period after `run` has died.
 const MAX_ORPHAN_GRACE_MS: u64 = 2_000;
 
 /// Fails only before the command starts.
 pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
-    let (helper, state) = (Helper::start(c"hold-supervisor")?, context.state);
+    let (helper, state) = (Helper::start(SUPERVISOR)?, context.state);
     state.register(Role::Supervisor);
     if clock::now().saturating_add(state.grace) >= state.deadline() {
         context.report(Report::Expiring);
@@ -52,6 +54,7 @@ pub(super) fn main(context: &Context<'_>, gate: &mut Gate) -> io::Result<()> {
         relay: Relay::default(),
         drain: Drain::default(),
         termination: None,
+        foreground: None,
         must_warn: false,
     };
     loop {
@@ -75,6 +78,7 @@ struct Supervisor<'a> {
     relay: Relay,
     drain: Drain,
     termination: Option<Termination>,
+    foreground: Option<Foreground>,
     /// Whether the job is suspended, and the warning is not yet written.
     must_warn: bool,
 }
@@ -98,6 +102,10 @@ impl Supervisor<'_> {
                 && self.termination.is_none()
                 && self.drain.poll(&mut self.descendants, self.context)
             {
+                if self.drain.has_started() {
+                    // The last descendant may have sent a signal.
+                    self.receive();
+                }
                 return Some(0);
             }
         }
@@ -106,15 +114,22 @@ impl Supervisor<'_> {
         } else if clock::now() >= self.terminate_at() {
             self.terminate();
         }
-        self.termination.as_ref()?.poll(&mut self.descendants)
+        let survivors = self.termination.as_mut()?.poll(&mut self.descendants)?;
+        self.receive();
+        if let Some(foreground) = &self.foreground {
+            foreground.restore();
+        }
+        Some(survivors)
     }
 
     fn receive(&mut self) {
-        for number in self.helper.take_signals() {
+        for Received { number, sender } in self.helper.take_signals() {
             self.must_warn = number != SIGCONT && (self.must_warn || suspension::stops_run(number));
             if is_forwarded(number) {
                 self.relay.supervisor_received(number, clock::now());
-                self.drain.record(self.home, number);
+                if is_terminating(number) {
+                    self.on_group_signal(number, sender);
+                }
             }
         }
         while let Some(instruction) = Instruction::receive(&self.context.instruction_reader) {
@@ -124,8 +139,30 @@ impl Supervisor<'_> {
                 Instruction::RunSignalled { number, since } => {
                     relay.run_received(number, since, now);
                 }
-                Instruction::MonitorSignalled(number) => relay.monitor_received(number, now),
+                Instruction::MonitorSignalled {
+                    number,
+                    reached_all,
+                } => {
+                    relay.monitor_received(number, reached_all, now);
+                    if reached_all {
+                        self.descendants.record(number, |_| true);
+                    }
+                }
             }
+        }
+    }
+
+    /// Records who has received a terminating signal, and tells `run` who has sent it.
+    fn on_group_signal(&mut self, number: i32, sender: Option<Pid>) {
+        self.drain.record(self.home, number);
+        let job = self.descendants.record(number, |group| group == self.home);
+        let pids = job.iter().map(|process| process.pid);
+        let mut pids = pids.chain(self.context.state.pid(Role::Command));
+        let id = Pid::as_raw(sender).unsigned_abs().into();
+        if pids.any(|pid| Some(pid) == sender) {
+            self.context.report(Report::OwnSignal(id));
+        } else if sender.is_none_or(|pid| !sys::kill(pid.as_raw_pid(), 0)) {
+            self.context.report(Report::AnonymousSignal(id));
         }
     }
 
@@ -146,10 +183,9 @@ impl Supervisor<'_> {
                 _ => {}
             }
             groups.retain(|&group| !signal.reached_group || group != self.home);
-            if !groups.is_empty() {
-                let numbers = vec![signal.number; signal.count as usize];
+            if !groups.is_empty() && !signal.reached_all {
                 self.descendants
-                    .signal(&numbers, |group| groups.contains(&group));
+                    .signal(&[signal.number], |group| groups.contains(&group));
             }
             for group in groups {
                 self.drain.record(group, signal.number);
@@ -174,14 +210,19 @@ impl Supervisor<'_> {
 
     fn terminate(&mut self) -> &mut Termination {
         self.termination.get_or_insert_with(|| {
+            if clock::now() >= self.context.timeout_at {
+                self.context.report(Report::TimedOut);
+            }
             self.context.report(Report::Expiring);
+            self.foreground = Foreground::if_taken(self.home, &mut self.descendants);
             Termination::start(&mut self.descendants, self.context.state)
         })
     }
 
     fn terminate_at(&self) -> u64 {
         let state = self.context.state;
-        state.deadline().saturating_sub(state.grace)
+        let expiring_at = state.deadline().saturating_sub(state.grace);
+        expiring_at.min(self.context.timeout_at)
     }
 
     fn sleep_millis(&self) -> u64 {

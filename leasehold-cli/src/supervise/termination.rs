@@ -1,6 +1,6 @@
 //! Ends the command's processes: `SIGTERM`, and `SIGKILL` after the grace period.
 
-use libc::{SIGCONT, SIGKILL, SIGTERM};
+use libc::{SIGCONT, SIGTERM};
 
 use super::clock;
 use super::processes::Descendants;
@@ -8,6 +8,8 @@ use super::protocol::State;
 
 /// How often to call [`Termination::poll`].
 pub(super) const POLL_INTERVAL_MS: u64 = 10;
+/// The least time between two scans during the grace period.
+const SCAN_INTERVAL_MS: u64 = 100;
 /// How long before the lease expires `SIGKILL` is sent, unless half the grace period is shorter.
 const KILL_MARGIN_MS: u64 = 500;
 /// How long to keep sending `SIGKILL` before giving up on a process, such as one that root owns.
@@ -15,6 +17,9 @@ const KILL_TIMEOUT_MS: u64 = 2_000;
 
 pub(super) struct Termination {
     kill_at: u64,
+    /// When to look for orphans that `SIGTERM` has missed.
+    scan_at: u64,
+    scan_interval: u64,
 }
 
 impl Termination {
@@ -23,7 +28,12 @@ impl Termination {
         // A stopped process cannot handle the signal.
         descendants.signal(&[SIGTERM, SIGCONT], |_| true);
         let kill_at = kill_time(now.saturating_add(grace), state.deadline(), grace).max(now);
-        Self { kill_at }
+        let scan_interval = SCAN_INTERVAL_MS.max((clock::now() - now) * 4);
+        Self {
+            kill_at,
+            scan_at: now + POLL_INTERVAL_MS,
+            scan_interval,
+        }
     }
 
     /// Shortens the rest of the grace period to at most `millis`.
@@ -32,11 +42,17 @@ impl Termination {
     }
 
     /// Sends `SIGKILL` if it is due. At the end, returns how many processes could not be killed.
-    pub(super) fn poll(&self, descendants: &mut Descendants) -> Option<u64> {
+    pub(super) fn poll(&mut self, descendants: &mut Descendants) -> Option<u64> {
         let overdue = clock::now().checked_sub(self.kill_at);
         descendants.refresh();
         if overdue.is_some() {
-            descendants.signal(&[SIGKILL], |_| true);
+            descendants.kill();
+        } else if (self.scan_at..self.kill_at.saturating_sub(self.scan_interval))
+            .contains(&clock::now())
+        {
+            // A later scan could delay `SIGKILL`.
+            descendants.terminate_missed();
+            self.scan_at = clock::now() + self.scan_interval;
         }
         descendants.reap(overdue.is_some());
         if descendants.all_reaped() {

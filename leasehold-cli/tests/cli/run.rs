@@ -391,17 +391,16 @@ fn the_command_starts_with_its_exact_arguments_and_default_signals() {
 
 #[test]
 fn an_outage_is_named_as_the_cause_of_a_loss() {
-    for signal in ["KILL", "STOP"] {
+    for (signal, cause) in [("KILL", "refused"), ("STOP", "")] {
         let fixture = Fixture::redis();
         let run = fixture.run(&["--ttl", "4s"], "echo > ready; exec sleep 60");
         fixture.wait_for_file("ready");
         fixture.server().signal(signal);
         let result = run.wait();
         assert_eq!(result.code, 76, "{result:?}");
-        assert!(
-            result.stderr.contains("cannot renew \"job\": "),
-            "{result:?}"
-        );
+        for part in ["cannot renew \"job\": ", &fixture.server().port(), cause] {
+            assert!(result.stderr.contains(part), "{result:?}");
+        }
     }
 }
 

@@ -256,3 +256,17 @@ fn waiting_for_a_missing_semaphore_prints_a_hint() {
     assert_eq!(fixture.exec(&["semaphore", "s", "set", "1"]).code, 0);
     assert_eq!(terminal.wait().code, 0);
 }
+
+#[test]
+fn the_caller_gets_the_terminal_back_from_a_killed_shell() {
+    let fixture = Fixture::redis();
+    let options = SHORT_TTL.join(" ");
+    let run = format!("HISTFILE= $LEASEHOLD run {options} job -- bash --norc -i");
+    let mut terminal = Terminal::open(&fixture, &format!("{run}; echo $? > code; head -1 > line"));
+    terminal.send_keys("sh -c 'trap \"\" TERM; echo > busy; sleep 60'\n");
+    fixture.wait_for_file("busy");
+    fixture.server().command("DEL job");
+    assert_eq!(fixture.wait_for_file("code"), "76");
+    terminal.send_keys("hello\n");
+    assert_eq!(fixture.wait_for_file("line"), "hello");
+}

@@ -2,19 +2,23 @@
 
 use std::time::Duration;
 
-use leasehold::{Lease, Loss};
+use leasehold::{Client, Error, Lease, Loss};
+use tokio::time::timeout;
 
-use crate::cli::Sources;
-use crate::config::LeaseMode;
+use crate::config::{LeaseMode, StoreConfig};
 use crate::output::format_duration;
 
+/// How long a server may take to answer the health check.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// `pause` is for how long this process has recently not run, if that was long enough to matter.
-pub(super) fn describe(
+pub(super) async fn describe(
     names: &str,
     lease: &Lease,
     mode: LeaseMode,
     pause: Option<Duration>,
-    sources: &Sources,
+    store: &StoreConfig,
+    clients: &[Client],
 ) -> String {
     let cause = match (lease.loss(), mode, pause, lease.renewal_error()) {
         (Some(Loss::Removed), ..) => {
@@ -32,8 +36,33 @@ pub(super) fn describe(
                 format_duration(pause)
             )
         }
-        (.., Some(error)) => sources.describe(&error),
-        (.., None, None) => "the store is unreachable or has not replied in time".to_owned(),
+        (.., Some(error @ Error::Refused(_))) if clients.len() == 1 => {
+            store.sources.describe(&error)
+        }
+        // A renewal that is still waiting for a connection has no error yet.
+        (.., error) => match (check_servers(store, clients).await, error) {
+            (failures, _) if !failures.is_empty() => failures.join("\n"),
+            (_, Some(error)) => store.sources.describe(&error),
+            (_, None) => "the store has not replied in time".to_owned(),
+        },
     };
     format!("cannot renew {names}: {cause}")
+}
+
+/// Describes each server that fails a health check.
+async fn check_servers(store: &StoreConfig, clients: &[Client]) -> Vec<String> {
+    let check = |client: Client| {
+        tokio::spawn(async move { timeout(CHECK_TIMEOUT, client.check_health()).await })
+    };
+    let checks = Vec::from_iter(clients.iter().cloned().map(check));
+    let mut failures = Vec::new();
+    for (index, check) in checks.into_iter().enumerate() {
+        let address = store.address_of(index);
+        failures.push(match check.await {
+            Ok(Ok(Ok(()))) | Err(_) => continue,
+            Ok(Ok(Err(error))) => format!("{address}: {}", store.sources.describe(&error)),
+            Ok(Err(_)) => format!("{address} is unreachable or has not replied in time"),
+        });
+    }
+    failures
 }

@@ -34,14 +34,17 @@ started() { await test -s pid; }
 idle() { ready; await test -e go; }
 locked() { sh -c 'echo $$ > locker; exec $LOCK sh job'; }
 start_job() { set -m; $LOCK sh job & echo $! > locker; set +m; started; }
+# The job survives a signal that kills flock, whereas `run` forwards it.
+check_fate() { touch go; await gone pid; [ "$(cat fate)" = $FATE ] && say documented fate; }
 # Says each signal. `run` forwards in order, so a duplicate would precede the one from `end_count`.
 count() { trap "say got $1" $1; trap 'say end; exit' 64; idle; }
 end_count() { await grep -q got log; kill -64 $(cat $FORWARDER); await grep -q end log; }
 "#;
 
-const FLOCK: &str = "export LOCK='flock file' TRY='flock -n file' FORWARDER=pid";
+const FLOCK: &str = "export LOCK='flock file' TRY='flock -n file' FORWARDER=pid FATE=survived";
 const RUN: &str = r#"ln -s "$LEASEHOLD" leasehold
-    export LOCK='./leasehold run name --' TRY='./leasehold run -qn name --' FORWARDER=locker"#;
+    export LOCK='./leasehold run name --' TRY='./leasehold run -qn name --' FORWARDER=locker
+    FATE=killed"#;
 
 impl Situation {
     fn observe(&self, fixture: &Fixture, setup: &str, in_terminal: bool) -> String {

@@ -3,6 +3,9 @@
 //! These tests use Redis. On the local store, the inherited hold file would hide an early release.
 
 use std::fs;
+use std::io::Write;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 
 use rustix::process::Signal;
@@ -54,6 +57,12 @@ impl Job {
         eventually("the wrapper's exit", || reaped(&wrapper));
         self.fixture.wait_for_file("signals");
         assert!(!self.fixture.is_free("job"), "released during cleanup");
+    }
+
+    pub(super) fn assert_held_after_exit(&self) {
+        let supervisor = self.fixture.wait_for_file("supervisor");
+        eventually("the supervisor's exit", || reaped(&supervisor));
+        assert!(!self.fixture.is_free("job"));
     }
 
     /// Lets the worker exit, and checks that the lock is released only after that.
@@ -216,4 +225,73 @@ fn a_normal_exit_after_a_non_terminating_signal_leaves_the_worker_alone() {
     assert_eq!(run.wait().code, 0);
     assert!(job.fixture.is_free("job"));
     assert!(alive(&job.fixture.wait_for_file("worker")) && !job.fixture.file("signals").exists());
+}
+
+#[test]
+fn a_worker_that_starts_after_a_handled_signal_gets_term() {
+    for group in ["", "-"] {
+        let job = Job::new(
+            "trap 'hup=1' HUP; echo > worker; until [ $hup ]; do sleep 0.02; done
+            sleep 600 & kill -KILL $$",
+        );
+        let mut run = job.start(&[]);
+        kill("HUP", &format!("{group}{}", run.pid()));
+        assert_eq!(run.wait().code, 137);
+    }
+}
+
+#[test]
+fn children_that_start_while_a_signal_is_forwarded_get_it() {
+    let job = Job::new("echo > worker; for i in $(seq 600); do sleep 600 & done; wait");
+    let mut run = job.start(&[]);
+    run.signal("TERM");
+    assert_eq!(run.wait().code, 143);
+}
+
+#[test]
+fn a_termination_reaches_a_late_orphan_but_spares_a_cleanup_command() {
+    let job = Job::new(
+        "trap 'sleep 0.3; echo $? > cleaned; sleep 600 & exit' TERM
+        echo > worker; while :; do sleep 0.02; done",
+    );
+    let run = job.start(&["--ttl", "1h", "--grace", "10m", "--max-hold", "2s"]);
+    assert_eq!(run.wait().code, 76);
+    assert_eq!(job.fixture.wait_for_file("cleaned"), "0");
+}
+
+#[test]
+fn a_termination_signals_the_worker_of_a_nested_run_once() {
+    let job = Job::new("$LEASEHOLD run inner -- dash worker.sh & echo $! > inner; wait");
+    let run = job.start(&["--ttl", "1h", "--grace", "10m"]);
+    let inner = job.fixture.wait_for_file("inner");
+    kill("KILL", &job.fixture.wait_for_file("supervisor"));
+    job.wait_for_cleanup();
+    // `run` forwards in order, so a duplicate would precede this signal.
+    kill("HUP", &inner);
+    job.fixture.wait_for_text("signals", "HUP");
+    job.finish_under_lock();
+    assert_eq!(run.wait().code, 70);
+    assert_eq!(job.fixture.wait_for_file("signals"), "TERM\nHUP");
+}
+
+#[test]
+fn a_full_stderr_does_not_end_a_shutdown() {
+    let job = Job::new(PLAIN);
+    let (reader, mut writer) = UnixStream::pair().unwrap();
+    writer.set_nonblocking(true).unwrap();
+    while writer.write(b"x").is_ok() {}
+    writer.set_nonblocking(false).unwrap();
+    let arguments = [&["run"], SHORT_TTL, &["job", "--", "dash", "wrapper.sh"]].concat();
+    let mut run = Process::spawn(
+        job.fixture
+            .leasehold(&arguments)
+            .stderr(OwnedFd::from(writer)),
+    );
+    job.fixture.wait_for_file("worker");
+    run.signal("TERM");
+    // This outlasts the notice by more than one TTL.
+    assert_eq!(job.fixture.run(&["--wait", "6s"], "true").wait().code, 75);
+    job.finish_under_lock();
+    drop(reader);
+    assert_eq!(run.wait().code, 143);
 }

@@ -32,10 +32,14 @@ fn a_signal_to_every_process_of_the_executable_is_forwarded() {
     let job = Job::new(PLAIN);
     let mut run = job.start(&[]);
     let monitor = children(&run.pid()).remove(0);
-    for pid in [job.fixture.wait_for_file("supervisor"), monitor, run.pid()] {
-        kill("TERM", &pid);
-    }
+    let pids = [job.fixture.wait_for_file("supervisor"), monitor, run.pid()];
+    let status = Command::new("sh")
+        .args(["-c", "kill $0 $@"])
+        .args(pids)
+        .status();
+    assert!(status.unwrap().success());
     job.finish_under_lock();
+    assert_eq!(run.wait().code, 143);
 }
 
 #[test]
@@ -98,4 +102,54 @@ fn a_standby_outlasts_a_reload() {
         standby.signal(signal);
     }
     assert_eq!(standby.wait().code, 143);
+}
+
+#[test]
+fn a_signal_from_the_job_does_not_cancel_min_hold() {
+    for script in [
+        "kill 0",
+        "trap : TERM; kill 0",
+        "trap : TERM; (kill 0); true",
+    ] {
+        let job = Job::new(&format!("echo > worker; {script}"));
+        let _run = job.start(&["--min-hold", "1h"]);
+        job.assert_held_after_exit();
+    }
+}
+
+#[test]
+fn a_handled_ctrl_c_does_not_cancel_min_hold() {
+    let job = Job::new("trap 'exit 0' INT; echo > worker; while :; do sleep 0.02; done");
+    let command = "exec $LEASEHOLD run --min-hold 1h job -- dash wrapper.sh";
+    let mut terminal = Terminal::open(&job.fixture, command);
+    job.fixture.wait_for_file("worker");
+    terminal.send_keys(INTERRUPT);
+    job.assert_held_after_exit();
+    terminal.send_keys(INTERRUPT);
+    assert_eq!(terminal.wait().code, 0);
+}
+
+#[test]
+fn a_signal_from_the_job_does_not_end_elect_after_a_loss() {
+    let fixture = Fixture::redis();
+    let script = "[ -e led ] && exit 7; trap 'trap - TERM; kill 0' TERM; \
+                  echo > led; sleep 60 & wait";
+    let mut elect = fixture.leasehold(&["elect", "--ttl", "6s", "job", "--", "sh", "-c", script]);
+    let elect = Process::spawn(elect.process_group(0));
+    fixture.wait_for_file("led");
+    fixture.server().command("DEL job");
+    assert_eq!(elect.wait().code, 7);
+}
+
+#[test]
+fn max_hold_applies_while_run_is_stopped() {
+    let job = Job::new("echo > worker; exec sleep 600");
+    let mut run = job.start(&["--ttl", "1h", "--max-hold", "2s"]);
+    run.signal("STOP");
+    let command = job.fixture.wait_for_file("wrapper");
+    eventually("the command's exit", || !alive(&command));
+    run.signal("CONT");
+    let result = run.wait();
+    assert_eq!(result.code, 76, "{result:?}");
+    assert!(result.stderr.contains("--max-hold"), "{result:?}");
 }

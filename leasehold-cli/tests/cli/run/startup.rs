@@ -53,3 +53,15 @@ fn the_process_limit_causes_one_line_and_70() {
         assert!(enough > Some(1), "{enough:?}");
     }
 }
+
+#[test]
+fn a_worker_that_proc_hides_is_terminated() {
+    // As with `hidepid`, nothing can be read about the worker.
+    let fixture = Fixture::redis();
+    let job = "sleep 600 & mount -t tmpfs none /proc/$! && kill -KILL $$";
+    let result = shell(
+        &fixture,
+        &format!("unshare -rm $LEASEHOLD run job -- sh -c '{job}'"),
+    );
+    assert_eq!(result.code, 137, "{result:?}");
+}

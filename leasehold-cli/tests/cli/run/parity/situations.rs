@@ -150,17 +150,17 @@ pub(super) const ALL: &[Situation] = &[
     // Signals from other processes.
     Situation {
         name: "SIGTERM to the wrapper",
-        caller: "start_job; kill $!; wait $!; say $?",
-        job: "idle",
+        caller: "start_job; kill $!; wait $!; say $?; check_fate",
+        job: "echo killed > fate; idle; echo survived > fate",
         keys: None,
-        expected: "143;",
+        expected: "143;documented fate;",
     },
     Situation {
         name: "SIGALRM to the wrapper",
-        caller: "start_job; kill -ALRM $!; wait $!; say $?",
-        job: "idle",
+        caller: "start_job; kill -ALRM $!; wait $!; say $?; check_fate",
+        job: "echo killed > fate; idle; echo survived > fate",
         keys: None,
-        expected: "142;",
+        expected: "142;documented fate;",
     },
     Situation {
         name: "SIGKILL to the command",

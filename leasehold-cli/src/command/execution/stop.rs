@@ -1,0 +1,42 @@
+//! Decides whether a signal that arrived while CMD ran asks `leasehold` itself to stop.
+//!
+//! `run` shares CMD's process group, so it also receives the signals that are meant for CMD alone.
+
+use std::collections::HashSet;
+
+use libc::{SIGHUP, SIGINT, SIGQUIT};
+use rustix::process::Pid;
+
+use crate::exit::Exit;
+use crate::platform::sys::Received;
+use crate::signals::is_terminating;
+
+#[derive(Default)]
+pub(super) struct StopRequests {
+    /// Each signal, its sender, and whether the lock was already lost.
+    received: HashSet<(i32, u64, bool)>,
+    /// The senders that belong to the job.
+    pub(super) own: HashSet<u64>,
+    /// The senders of signals to the group that could not be identified.
+    pub(super) anonymous: HashSet<u64>,
+}
+
+impl StopRequests {
+    pub(super) fn record(&mut self, signal: Received, after_loss: bool) {
+        if is_terminating(signal.number) {
+            let sender = Pid::as_raw(signal.sender).unsigned_abs().into();
+            self.received.insert((signal.number, sender, after_loss));
+        }
+    }
+
+    pub(super) fn any(&self, exit: Exit, lost: bool) -> bool {
+        self.received.iter().any(|&(number, sender, after_loss)| {
+            // A daemon that is still running takes SIGHUP as a request to reload.
+            let is_reload = number == SIGHUP && lost && !after_loss;
+            let may_be_for_command = self.anonymous.contains(&sender)
+                && (sender != 0 || (matches!(number, SIGINT | SIGQUIT) && !after_loss));
+            let is_handled = may_be_for_command && exit.code() != Exit::Signal(number).code();
+            !(is_reload || is_handled || self.own.contains(&sender))
+        })
+    }
+}
