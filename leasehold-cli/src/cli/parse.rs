@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, CommandFactory, Error, FromArgMatches};
+use clap::{ArgMatches, Args, Command, CommandFactory, Error, FromArgMatches};
 use leasehold::StoreUrl;
 
 use super::redact::{may_contain_password, redacted};
@@ -21,8 +21,8 @@ impl Cli {
     pub(crate) fn try_parse() -> Result<Self, Error> {
         let args = &Vec::from_iter(std::env::args_os());
         let mut command = with_cleaning(Self::command());
-        let matches = command
-            .try_get_matches_from_mut(args)
+        let matches = match_first_subcommand(&command, args)
+            .map_or_else(|| command.try_get_matches_from_mut(args), Ok)
             .map_err(|error| redact(name_variable(error, args)))?;
         if let Some(("run" | "elect", subcommand)) = matches.subcommand() {
             names::check_limits(subcommand).map_err(|message| usage(&message))?;
@@ -33,7 +33,7 @@ impl Cli {
         if args.get(1).and_then(|first| first.to_str()) != matches.subcommand_name() {
             keep_leading_options(args, &mut cli.global)?;
         }
-        if let Some(run) = matches.subcommand_matches("run") {
+        if let Some(("run", run)) = matches.subcommand() {
             reject_split_values(args, run)?;
         }
         if let Some((name, subcommand)) = matches.subcommand() {
@@ -41,6 +41,19 @@ impl Cli {
         }
         Ok(cli)
     }
+}
+
+/// Parses a valid command line that starts with its subcommand.
+///
+/// This omits the other subcommands, because clap copies every global option into each of them.
+fn match_first_subcommand(command: &Command, args: &[OsString]) -> Option<ArgMatches> {
+    let subcommand = command.find_subcommand(args.get(1)?)?.clone();
+    Command::new("leasehold")
+        .args(command.get_arguments())
+        .subcommand(subcommand)
+        .disable_help_subcommand(true)
+        .try_get_matches_from(args)
+        .ok()
 }
 
 /// Removes secrets and control characters from the values that `error` quotes.
@@ -113,7 +126,7 @@ fn name_variable(mut error: Error, args: &[OsString]) -> Error {
 /// Checks the global options before the subcommand. Clap discards them if the same option follows
 /// the subcommand, and does not detect conflicts between the two positions.
 fn keep_leading_options(args: &[OsString], global: &mut Global) -> Result<(), Error> {
-    let leading = with_cleaning(Global::augment_args(clap::Command::new("leasehold")))
+    let leading = with_cleaning(Global::augment_args(Command::new("leasehold")))
         .allow_external_subcommands(true)
         .ignore_errors(true)
         .try_get_matches_from(args)?;
