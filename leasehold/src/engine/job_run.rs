@@ -14,9 +14,9 @@ use super::retry::Retry;
 use super::shared::Shared;
 use super::state::Engine;
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
 use crate::model::job_status::{JobRun, RunOutcome};
 use crate::model::schedule::millis;
+use crate::model::{Backoff, Timestamp};
 use crate::op::job_record::Update;
 use crate::store::{Outcome, Purpose, RequestOptions, Response};
 use crate::sync::Mutex;
@@ -115,11 +115,18 @@ impl Recorder {
         let (clock, delay) = (shared.clock, self.hold.remaining() / 8);
         shared.spawn_renewal(async move {
             clock.sleep(delay).await;
-            if let Some((this, client)) = this.upgrade().zip(client.upgrade()) {
-                let mut options = client.renewal_options(deadline);
+            while clock.is_before(deadline)
+                && let Some((this, client)) = this.upgrade().zip(client.upgrade())
+            {
+                // As for a renewal, a timeout makes the client replace a stalled connection.
+                let timeout = this.hold.max_ttl().period() / 2;
+                let mut options = client.renewal_options(clock.now().after(timeout));
                 options.track = false;
                 // The first write reports a failure.
-                let _ = this.write(&client, options).await;
+                if let Ok(()) | Err(Error::Closed(_)) = this.write(&client, options).await {
+                    return;
+                }
+                clock.sleep(Backoff::RETRY.delay(0)).await;
             }
         });
     }
