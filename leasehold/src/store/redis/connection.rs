@@ -116,6 +116,10 @@ impl Connection {
         commands: Pipeline,
         deadline: Timestamp,
     ) -> Result<Vec<Value>> {
+        // The reply that this follows may have been late, and a renewal must not outlast its lease.
+        if !Clock::Boot.is_before(deadline) {
+            return Err(Error::Timeout(Duration::ZERO));
+        }
         let replies = self.queue.submit_pipeline(commands);
         self.receive(replies, deadline).await
     }

@@ -78,7 +78,9 @@ impl Window {
         let latency = now.since(write.at);
         self.in_flight -= replies;
         let known = self.baseline.filter(|_| !write.leaves_few_in_flight);
-        let baseline = *self.baseline.insert(known.unwrap_or(latency));
+        // A much faster reply shows that the baseline included a pause. Jitter must not lower it.
+        let baseline = known.map_or(latency, |known| known.min(latency + MAX_DELAY));
+        self.baseline = Some(baseline);
         if self.needed_at.is_none() {
             return;
         }
@@ -150,6 +152,17 @@ mod tests {
         // Up to 57 are on time, and the limit can double once more before a reply is late.
         let peak = loads.into_iter().max().unwrap();
         assert!(peak <= 114, "{peak}");
+    }
+
+    #[test]
+    fn one_pause_does_not_hide_a_slow_link() {
+        let mut window = Window::new();
+        let write = window.write(1, at(0));
+        window.on_sent(1);
+        window.on_replies(1, write, at(1_900));
+        // A baseline of 1.9 s would allow over 500.
+        let peak = simulate(&mut window, 8, |_| 1).into_iter().max().unwrap();
+        assert!(peak <= 200, "{peak}");
     }
 
     #[test]
