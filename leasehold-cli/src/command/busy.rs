@@ -32,16 +32,24 @@ pub(super) async fn check_available(client: &Client, names: &[String]) -> Result
     let mut reads = JoinSet::new();
     for name in names {
         let (client, name) = (client.clone(), name.clone());
-        reads.spawn(async move { client.wait_until_free(&name, Duration::ZERO).await });
+        reads.spawn(async move {
+            let mutex = client.mutex(&name);
+            tokio::select! {
+                read = client.wait_until_free(&name, Duration::ZERO) => replied(read),
+                // This retries for longer, but has one key, so it works while a slot migrates.
+                Ok(()) = async { replied(mutex.is_locked().await) } => Ok(()),
+            }
+        });
     }
-    for result in reads.join_all().await {
-        match result {
-            // Another library's plain lock and a narrow ACL cause these replies.
-            Ok(_) | Err(Error::Protocol(_) | Error::Refused(Refusal::Permission(_))) => {}
-            Err(error) => return Err(error),
-        }
+    reads.join_all().await.into_iter().collect()
+}
+
+fn replied(read: Result<bool, Error>) -> Result<(), Error> {
+    match read {
+        // A key of another type and a narrow ACL cause these replies.
+        Ok(_) | Err(Error::Protocol(_) | Error::Refused(Refusal::Permission(_))) => Ok(()),
+        Err(error) => Err(error),
     }
-    Ok(())
 }
 
 /// Describes the holders of the first of `locks` that has any.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold_test::Proxy;
 use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{Cluster, Proxy};
 
 use crate::support::{Fixture, Process, ProcessOutput, Server, alive, eventually, stopped, timed};
 
@@ -239,4 +239,15 @@ async fn the_rollback_of_a_fixed_lease_outlasts_the_wait_or_is_reported() {
         result.stderr.contains("may stay locked for 1h"),
         "{result:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_whose_slot_is_migrating_is_busy() {
+    let (fixture, cluster) = (Fixture::local(), Cluster::without_replicas(2, &[]).await);
+    let run = |line: &str| start(&fixture, &format!("--url {} {line}", cluster.url())).wait();
+    assert_eq!(run("acquire k --lease 1h").code, 0);
+    let from = cluster.master_of("k", None).await;
+    cluster.mark_migrating("k", from, 1 - from).await;
+    let result = run("run -q -w 1 k -- true");
+    assert_eq!(result.code, 75, "{result:?}");
 }
