@@ -36,6 +36,7 @@ use leasehold::{Client, Error};
 use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
+use crate::signals::Signals;
 
 use client::{dry_run_client, lock_status};
 use session::connect_within;
@@ -82,7 +83,18 @@ async fn dispatch(config: Config) -> Result<Exit, CommandError> {
         Request::Count(task) => count::rollback_warning(task),
         _ => None,
     };
-    let result = execute(&client, request, wait_limit).await;
+    // A signal must not end the process before the rollback.
+    let mut signals = rollback_warning
+        .is_some()
+        .then(Signals::listen)
+        .transpose()?;
+    let result = tokio::select! {
+        biased;
+        result = execute(&client, request, wait_limit) => result,
+        Some(number) = async { Some(signals.as_mut()?.interrupted().await) } => {
+            Ok(Exit::Signal(number))
+        }
+    };
     let result = hints::add_hints(&client, &names, expected, result).await;
     if client.close().await.unreleased > 0
         && let Some(warning) = rollback_warning

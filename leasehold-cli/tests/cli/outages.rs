@@ -251,3 +251,23 @@ async fn a_lock_whose_slot_is_migrating_is_busy() {
     let result = run("run -q -w 1 k -- true");
     assert_eq!(result.code, 75, "{result:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_rolls_back_a_permit_whose_grant_is_in_transit() {
+    let fixture = Fixture::redis();
+    assert_eq!(start(&fixture, "semaphore k set 5").wait().code, 0);
+    let proxy = Proxy::start(fixture.server().port().parse().unwrap()).await;
+    let grant = Trigger::script("semaphore_acquire");
+    let grant = proxy.inject(grant, Point::AfterExecution, Action::Stall);
+    let mut waiter = start(
+        &fixture,
+        &format!("--url {} semaphore k acquire", proxy.url()),
+    );
+    grant.fired().await;
+    waiter.signal("TERM");
+    eventually("the rollback", || {
+        start(&fixture, "semaphore k").wait().stdout == "5\n"
+    });
+    grant.resume();
+    assert_eq!(waiter.wait().code, 143);
+}
