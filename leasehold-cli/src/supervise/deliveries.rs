@@ -9,7 +9,7 @@ use crate::platform::{Process, platform};
 use crate::signals::is_terminating;
 
 /// A process that is younger than this may have started after the signal, or lost it in an exec.
-const MIN_AGE_MS: u64 = 50;
+pub(super) const MIN_AGE_MS: u64 = 50;
 
 /// When each process last received each terminating signal.
 #[derive(Debug, Default)]
@@ -24,6 +24,12 @@ impl Deliveries {
     pub(super) fn record(&mut self, process: &Process, number: i32, at: u64) {
         if is_terminating(number) && process.started <= at {
             self.0.entry(key(process)).or_default().insert(number, at);
+        }
+    }
+
+    pub(super) fn forget(&mut self, number: i32) {
+        for signals in self.0.values_mut() {
+            signals.remove(&number);
         }
     }
 

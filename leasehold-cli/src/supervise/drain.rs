@@ -1,28 +1,34 @@
 //! Waits for the descendants of a command that exited after a signal.
 
+use std::collections::HashMap;
+
 use libc::SIGCONT;
 
 use super::clock;
+use super::deliveries::MIN_AGE_MS;
 use super::helper::Context;
 use super::processes::{Descendants, Group};
 use super::protocol::Report;
+use crate::platform::Process;
 use crate::signals::is_terminating;
 
 /// How long to wait before reporting why `run` has not exited.
 const NOTICE_DELAY_MS: u64 = 2_000;
+/// How long an orphan that a signal handler may have started can run before it gets `SIGTERM`.
+const CLEANUP_TIME_MS: u64 = 5_000;
 
 #[derive(Default)]
 pub(super) struct Drain {
-    /// The groups that have received a terminating signal.
-    signalled: Vec<Group>,
+    /// The groups that have received a terminating signal, and when first.
+    signalled: HashMap<Group, u64>,
     started: bool,
     notice_at: Option<u64>,
 }
 
 impl Drain {
     pub(super) fn record(&mut self, group: Group, number: i32) {
-        if is_terminating(number) && !self.signalled.contains(&group) {
-            self.signalled.push(group);
+        if is_terminating(number) {
+            self.signalled.entry(group).or_insert_with(clock::now);
         }
     }
 
@@ -37,7 +43,7 @@ impl Drain {
     pub(super) fn start(&mut self, descendants: &mut Descendants) {
         (self.started, self.notice_at) = (true, Some(clock::now() + NOTICE_DELAY_MS));
         // A stopped process cannot handle the signal.
-        descendants.signal(&[SIGCONT], |group| self.signalled.contains(&group));
+        descendants.signal(&[SIGCONT], |group| self.signalled.contains_key(&group));
         descendants.reap(false);
     }
 
@@ -47,7 +53,12 @@ impl Drain {
         if !self.started || descendants.all_reaped() {
             return true;
         }
-        if let Some(orphan) = descendants.terminate_missed().first()
+        let may_be_cleanup = |orphan: &Process| {
+            let signalled_at = self.signalled.get(&orphan.group);
+            signalled_at.is_some_and(|&at| at < orphan.started + MIN_AGE_MS)
+                && clock::now() < orphan.started + CLEANUP_TIME_MS
+        };
+        if let Some(orphan) = descendants.terminate_missed(may_be_cleanup).first()
             && self.notice_at.take_if(|at| clock::now() >= *at).is_some()
         {
             context.report(Report::Draining(

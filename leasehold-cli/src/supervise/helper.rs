@@ -42,6 +42,15 @@ impl Context<'_> {
         report.send(&self.reports);
     }
 
+    /// Sends a report that can recur without a limit. If `run` is stopped, these must not fill the
+    /// socket, because this process would then block.
+    pub(super) fn report_if_room(&self, report: Report) {
+        let mut socket = [PollFd::new(self.reports.as_fd(), PollFlags::POLLOUT)];
+        if poll(&mut socket, 0_u8) == Ok(1) {
+            self.report(report);
+        }
+    }
+
     /// Lets `run` release the lock without waiting for the exit of this process, which is slow.
     pub(super) fn close_hold_files(&self) {
         drop(self.hold_files.take());

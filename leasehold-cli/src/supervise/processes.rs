@@ -126,6 +126,11 @@ impl Descendants {
         all
     }
 
+    /// Undoes [`Self::record`] for a signal that has not reached the job after all.
+    pub(super) fn forget(&mut self, number: i32) {
+        self.deliveries.forget(number);
+    }
+
     /// Sends the signals to every descendant whose group is `selected`.
     pub(super) fn signal(&mut self, numbers: &[i32], selected: impl Fn(Group) -> bool) {
         let all = self.scan();
@@ -151,12 +156,15 @@ impl Descendants {
     ///
     /// Many programs abort their cleanup on a second signal, and a process whose parent has
     /// received one may be a part of that cleanup.
-    pub(super) fn terminate_missed(&mut self) -> Vec<Process> {
+    pub(super) fn terminate_missed(
+        &mut self,
+        is_spared: impl Fn(&Process) -> bool,
+    ) -> Vec<Process> {
         let all = self.scan();
         let orphans = roots(&all);
         let missed = orphans
             .iter()
-            .filter(|orphan| self.deliveries.missed(orphan));
+            .filter(|orphan| self.deliveries.missed(orphan) && !is_spared(orphan));
         let (pids, groups): (HashSet<_>, HashSet<_>) =
             missed.map(|orphan| (orphan.pid, orphan.group)).unzip();
         let targets = subtrees(&all, |process| pids.contains(&process.pid));

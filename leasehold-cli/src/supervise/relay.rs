@@ -4,17 +4,21 @@
 //! the group of `run` and the monitor is not, so a signal that only the first two received was sent
 //! to the group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long to wait for the other processes to receive a signal. timeout(1), for example, signals
 /// its child and then the group.
 const DELAY_MS: u64 = 50;
+/// How long `run` may take to report its copy of a signal to the group.
+const COPY_TIMEOUT_MS: u64 = 1_500;
 
 #[derive(Default)]
 pub(super) struct Relay {
     /// How often the supervisor has received each signal, and when last.
     own: BTreeMap<i32, (u32, u64)>,
     pending: Vec<Pending>,
+    /// The signals that `run` or the monitor has ever received, or that were found to be unshared.
+    settled: BTreeSet<i32>,
 }
 
 #[derive(Default)]
@@ -57,6 +61,7 @@ impl Relay {
 
     /// Returns the oldest signal that `lacks_copy`, or adds one.
     fn pending(&mut self, number: i32, now: u64, lacks_copy: fn(&Pending) -> bool) -> &mut Pending {
+        self.settled.insert(number);
         let index = self
             .pending
             .iter()
@@ -71,6 +76,15 @@ impl Relay {
             self.pending.len() - 1
         });
         &mut self.pending[index]
+    }
+
+    /// Returns a signal that has turned out to be for the supervisor alone.
+    pub(super) fn pop_unshared(&mut self, now: u64) -> Option<i32> {
+        let (&number, _) = (self.own.iter()).find(|&(number, (_, at))| {
+            now > at + COPY_TIMEOUT_MS && !self.settled.contains(number)
+        })?;
+        self.settled.insert(number);
+        Some(number)
     }
 
     pub(super) fn next_due(&self) -> Option<u64> {

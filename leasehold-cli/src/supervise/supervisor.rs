@@ -92,6 +92,11 @@ impl Supervisor<'_> {
         self.receive();
         self.must_warn = self.must_warn && !suspension::try_warn(self.context);
         self.forward_due(now);
+        while self.termination.is_none()
+            && let Some(number) = self.relay.pop_unshared(now)
+        {
+            self.descendants.forget(number);
+        }
         self.descendants.refresh();
         if self.termination.is_none() {
             if let Some(status) = self.descendants.reap(false) {
@@ -160,9 +165,9 @@ impl Supervisor<'_> {
         let mut pids = pids.chain(self.context.state.pid(Role::Command));
         let id = Pid::as_raw(sender).unsigned_abs().into();
         if pids.any(|pid| Some(pid) == sender) {
-            self.context.report(Report::OwnSignal(id));
+            self.context.report_if_room(Report::OwnSignal(id));
         } else if sender.is_none_or(|pid| !sys::kill(pid.as_raw_pid(), 0)) {
-            self.context.report(Report::AnonymousSignal(id));
+            self.context.report_if_room(Report::AnonymousSignal(id));
         }
     }
 

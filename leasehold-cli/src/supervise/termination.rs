@@ -51,7 +51,7 @@ impl Termination {
             .contains(&clock::now())
         {
             // A later scan could delay `SIGKILL`.
-            descendants.terminate_missed();
+            descendants.terminate_missed(|_| false);
             self.scan_at = clock::now() + self.scan_interval;
         }
         descendants.reap(overdue.is_some());

@@ -34,7 +34,11 @@ impl StopRequests {
             // A daemon that is still running takes SIGHUP as a request to reload.
             let is_reload = number == SIGHUP && lost && !after_loss;
             let may_be_for_command = self.anonymous.contains(&sender)
-                && (sender != 0 || (matches!(number, SIGINT | SIGQUIT) && !after_loss));
+                && match sender {
+                    0 => matches!(number, SIGINT | SIGQUIT) && !after_loss,
+                    // If in doubt, keep a minimum hold, but do not start the command again.
+                    _ => !lost,
+                };
             let is_handled = may_be_for_command && exit.code() != Exit::Signal(number).code();
             !(is_reload || is_handled || self.own.contains(&sender))
         })

@@ -295,3 +295,22 @@ fn a_full_stderr_does_not_end_a_shutdown() {
     drop(reader);
     assert_eq!(run.wait().code, 143);
 }
+
+#[test]
+fn a_short_cleanup_in_the_background_finishes() {
+    let job = Job::new(
+        "trap '(sleep 0.3; echo yes > cleaned) & exit 0' TERM
+        echo > worker; while :; do sleep 0.02; done",
+    );
+    let mut run = job.start(&[]);
+    run.signal("TERM");
+    assert_eq!(run.wait().code, 0);
+    assert!(job.fixture.file("cleaned").exists());
+}
+
+#[test]
+fn a_worker_gets_term_after_a_signal_to_the_supervisor_alone() {
+    let job = Job::new("sleep 600 & echo $! > worker; sleep 0.2; kill $PPID");
+    assert_eq!(job.start(&[]).wait().code, 0);
+    assert!(!alive(&job.fixture.wait_for_file("worker")));
+}

@@ -153,3 +153,28 @@ fn max_hold_applies_while_run_is_stopped() {
     assert_eq!(result.code, 76, "{result:?}");
     assert!(result.stderr.contains("--max-hold"), "{result:?}");
 }
+
+#[test]
+fn many_signals_do_not_block_the_supervisor_while_run_is_stopped() {
+    let job = Job::new("trap '' TERM; echo > worker; while :; do kill $PPID; sleep 0.005; done");
+    let mut run = job.start(&["--lease", "6s", "--grace", "100ms"]);
+    run.signal("STOP");
+    let command = job.fixture.wait_for_file("wrapper");
+    eventually("the command's exit", || !alive(&command));
+    run.signal("CONT");
+    assert_eq!(run.wait().code, 76);
+}
+
+#[test]
+fn a_sender_that_has_exited_ends_elect_after_a_loss() {
+    let fixture = Fixture::redis();
+    let script = "[ -e led ] && exit 7; trap 'echo > lost' TERM; echo > led; \
+                  while :; do sleep 0.02; done";
+    let mut elect = fixture.leasehold(&["elect", "job", "--", "sh", "-c", script]);
+    let mut elect = Process::spawn(elect.process_group(0));
+    fixture.wait_for_file("led");
+    fixture.server().command("DEL job");
+    fixture.wait_for_file("lost");
+    kill("TERM", &format!("-{}", elect.pid()));
+    assert_eq!(elect.wait().code, 76);
+}
