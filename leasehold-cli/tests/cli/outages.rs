@@ -128,10 +128,9 @@ async fn a_wait_that_ends_with_its_period_checks_the_server() {
     let fixture = Fixture::redis();
     assert_eq!(start(&fixture, "acquire j --lease 1h").wait().code, 0);
     let proxy = proxy(&fixture).await;
-    proxy.reject(
-        Trigger::script("any_inspect").repeating(),
-        "LOADING the dataset",
-    );
+    for script in ["any_inspect", "mutex_inspect"] {
+        proxy.reject(Trigger::script(script).repeating(), "LOADING the dataset");
+    }
     let line = format!(
         "run --url {} -q -E0 -w 1h --once-per 1s j -- true",
         proxy.url()

@@ -79,7 +79,9 @@ impl Fixture {
         };
         let proxy = Proxy::start(server.port()).await;
         let builder = long_timeouts().response_timeout(response_timeout);
+        // A renewal connection would be taken for an old one.
         let client = builder
+            .renewal_thread(false)
             .label("subject")
             .connect(&proxy.url())
             .await

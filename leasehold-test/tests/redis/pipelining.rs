@@ -179,7 +179,9 @@ async fn a_lost_reply_is_reported_as_neither_busy_nor_lost() {
 async fn a_release_is_pipelined_behind_the_acquire_to_an_unresponsive_server() {
     let (servers, _) = three_servers().await;
     let (servers, before) = within_blocking("the client", || {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
+        // With several threads, the release could cancel the third acquire before it is written.
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().unwrap();
         let before = runtime.block_on(async {
             let mut clients = vec![];
             for server in &servers {
