@@ -16,7 +16,7 @@ use self::stop::StopRequests;
 use super::locks::AnyGuard;
 use super::once_per;
 use super::session::Cleanup;
-use crate::config::{Run, StoreConfig};
+use crate::config::{Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
@@ -111,6 +111,9 @@ pub(super) async fn execute(
     } else {
         exit_after_release(released, outcome.exit)
     };
+    if outcome.lost && cleanup.signalled && matches!(task.mode, Mode::Elect(_)) {
+        print_stderr("received a termination signal, so the campaign ends");
+    }
     let may_restart = outcome.lost && !cleanup.signalled && outcome.terminated;
     Ok(Finished { exit, may_restart })
 }

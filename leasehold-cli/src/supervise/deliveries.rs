@@ -11,7 +11,7 @@ use crate::signals::is_terminating;
 /// A process that is younger than this may have started after the signal, or lost it in an exec.
 pub(super) const MIN_AGE_MS: u64 = 50;
 
-/// When each process last received each terminating signal.
+/// When each process first received each terminating signal.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries(BTreeMap<(u64, i32), BTreeMap<i32, u64>>);
 
@@ -23,13 +23,17 @@ fn key(process: &Process) -> (u64, i32) {
 impl Deliveries {
     pub(super) fn record(&mut self, process: &Process, number: i32, at: u64) {
         if is_terminating(number) && process.started <= at {
-            self.0.entry(key(process)).or_default().insert(number, at);
+            let signals = self.0.entry(key(process)).or_default();
+            let first = signals.entry(number).or_insert(at);
+            if *first < process.started + MIN_AGE_MS {
+                *first = at;
+            }
         }
     }
 
-    pub(super) fn forget(&mut self, number: i32) {
+    pub(super) fn forget(&mut self, number: i32, since: u64) {
         for signals in self.0.values_mut() {
-            signals.remove(&number);
+            signals.retain(|&other, at| other != number || *at < since);
         }
     }
 

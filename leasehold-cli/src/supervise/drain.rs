@@ -21,7 +21,7 @@ const CLEANUP_TIME_MS: u64 = 5_000;
 pub(super) struct Drain {
     /// The groups that have received a terminating signal, and when first.
     signalled: HashMap<Group, u64>,
-    started: bool,
+    started_at: Option<u64>,
     notice_at: Option<u64>,
 }
 
@@ -37,11 +37,12 @@ impl Drain {
     }
 
     pub(super) fn has_started(&self) -> bool {
-        self.started
+        self.started_at.is_some()
     }
 
     pub(super) fn start(&mut self, descendants: &mut Descendants) {
-        (self.started, self.notice_at) = (true, Some(clock::now() + NOTICE_DELAY_MS));
+        let now = clock::now();
+        (self.started_at, self.notice_at) = (Some(now), Some(now + NOTICE_DELAY_MS));
         // A stopped process cannot handle the signal.
         descendants.signal(&[SIGCONT], |group| self.signalled.contains_key(&group));
         descendants.reap(false);
@@ -50,13 +51,13 @@ impl Drain {
     /// Sends `SIGTERM` to the new orphans that the original signal missed. Returns `true` if there
     /// is nothing to wait for.
     pub(super) fn poll(&mut self, descendants: &mut Descendants, context: &Context<'_>) -> bool {
-        if !self.started || descendants.all_reaped() {
+        let Some(started_at) = self.started_at.filter(|_| !descendants.all_reaped()) else {
             return true;
-        }
+        };
         let may_be_cleanup = |orphan: &Process| {
             let signalled_at = self.signalled.get(&orphan.group);
             signalled_at.is_some_and(|&at| at < orphan.started + MIN_AGE_MS)
-                && clock::now() < orphan.started + CLEANUP_TIME_MS
+                && clock::now() < orphan.started.min(started_at) + CLEANUP_TIME_MS
         };
         if let Some(orphan) = descendants.terminate_missed(may_be_cleanup).first()
             && self.notice_at.take_if(|at| clock::now() >= *at).is_some()

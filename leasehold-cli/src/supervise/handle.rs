@@ -154,6 +154,7 @@ impl SupervisorHandle {
     pub(crate) fn sync(&mut self, lease: &Lease) {
         self.state.extend_deadline(deadline(lease));
         self.helpers().for_each(resume_if_stopped);
+        self.state.set_reported_until(self.synced[0]);
         self.synced = [self.synced[1], clock::now()];
     }
 

@@ -127,8 +127,8 @@ impl Descendants {
     }
 
     /// Undoes [`Self::record`] for a signal that has not reached the job after all.
-    pub(super) fn forget(&mut self, number: i32) {
-        self.deliveries.forget(number);
+    pub(super) fn forget(&mut self, number: i32, since: u64) {
+        self.deliveries.forget(number, since);
     }
 
     /// Sends the signals to every descendant whose group is `selected`.

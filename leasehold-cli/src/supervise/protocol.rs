@@ -140,7 +140,7 @@ pub(super) enum Role {
 /// What a process needs to end the job, whichever others are stopped or dead.
 #[derive(Debug)]
 pub(super) struct State {
-    memory: SharedMemory<4>,
+    memory: SharedMemory<5>,
     /// Milliseconds between `SIGTERM` and `SIGKILL`.
     pub(super) grace: u64,
     /// Whether the command gets a new process group, whose ID is the supervisor's pid.
@@ -172,6 +172,15 @@ impl State {
 
     pub(super) fn finish(&self) {
         self.memory[3].store(1, SeqCst);
+    }
+
+    /// Returns a time until which `run` has sent an instruction for each of its signals.
+    pub(super) fn reported_until(&self) -> u64 {
+        self.memory[4].load(SeqCst)
+    }
+
+    pub(super) fn set_reported_until(&self, time: u64) {
+        self.memory[4].store(time, SeqCst);
     }
 
     pub(super) fn pid(&self, role: Role) -> Option<Pid> {

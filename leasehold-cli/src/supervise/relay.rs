@@ -4,21 +4,19 @@
 //! the group of `run` and the monitor is not, so a signal that only the first two received was sent
 //! to the group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// How long to wait for the other processes to receive a signal. timeout(1), for example, signals
 /// its child and then the group.
 const DELAY_MS: u64 = 50;
-/// How long `run` may take to report its copy of a signal to the group.
-const COPY_TIMEOUT_MS: u64 = 1_500;
 
 #[derive(Default)]
 pub(super) struct Relay {
     /// How often the supervisor has received each signal, and when last.
     own: BTreeMap<i32, (u32, u64)>,
     pending: Vec<Pending>,
-    /// The signals that `run` or the monitor has ever received, or that were found to be unshared.
-    settled: BTreeSet<i32>,
+    /// Since when only the supervisor is known to have received each signal.
+    unshared: BTreeMap<i32, u64>,
 }
 
 #[derive(Default)]
@@ -43,6 +41,9 @@ impl Relay {
     pub(super) fn supervisor_received(&mut self, number: i32, now: u64) {
         let (count, last) = self.own.entry(number).or_default();
         (*count, *last) = (count.saturating_add(1), now);
+        if self.pending.iter().all(|p| p.number != number) {
+            self.unshared.entry(number).or_insert(now);
+        }
     }
 
     pub(super) fn run_received(&mut self, number: i32, since: u64, now: u64) {
@@ -61,7 +62,7 @@ impl Relay {
 
     /// Returns the oldest signal that `lacks_copy`, or adds one.
     fn pending(&mut self, number: i32, now: u64, lacks_copy: fn(&Pending) -> bool) -> &mut Pending {
-        self.settled.insert(number);
+        self.unshared.remove(&number);
         let index = self
             .pending
             .iter()
@@ -78,13 +79,12 @@ impl Relay {
         &mut self.pending[index]
     }
 
-    /// Returns a signal that has turned out to be for the supervisor alone.
-    pub(super) fn pop_unshared(&mut self, now: u64) -> Option<i32> {
-        let (&number, _) = (self.own.iter()).find(|&(number, (_, at))| {
-            now > at + COPY_TIMEOUT_MS && !self.settled.contains(number)
-        })?;
-        self.settled.insert(number);
-        Some(number)
+    /// Returns a signal that was for the supervisor alone, and its time. `run` has reported the
+    /// signals that it received until `reported_until`.
+    pub(super) fn pop_unshared(&mut self, reported_until: u64) -> Option<(i32, u64)> {
+        let (&number, _) =
+            (self.unshared.iter()).find(|&(_, at)| at + DELAY_MS < reported_until)?;
+        self.unshared.remove_entry(&number)
     }
 
     pub(super) fn next_due(&self) -> Option<u64> {

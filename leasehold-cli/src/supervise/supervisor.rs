@@ -88,14 +88,14 @@ impl Supervisor<'_> {
     /// killed.
     fn step(&mut self) -> Option<u64> {
         // Take the time first, so that no signal is due before its copies are received.
-        let now = clock::now();
+        let (now, reported_until) = (clock::now(), self.context.state.reported_until());
         self.receive();
         self.must_warn = self.must_warn && !suspension::try_warn(self.context);
         self.forward_due(now);
         while self.termination.is_none()
-            && let Some(number) = self.relay.pop_unshared(now)
+            && let Some((number, since)) = self.relay.pop_unshared(reported_until)
         {
-            self.descendants.forget(number);
+            self.descendants.forget(number, since);
         }
         self.descendants.refresh();
         if self.termination.is_none() {

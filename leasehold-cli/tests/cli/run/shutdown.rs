@@ -310,7 +310,19 @@ fn a_short_cleanup_in_the_background_finishes() {
 
 #[test]
 fn a_worker_gets_term_after_a_signal_to_the_supervisor_alone() {
-    let job = Job::new("sleep 600 & echo $! > worker; sleep 0.2; kill $PPID");
+    let job =
+        Job::new("kill $PPID; sleep 2.5; sleep 600 & echo $! > worker; sleep 0.2; kill $PPID");
     assert_eq!(job.start(&[]).wait().code, 0);
     assert!(!alive(&job.fixture.wait_for_file("worker")));
+}
+
+#[test]
+fn a_worker_that_keeps_replacing_itself_gets_term() {
+    let job = Job::new(
+        "echo 'sleep 1; sh chain.sh &' > chain.sh; trap 'sh chain.sh & exit 0' TERM
+        echo > worker; while :; do sleep 0.02; done",
+    );
+    let mut run = job.start(&[]);
+    run.signal("TERM");
+    assert_eq!(run.wait().code, 0);
 }
