@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use super::kind::Kind;
+use super::base::kind::Kind;
 use super::state::Engine;
-pub(crate) use super::subscriptions::Subscription;
+pub(crate) use super::wait::subscriptions::Subscription;
 use crate::model::Name;
 use crate::op::Operation;
 use crate::store::{RequestOptions, Response, Store};

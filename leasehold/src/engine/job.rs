@@ -12,11 +12,11 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::acquire::acquire;
-use super::client_record::host_name;
-use super::job_run::Recorder;
-use super::owned_hold::OwnedHold;
-use super::request::{AcquireRequest, WaitLimit};
+use super::acquire::acquisition::acquire;
+use super::base::request::{AcquireRequest, WaitLimit};
+use super::hold::client_record::host_name;
+use super::release::job_run::Recorder;
+use super::release::owned_hold::OwnedHold;
 use super::state::Engine;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;

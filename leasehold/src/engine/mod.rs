@@ -1,71 +1,47 @@
 //! The algorithms and background tasks of every lock kind.
 //!
 //! An acquisition runs in [`acquire`](mod@acquire), which sends each request through an `Attempt`.
-//! A grant becomes a [`Hold`], which the watchdog renews and an [`OwnedHold`] releases. `dispatch`
-//! maps a lock [`Kind`] to the store's operations.
+//! A grant becomes a [`Hold`], which the watchdog renews and an [`OwnedHold`] releases.
+//! [`base::dispatch`] maps a lock [`Kind`] to the store's operations.
+//!
+//! Each module uses only those to its right:
+//!
+//! ```text
+//! admin → election, job, multi, redlock → acquire → release → state → hold → wait → base
+//! ```
 
 mod acquire;
 pub(crate) mod admin;
-mod attempt;
-mod client_record;
-mod close;
-mod delayed_releases;
-mod disconnect;
-mod dispatch;
+mod base;
 pub(crate) mod election;
-mod exit;
-mod fair;
-mod hand_off;
 mod hold;
 #[cfg(feature = "test-util")]
 pub(crate) mod introspect;
-mod invalidations;
 pub(crate) mod job;
-mod job_run;
-mod kind;
-mod lease;
-mod lease_set;
-pub(crate) mod live_check;
 pub(crate) mod multi;
-mod observer;
-mod owned_hold;
-mod reaper;
 pub(crate) mod redlock;
-mod reentrancy;
 mod release;
-mod request;
-mod retry;
-mod schedule;
-mod shared;
-mod shutdown;
-mod slow_poll;
-mod spec;
 mod state;
-mod subscriptions;
-pub(crate) mod succession;
-mod trace;
-mod turns;
-mod upgrade;
-mod wait_queue;
-mod warnings;
-mod watchdog;
+mod wait;
 
-pub(crate) use acquire::acquire;
-pub(crate) use client_record::client_info;
-pub(crate) use close::{LiveHolds, close};
-pub(crate) use dispatch::MutexHolder;
-pub(crate) use hand_off::add_permits;
+pub(crate) use acquire::acquisition::acquire;
+pub(crate) use acquire::existing_hold::{adopt, downgrade, extend};
+pub(crate) use acquire::upgrade::try_upgrade;
+pub(crate) use admin::live_check;
+pub(crate) use base::dispatch::MutexHolder;
+pub(crate) use base::kind::Kind;
+pub(crate) use base::request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+pub(crate) use base::warnings::{report_failure, warn_of_alias};
+pub(crate) use election::observer::Observer;
 pub(crate) use hold::Hold;
-pub(crate) use job_run::Recorder;
-pub(crate) use kind::Kind;
-pub(crate) use lease::{adopt, downgrade, extend};
-pub(crate) use lease_set::LeaseSet;
-pub(crate) use observer::Observer;
-pub(crate) use owned_hold::OwnedHold;
-pub(crate) use request::{AcquireRequest, MIN_REQUEST_TIME, WaitLimit};
+pub(crate) use hold::client_record::client_info;
+pub(crate) use hold::lease_set::LeaseSet;
+pub(crate) use hold::succession;
+pub(crate) use release::close::{LiveHolds, close};
+pub(crate) use release::hand_off::add_permits;
+pub(crate) use release::job_run::Recorder;
+pub(crate) use release::owned_hold::OwnedHold;
 pub(crate) use state::{Engine, EngineConfig};
-pub(crate) use subscriptions::Subscriptions;
-pub(crate) use upgrade::try_upgrade;
-pub(crate) use warnings::{report_failure, warn_of_alias};
+pub(crate) use wait::subscriptions::Subscriptions;
 #[cfg(feature = "blocking")]
-pub(crate) use {close::flush_releases, exit::warn_unreleased};
+pub(crate) use {base::exit::warn_unreleased, release::close::flush_releases};

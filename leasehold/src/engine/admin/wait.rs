@@ -3,11 +3,11 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use crate::engine::observer::{TTL_RESOLUTION, next_event};
-use crate::engine::request::MIN_REQUEST_TIME;
-use crate::engine::slow_poll;
+use crate::engine::base::request::MIN_REQUEST_TIME;
+use crate::engine::election::observer::{TTL_RESOLUTION, next_event};
 use crate::engine::state::Engine;
-use crate::engine::subscriptions::Subscription;
+use crate::engine::wait::slow_poll;
+use crate::engine::wait::subscriptions::Subscription;
 use crate::error::Result;
 use crate::model::{LockKind, Name};
 use crate::op::any::Inspect;

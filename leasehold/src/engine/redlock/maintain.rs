@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::sync::SetOnce;
 
 use super::node::{Node, Nodes, PendingVote, RoundSlot, Vote};
-use crate::engine::lease_set::LeaseSet;
-use crate::engine::owned_hold::OwnedHold;
+use crate::engine::hold::lease_set::LeaseSet;
+use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::Answer;
 use crate::model::{Backoff, LeaseTerm, Timestamp, Token};
 use crate::planted::{Fault, planted};

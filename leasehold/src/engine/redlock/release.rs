@@ -6,8 +6,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::fan_out::{STRAGGLER_TIMEOUT, finish_in_background, finish_releases};
 use super::maintain::QuorumHold;
-use crate::engine::lease;
-use crate::engine::owned_hold::OwnedHold;
+use crate::engine::acquire::existing_hold;
+use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
@@ -59,7 +59,7 @@ pub(crate) async fn extend(lock: &QuorumHold, duration: Duration) -> Result<()> 
         lock.for_each_hold(|held| {
             if !seen.contains(held.hold().id()) {
                 seen.push(held.hold().id().clone());
-                extensions.push(lease::extend(held, duration));
+                extensions.push(existing_hold::extend(held, duration));
             }
         });
         tokio::select! {

@@ -1,0 +1,155 @@
+//! Changes to an existing hold: adoption, extension and downgrade.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::acquisition::acquire;
+use crate::engine::base::dispatch;
+use crate::engine::base::kind::Kind;
+use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::shared::Shared;
+use crate::engine::base::spec::HoldSpec;
+use crate::engine::hold::Hold;
+use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::lease::{LossReason, Tracker};
+use crate::model::{HoldId, LeaseTerm, Ttl};
+use crate::planted::{Fault, planted};
+use crate::store::Store;
+
+/// Takes over a hold that another client acquired.
+pub(crate) async fn adopt(
+    engine: &Arc<Engine>,
+    request: &AcquireRequest,
+    id: HoldId,
+) -> Result<OwnedHold> {
+    let shared = &engine.shared;
+    // The lease counts from before the first request, which may be the one that was executed.
+    let sent_at = shared.clock.now();
+    let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
+    spec.term = verify_adopted(shared, &spec).await?;
+    let lease = Tracker::granted(spec.term, sent_at);
+    let hold = Hold::new(shared, spec, lease, None);
+    hold.check_not_lost()?;
+    if !engine.watchdog.watch_adopted(&hold) {
+        return Err(Error::config(format!(
+            "this client already has a guard for hold {} of {:?}",
+            hold.id(),
+            request.name
+        )));
+    }
+    // Check after watching. Then `close` either finds the hold, or this call sees the shutdown.
+    if let Err(closed) = shared.shutdown.check() {
+        engine.watchdog.unwatch(&hold);
+        return Err(closed);
+    }
+    Ok(OwnedHold::new(engine, hold))
+}
+
+/// Renews the hold, or reads the remaining time of a fixed lease. Returns the term that applies.
+async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
+    if matches!(spec.kind, Kind::Mutex | Kind::Fair) {
+        // A read hold looks like a mutex's, but releasing it as one would remove the other readers.
+        shared
+            .execute(|store, options| {
+                dispatch::inspect_mutex(store, spec.kind, &spec.name, options)
+            })
+            .await?;
+    }
+    let term = match spec.term {
+        LeaseTerm::Renewed { ttl, .. } => {
+            let held =
+                shared.execute(|store, options| dispatch::renew(store, spec, Some(ttl), options));
+            (held.await? || planted(Fault::AdoptedUnseen)).then_some(spec.term)
+        }
+        LeaseTerm::Fixed(requested) => {
+            let stored = shared.execute(|store, mut options| {
+                options.sets_deadline = true;
+                dispatch::inspect_hold(store, spec, options)
+            });
+            let stored = stored.await?;
+            // A lock without a TTL is relied on for as long as the caller requested.
+            let ttl = stored.remaining.map_or(requested, Ttl::from_remaining);
+            (stored.count > 0).then_some(LeaseTerm::Fixed(ttl))
+        }
+    };
+    term.ok_or(Error::Lost(
+        "the hold ID does not hold this lock (it expired, was released, or belongs to another \
+         lock)",
+    ))
+}
+
+/// Extends a fixed lease so that it lasts for at least `lease` from now.
+///
+/// The future does not borrow `owned`, so that RedLock can finish it in the background.
+pub(crate) fn extend(
+    owned: &OwnedHold,
+    lease: Duration,
+) -> impl Future<Output = Result<()>> + Send + use<> {
+    let (engine, hold) = (Arc::clone(&owned.engine), Arc::clone(owned.hold()));
+    async move {
+        let (shared, ttl) = (&engine.shared, Ttl::fixed(lease)?);
+        if matches!(hold.term(), LeaseTerm::Renewed { .. }) {
+            return Err(Error::config(format!(
+                "cannot extend lock {:?}: its lease is renewed automatically; acquire it with \
+                 `fixed_lease` to extend it manually",
+                hold.name()
+            )));
+        }
+        hold.check_not_lost()?;
+        hold.raise_max_ttl(ttl);
+        let sent_at = shared.clock.now();
+        let deadline = shared.call_deadline().min(hold.deadline());
+        let submit =
+            |store: &Store, options| dispatch::renew(store, &hold.spec, Some(ttl), options);
+        let renewal = pin!(shared.execute_until(deadline, submit));
+        let result = shared.shutdown.while_open(renewal).await;
+        match result {
+            Ok(true) => hold.confirm(sent_at, Some(ttl)),
+            Ok(false) => hold.mark_lost(LossReason::NotInStore),
+            Err(_) => hold.mark_uncertain(Duration::ZERO),
+        }
+        engine.watchdog.reschedule(&hold);
+        hold.check_not_lost()?;
+        result.map(drop)
+    }
+}
+
+/// Acquires a read hold under the write hold `writer`, and then releases this reference to it.
+pub(crate) async fn downgrade(writer: Arc<OwnedHold>) -> Result<OwnedHold> {
+    let (engine, hold) = (&writer.engine, writer.hold());
+    hold.check_not_lost()?;
+    let term = match hold.term() {
+        LeaseTerm::Fixed(_) => LeaseTerm::Fixed(hold.remaining_ttl()),
+        renewed @ LeaseTerm::Renewed { .. } => renewed,
+    };
+    let request = AcquireRequest {
+        owner: writer.owner().cloned(),
+        // For a later upgrade.
+        token_ttl: hold.spec.token_ttl,
+        downgrades: Some(hold.id().clone()),
+        ..AcquireRequest::new(Kind::Read, hold.name().clone(), term)
+    };
+    let grant = acquire(engine, &request, WaitLimit::NoWait).await?;
+    let reader = grant.ok_or(LossReason::NotInStore)?.hold;
+    // The read request also succeeds on a free lock, so it does not prove that the write hold
+    // lasted until then. The release does, but it sends no request while other guards share the
+    // hold.
+    if Arc::strong_count(&writer) > 1 {
+        let check = |store: &Store, options| dispatch::renew(store, &hold.spec, None, options);
+        if !engine.shared.execute(check).await? {
+            hold.mark_lost(LossReason::NotInStore);
+        }
+        hold.check_not_lost()?;
+    }
+    if let Some(writer) = Arc::into_inner(writer)
+        && let Err(lost @ Error::Lost(_)) = writer.release().await
+    {
+        return Err(lost);
+    }
+    // The release may have taken longer than the reader's lease.
+    reader.hold().check_not_lost()?;
+    Ok(reader)
+}

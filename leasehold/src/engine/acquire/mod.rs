@@ -1,0 +1,9 @@
+//! Acquiring a lock, and adopting, extending, upgrading or downgrading an existing hold.
+//!
+//! [`acquisition`] has the acquire loop, which sends each request through an [`attempt`].
+
+pub(super) mod acquisition;
+pub(super) mod attempt;
+pub(super) mod existing_hold;
+pub(super) mod trace;
+pub(super) mod upgrade;

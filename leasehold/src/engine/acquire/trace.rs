@@ -1,0 +1,56 @@
+//! The telemetry of one acquisition.
+
+use std::time::Duration;
+
+use tracing::Span;
+
+use super::attempt::Grant;
+use crate::engine::base::shared::Shared;
+use crate::error::Result;
+use crate::model::{Name, Timestamp};
+use crate::telemetry::AcquireOutcome;
+
+/// Reports an acquisition's duration and outcome when it is dropped.
+pub(crate) struct AcquireTrace<'a> {
+    shared: &'a Shared,
+    pub(crate) span: Span,
+    pub(crate) started: Timestamp,
+    outcome: AcquireOutcome,
+}
+
+impl<'a> AcquireTrace<'a> {
+    pub(crate) fn start(shared: &'a Shared, name: &Name) -> Self {
+        Self {
+            shared,
+            span: shared.telemetry.acquire_span(name),
+            started: shared.clock.now(),
+            outcome: AcquireOutcome::Cancelled,
+        }
+    }
+
+    pub(crate) fn finish(mut self, result: &Result<Option<Grant>>) {
+        self.outcome = match result {
+            Ok(Some(grant)) => {
+                let holds = std::iter::once(&grant.hold).chain(&grant.extra);
+                let holds = holds.map(|owned| (owned.hold().name(), owned.hold().id()));
+                self.shared
+                    .telemetry
+                    .acquired(&self.span, holds, || self.waited());
+                AcquireOutcome::Held
+            }
+            Ok(None) => AcquireOutcome::Busy,
+            Err(_) => AcquireOutcome::Failed,
+        };
+    }
+
+    fn waited(&self) -> Duration {
+        self.shared.clock.now().since(self.started)
+    }
+}
+
+impl Drop for AcquireTrace<'_> {
+    fn drop(&mut self) {
+        let telemetry = &self.shared.telemetry;
+        telemetry.acquire_finished(&self.span, self.outcome, || self.waited());
+    }
+}

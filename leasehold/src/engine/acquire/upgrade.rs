@@ -1,0 +1,50 @@
+//! The upgrade of a read hold.
+//!
+//! An upgrade is an ordinary write acquisition that names the caller's read hold. It leaves that
+//! hold unchanged, so the watchdog can renew it at any time, and a rollback only has to release the
+//! write hold.
+
+use std::sync::Arc;
+
+use super::acquisition::acquire;
+use crate::engine::base::kind::Kind;
+use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::hold::reentrancy::ReentrantHold;
+use crate::engine::release::owned_hold::OwnedHold;
+use crate::error::{Error, Result};
+use crate::model::LeaseTerm;
+use crate::model::lease::LossReason;
+
+/// Acquires a write hold beside `reader`. Returns `None` if the lock has another holder, or if
+/// another guard shares the read hold.
+pub(crate) async fn try_upgrade(
+    reader: &Arc<OwnedHold>,
+    fenced: bool,
+) -> Result<Option<OwnedHold>> {
+    let (engine, hold) = (&reader.engine, reader.hold());
+    engine.shared.shutdown.check()?;
+    hold.check_not_lost()?;
+    // The store cannot see these guards, and their users rely on there being no writer.
+    let entries = reader.reentrant().map_or(1, ReentrantHold::entries);
+    if Arc::strong_count(reader) > 1 || entries > 1 {
+        return Ok(None);
+    }
+    let term = match hold.term() {
+        LeaseTerm::Fixed(_) => LeaseTerm::Fixed(hold.remaining_ttl()),
+        renewed @ LeaseTerm::Renewed { .. } => renewed,
+    };
+    let request = AcquireRequest {
+        fenced,
+        token_ttl: hold.spec.token_ttl,
+        owner: reader.owner().cloned(),
+        upgrades: Some(hold.id().clone()),
+        ..AcquireRequest::new(Kind::Write, hold.name().clone(), term)
+    };
+    let result = acquire(engine, &request, WaitLimit::NoWait).await;
+    if let Err(Error::Lost(_)) = result {
+        hold.mark_lost(LossReason::NotInStore);
+    }
+    // If the read hold was lost during the call, dropping the grant releases the write hold.
+    hold.check_not_lost()?;
+    Ok(result?.map(|grant| grant.hold))
+}

@@ -1,0 +1,179 @@
+//! Operations on locks that this client need not hold: inspect, list, diagnose and force-unlock.
+
+pub(crate) mod live_check;
+mod records;
+mod scan;
+mod wait;
+
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+
+use crate::engine::base::dispatch::{self, MutexHolder};
+use crate::engine::base::kind::Kind;
+use crate::engine::base::spec::HoldSpec;
+use crate::engine::state::Engine;
+use crate::error::{Error, Refusal, Result};
+use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
+use crate::op::reply::Released;
+use crate::op::{any, permit, rw};
+use crate::store::{Outcome, RequestOptions, Store};
+
+pub(crate) use records::Records;
+pub(crate) use scan::Scanner;
+pub(crate) use wait::wait_until_free;
+
+/// Reads a lock whose kind is not known.
+pub(crate) async fn inspect(engine: &Engine, name: &Name) -> Result<Option<any::Inspected>> {
+    let mut found = engine.execute(any::Inspect::new(name)).await?;
+    if let Some(lock) = &mut found {
+        omit_expired_readers(engine, name, lock).await?;
+    }
+    Ok(found)
+}
+
+/// An expired reader stays in the lock's key while another hold keeps that alive. Finding it reads
+/// every lease, so a lock with a truncated list of holds is left as it is.
+async fn omit_expired_readers(
+    engine: &Engine,
+    name: &Name,
+    lock: &mut any::Inspected,
+) -> Result<()> {
+    if lock.kind != LockKind::ReadWrite || lock.holder_count < 2 || lock.is_truncated() {
+        return Ok(());
+    }
+    let live = match engine.execute(rw::Inspect { name: name.clone() }).await {
+        Err(Error::Protocol(_) | Error::Refused(Refusal::Permission(_))) => return Ok(()),
+        reply => reply?.holds,
+    };
+    // A key that has outlasted all of its readers still excludes others, so it is not free.
+    if live.is_empty() {
+        return Ok(());
+    }
+    let entry = |hold: rw::HoldState| any::HolderEntry {
+        id: hold.hold,
+        count: hold.count,
+        exclusive: hold.writes,
+        remaining: None,
+    };
+    lock.holder_count = live.len() as u64;
+    lock.holds = live.into_iter().map(entry).collect();
+    Ok(())
+}
+
+pub(crate) async fn mutex_holder(
+    engine: &Engine,
+    kind: Kind,
+    name: &Name,
+) -> Result<Option<MutexHolder>> {
+    let submit = |store: &Store, options| dispatch::inspect_mutex(store, kind, name, options);
+    engine.shared.execute(submit).await
+}
+
+/// Returns the file that keeps a local hold from expiring, if it has one.
+pub(crate) fn sustaining_file(engine: &Engine, hold: &HoldId) -> Option<PathBuf> {
+    match &engine.shared.store {
+        Store::Local(store) => store.sustaining_file(hold),
+        Store::Memory(_) | Store::Redis(_) => None,
+    }
+}
+
+/// Runs the store's checks and, on Redis, the live check.
+pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
+    let shared = &engine.shared;
+    let examine = pin!(async {
+        let mut reports = shared.store.examine(engine.prefix()?).await?;
+        if matches!(shared.store, Store::Redis(_)) {
+            live_check::run(engine, &mut reports).await?;
+        }
+        Ok(reports)
+    });
+    let reports = shared.shutdown.while_open(examine).await?;
+    // The live check would report a concurrent `close` as a failure of the server.
+    shared.shutdown.check().map(|()| reports)
+}
+
+/// Force-unlocks a lock of a known kind. Fails if the key holds another kind.
+pub(crate) async fn force_unlock(engine: &Engine, kind: Kind, name: &Name) -> Result<bool> {
+    let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
+    engine.shared.execute(submit).await
+}
+
+/// Detects the kind of a lock, and force-unlocks it.
+pub(crate) async fn force_unlock_any(engine: &Engine, name: &Name) -> Result<bool> {
+    let Some(lock) = inspect(engine, name).await? else {
+        return Ok(false);
+    };
+    let kind = match lock.kind {
+        LockKind::Mutex => Kind::Mutex,
+        LockKind::Plain => Kind::Plain,
+        LockKind::Fair => Kind::Fair,
+        LockKind::ReadWrite => Kind::Write,
+        LockKind::Permits => return release_permits(engine, name, lock).await.map(|()| true),
+        LockKind::Number => {
+            return Err(Error::protocol(format!(
+                "cannot force-unlock {name:?}: the key contains a number (a semaphore, latch or \
+                 counter) and has no recorded holders"
+            )));
+        }
+    };
+    force_unlock(engine, kind, name).await
+}
+
+/// Detects the kind of a lock, and sends the release that the owner of `hold` would.
+pub(crate) async fn force_unlock_hold(engine: &Engine, name: &Name, hold: &HoldId) -> Result<bool> {
+    let found = match inspect(engine, name).await {
+        Ok(None) => return Ok(false),
+        // The release of an expired reader would change the key.
+        Ok(Some(lock)) if lock.kind == LockKind::ReadWrite && !lock.may_have(hold) => {
+            return Ok(false);
+        }
+        Ok(Some(lock)) => lock.kind,
+        // Another library's plain lock looks like any string. The release compares its value.
+        Err(Error::Protocol(_)) => LockKind::Plain,
+        Err(error) => return Err(error),
+    };
+    let kinds: &[Kind] = match found {
+        LockKind::Mutex => &[Kind::Mutex],
+        LockKind::Fair => &[Kind::Fair],
+        // A Redisson thread reads and writes under one ID.
+        LockKind::ReadWrite => &[Kind::Read, Kind::Write],
+        LockKind::Permits if hold.permits().is_some() => &[Kind::Permits(1)],
+        LockKind::Permits => &[],
+        LockKind::Plain | LockKind::Number => &[Kind::Plain],
+    };
+    let (shared, mut was_held) = (&engine.shared, false);
+    for &kind in kinds {
+        let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
+        let options = RequestOptions::new(shared.call_deadline());
+        // A retry would report a hold that the first request has released as missing.
+        match dispatch::release(&shared.store, &spec, options).await {
+            Outcome::Done(reply) => was_held |= matches!(reply, Released::Freed { .. }),
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => return Err(error),
+        }
+    }
+    Ok(was_held)
+}
+
+/// Releases as many permits as `semaphore` had acquired, one page of holders at a time. The limit
+/// makes the call end even if other clients keep acquiring permits.
+async fn release_permits(engine: &Engine, name: &Name, semaphore: any::Inspected) -> Result<()> {
+    let (mut remaining, mut page) = (semaphore.holder_count, semaphore.holds);
+    while remaining > 0 && !page.is_empty() {
+        if let Some(foreign) = page.iter().find(|holder| holder.id.permits().is_none()) {
+            return Err(Error::protocol(format!(
+                "cannot force-unlock {name:?}: permit {:?} has an unsupported ID format, so only \
+                 the client that acquired it can release it",
+                foreign.id.as_str()
+            )));
+        }
+        for holder in page {
+            let (keys, hold) = (permit::Keys::new(name.clone()), holder.id);
+            engine.execute(permit::Release { keys, hold }).await?;
+            remaining = remaining.saturating_sub(holder.count);
+        }
+        let next = inspect(engine, name).await?;
+        page = next.map_or_else(Vec::new, |semaphore| semaphore.holds);
+    }
+    Ok(())
+}

@@ -1,0 +1,303 @@
+//! The only mapping from a lock [`Kind`] to the store's operations.
+//!
+//! Each function submits one request. Retries are up to the caller.
+
+use std::time::Duration;
+
+use super::kind::Kind;
+use super::spec::HoldSpec;
+use crate::model::{HoldId, Name, Ttl, WaiterTtl};
+use crate::op::count::IdempotencyKey;
+use crate::op::fence::TokenKey;
+use crate::op::renew::{self, Renewal};
+use crate::op::reply::{Acquired, Released};
+use crate::op::rw::intent::{Withdraw, WriteOrWait};
+use crate::op::rw::upgrade::Upgrade;
+use crate::op::{fair, latch, min_hold, multi, mutex, permit, plain, queue, rw, semaphore};
+use crate::store::{RequestOptions, Response, Store};
+
+/// The arguments of an acquire request that are not part of the hold's identity.
+pub(crate) struct AcquireArgs<'a> {
+    /// The hold count to reach: 1, or more for a reentrant acquisition.
+    pub(crate) count: u64,
+    pub(crate) ttl: Ttl,
+    /// Adds the caller to a busy fair lock's queue, or records a writer's intent, with this TTL.
+    pub(crate) enqueue: Option<WaiterTtl>,
+    /// The caller's own write hold, which does not exclude this reader.
+    pub(crate) parent_write_hold: Option<&'a HoldId>,
+    /// The caller's own read hold, which does not exclude this writer.
+    pub(crate) upgrades: Option<&'a HoldId>,
+}
+
+pub(crate) fn acquire(
+    store: &Store,
+    spec: &HoldSpec,
+    args: &AcquireArgs<'_>,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    let (name, hold, count, ttl) = (spec.name.clone(), spec.id.clone(), args.count, args.ttl);
+    let token_key = || {
+        spec.fenced
+            .then(|| TokenKey::new(&spec.name, spec.token_ttl))
+    };
+    let exclusive = |name, hold| mutex::Acquire {
+        name,
+        hold,
+        count,
+        ttl,
+        token_key: token_key(),
+    };
+    match spec.kind {
+        Kind::Mutex => store.submit(exclusive(name, hold), options),
+        Kind::Plain => {
+            let op = plain::Acquire {
+                name,
+                hold,
+                ttl,
+                token_key: token_key(),
+            };
+            store.submit(op, options)
+        }
+        Kind::Fair => {
+            let op = fair::Acquire {
+                keys: queue::Keys::new(&name),
+                mutex: exclusive(name, hold),
+                waiter_ttl: args.enqueue.map(WaiterTtl::as_duration),
+            };
+            store.submit(op, options)
+        }
+        Kind::Read => {
+            let op = rw::Read::new(name, hold, (count, ttl), args.parent_write_hold);
+            store.submit(op, options)
+        }
+        Kind::Write => acquire_write(store, exclusive(name, hold), args, options),
+        Kind::Permits(_) => {
+            let keys = permit::Keys::sized(name, spec.size);
+            store.submit(permit::Acquire { keys, hold, ttl }, options)
+        }
+        Kind::Semaphore(permits) => {
+            let op = semaphore::Acquire {
+                idempotency_key: IdempotencyKey::new(&name, &hold),
+                name,
+                permits,
+            };
+            store.submit(op, options)
+        }
+        // A read leaves nothing to roll back, so it is not tracked as in flight.
+        Kind::Latch => store.submit(latch::Check(name), RequestOptions::new(options.deadline)),
+    }
+}
+
+fn acquire_write(
+    store: &Store,
+    write: mutex::Acquire,
+    args: &AcquireArgs<'_>,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    match (args.upgrades, args.enqueue) {
+        (Some(reader), _) => store.submit(Upgrade::new(write, reader.clone()), options),
+        (None, Some(ttl)) => store.submit(WriteOrWait::new(write, ttl.as_duration()), options),
+        (None, None) => store.submit(rw::Write::new(write), options),
+    }
+}
+
+/// Acquires several mutexes of one slot atomically.
+pub(crate) fn acquire_all<'a>(
+    store: &Store,
+    specs: impl Iterator<Item = &'a HoldSpec>,
+    ttl: Ttl,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    let lock = |spec: &HoldSpec| {
+        debug_assert_eq!(spec.kind, Kind::Mutex);
+        (spec.name.clone(), spec.id.clone())
+    };
+    let locks = specs.map(lock).collect();
+    store.submit(multi::Acquire { locks, ttl }, options)
+}
+
+/// Releases the hold, whatever its count, and removes its fair queue entry or writer's intent.
+pub(crate) fn release(
+    store: &Store,
+    spec: &HoldSpec,
+    options: RequestOptions,
+) -> Response<Released> {
+    match min_hold_remainder(store, spec) {
+        None => release_to(store, spec, 0, spec.term.ttl(), options),
+        Some(rest) if spec.kind == Kind::Plain => {
+            store.submit(min_hold::PlainRelease(rest), options)
+        }
+        Some(rest) => store.submit(min_hold::MutexRelease(rest), options),
+    }
+}
+
+/// Returns what is left of a mutex's minimum hold time, if anything.
+fn min_hold_remainder(store: &Store, spec: &HoldSpec) -> Option<min_hold::Remainder> {
+    let ttl = Ttl::at_least(spec.min_hold_end.get()?.since(store.clock().now()))?;
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    Some(min_hold::Remainder { name, hold, ttl })
+}
+
+/// Lowers the hold count to `count`. Unless that is 0, the hold must last for at least `ttl`.
+pub(crate) fn release_to(
+    store: &Store,
+    spec: &HoldSpec,
+    count: u64,
+    ttl: Ttl,
+    options: RequestOptions,
+) -> Response<Released> {
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let exclusive = |name, hold| mutex::Release {
+        name,
+        hold,
+        target: count,
+        ttl,
+    };
+    match spec.kind {
+        Kind::Mutex => store.submit(exclusive(name, hold), options),
+        Kind::Plain => store.submit(plain::Release { name, hold }, options),
+        Kind::Fair => {
+            let (keys, mutex) = (queue::Keys::new(&name), exclusive(name, hold));
+            store.submit(fair::Release { keys, mutex }, options)
+        }
+        Kind::Read => store.submit(rw::Release::reader(name, hold, count), options),
+        Kind::Write if spec.records_intent => store.submit(Withdraw::new(name, &hold), options),
+        Kind::Write => store.submit(rw::Release::writer(name, &hold, count), options),
+        Kind::Permits(_) => {
+            let keys = permit::Keys::new(name);
+            store.submit(permit::Release { keys, hold }, options)
+        }
+        Kind::Semaphore(_) => {
+            let idempotency_key = IdempotencyKey::new(&name, &hold);
+            store.submit(
+                semaphore::Undo {
+                    name,
+                    idempotency_key,
+                },
+                options,
+            )
+        }
+        Kind::Latch => Response::ready(Released::Gone),
+    }
+}
+
+/// Renews holds of one kind and slot. The reply tells for each whether it is still held.
+pub(crate) fn renew_all(
+    store: &Store,
+    kind: Kind,
+    renewals: Vec<Renewal>,
+    options: RequestOptions,
+) -> Response<Vec<bool>> {
+    match kind {
+        Kind::Mutex | Kind::Fair => store.submit(renew::Batch(renewals), options),
+        Kind::Plain => store.submit(plain::Batch(renewals), options),
+        Kind::Read => store.submit(rw::Batch::new(renewals), options),
+        Kind::Write => store.submit(rw::writers(renewals), options),
+        Kind::Permits(_) => store.submit(permit::Batch::new(renewals), options),
+        Kind::Semaphore(_) | Kind::Latch => Response::ready(vec![false; renewals.len()]),
+    }
+}
+
+/// Checks that the store still has the hold, and raises its TTL to `ttl` if there is one.
+pub(crate) fn renew(
+    store: &Store,
+    spec: &HoldSpec,
+    ttl: Option<Ttl>,
+    options: RequestOptions,
+) -> Response<bool> {
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let renewals = vec![Renewal { name, hold, ttl }];
+    renew_all(store, spec.kind, renewals, options).and_then(|held| Ok(held == [true]))
+}
+
+/// What the store has of one hold.
+#[derive(Default)]
+pub(crate) struct StoredHold {
+    /// The hold count, or 0 if the store does not have the hold.
+    pub(crate) count: u64,
+    pub(crate) remaining: Option<Duration>,
+}
+
+pub(crate) fn inspect_hold(
+    store: &Store,
+    spec: &HoldSpec,
+    options: RequestOptions,
+) -> Response<StoredHold> {
+    let (name, id, kind) = (spec.name.clone(), spec.id.clone(), spec.kind);
+    let stored = |count, remaining| Ok(StoredHold { count, remaining });
+    match kind {
+        Kind::Mutex | Kind::Fair => store
+            .submit(mutex::Inspect { name }, options)
+            .and_then(move |lock| stored(lock.count_of(&id), lock.remaining())),
+        Kind::Plain => store
+            .submit(plain::Inspect { name }, options)
+            .and_then(move |lock| stored(lock.is_held_by(&id).into(), lock.remaining())),
+        Kind::Read | Kind::Write => {
+            store
+                .submit(rw::Inspect { name }, options)
+                .and_then(move |lock| match lock.find(&id, kind == Kind::Write) {
+                    Some(hold) => stored(hold.count, hold.remaining),
+                    None => stored(0, None),
+                })
+        }
+        Kind::Permits(_) => {
+            let (keys, hold) = (permit::Keys::new(name), Some(id));
+            store
+                .submit(permit::Inspect { keys, hold }, options)
+                .and_then(move |permit| stored(permit.is_held().into(), permit.remaining()))
+        }
+        Kind::Semaphore(_) | Kind::Latch => Response::ready(StoredHold::default()),
+    }
+}
+
+/// The holder of a mutex.
+pub(crate) struct MutexHolder {
+    pub(crate) id: HoldId,
+    pub(crate) count: u64,
+    pub(crate) remaining: Option<Duration>,
+}
+
+/// Reads the holder of a mutex. Fails if the key is not a mutex in the format of `kind`.
+pub(crate) fn inspect_mutex(
+    store: &Store,
+    kind: Kind,
+    name: &Name,
+    options: RequestOptions,
+) -> Response<Option<MutexHolder>> {
+    let name = name.clone();
+    let holder = |holder: Option<(HoldId, u64)>, remaining| {
+        Ok(holder.map(|(id, count)| MutexHolder {
+            id,
+            count,
+            remaining,
+        }))
+    };
+    if kind == Kind::Plain {
+        let lock = store.submit(plain::Inspect { name }, options);
+        lock.and_then(move |lock| holder(lock.holder.clone().zip(Some(1)), lock.remaining()))
+    } else {
+        let lock = store.submit(mutex::Inspect { name }, options);
+        lock.and_then(move |lock| holder(lock.holder()?, lock.remaining()))
+    }
+}
+
+/// Deletes a lock, regardless of its holders. The reply tells whether it was held.
+pub(crate) fn force_unlock(
+    store: &Store,
+    kind: Kind,
+    name: &Name,
+    options: RequestOptions,
+) -> Response<bool> {
+    let name = name.clone();
+    match kind {
+        Kind::Mutex => store.submit(mutex::ForceUnlock { name }, options),
+        Kind::Plain => store.submit(plain::ForceUnlock { name }, options),
+        Kind::Fair => {
+            let keys = queue::Keys::new(&name);
+            store.submit(fair::ForceUnlock { keys }, options)
+        }
+        Kind::Read | Kind::Write => store.submit(rw::ForceUnlock { name }, options),
+        // These have no single key to delete. `admin` releases leased permits one by one.
+        Kind::Permits(_) | Kind::Semaphore(_) | Kind::Latch => Response::ready(false),
+    }
+}

@@ -1,0 +1,114 @@
+//! Keeps the process alive for the releases that are pending when a client's runtime shuts down.
+//!
+//! A runtime drops its tasks on shutdown, and refuses new ones. A background release that is
+//! dropped unfinished moves to the renewal thread. Once the runtime has dropped all of its tasks,
+//! it waits for those releases, which delays the end of `main`.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
+
+use crate::error::{Error, Result};
+use crate::model::{Name, Timestamp};
+use crate::store::Clock;
+use crate::sync::{Mutex, Runtime};
+use crate::telemetry::log;
+
+/// How long a client may delay an exit in total.
+pub(crate) const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct ExitFlush {
+    runtime: Runtime,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The moved releases that the runtime has yet to wait for. `None` once it has shut down.
+    moved: Option<Vec<Moved>>,
+    /// When `close` last finished waiting for the pending releases.
+    flushed_at: Option<Timestamp>,
+    /// The part of [`EXIT_TIMEOUT`] that is left.
+    budget: Duration,
+}
+
+/// A lock, and the result of its release.
+type Moved = (Name, Receiver<Result<()>>);
+
+impl ExitFlush {
+    pub(super) fn new(runtime: Runtime) -> Arc<Self> {
+        let state = Mutex::new(State {
+            moved: Some(vec![]),
+            flushed_at: None,
+            budget: EXIT_TIMEOUT,
+        });
+        Arc::new(Self { runtime, state })
+    }
+
+    pub(crate) fn on_flushed(&self, now: Timestamp) {
+        self.state.lock().flushed_at = Some(now);
+    }
+
+    /// Returns `true` if `close` has already waited for a release that started at `started_at`.
+    pub(crate) fn was_flushed(&self, started_at: Timestamp) -> bool {
+        Some(started_at) < self.state.lock().flushed_at
+    }
+
+    /// Must be called while the runtime drops its tasks.
+    pub(crate) fn on_shutdown(self: Arc<Self>) {
+        let runtime = self.runtime.clone();
+        runtime.after_last_task(move || {
+            let moved = self.state.lock().moved.take();
+            self.wait(moved.unwrap_or_default());
+        });
+    }
+
+    /// Calls `start`, which must send the result of releasing `name`, and makes the exit wait.
+    pub(crate) fn wait_for(self: &Arc<Self>, name: &Name, start: impl FnOnce(Sender<Result<()>>)) {
+        let (sender, result) = mpsc::channel();
+        start(sender);
+        let release = (name.clone(), result);
+        if self.runtime.is_current()
+            && let Some(moved) = &mut self.state.lock().moved
+        {
+            return moved.push(release);
+        }
+        // No later point is known at which to wait.
+        let this = Arc::clone(self);
+        self.runtime.block_exit(move || this.wait(vec![release]));
+    }
+
+    fn wait(&self, releases: Vec<Moved>) {
+        let deadline = Clock::Boot.now().after(self.state.lock().budget);
+        for (name, result) in releases {
+            match result.recv_timeout(deadline.since(Clock::Boot.now())) {
+                Ok(Ok(())) | Err(RecvTimeoutError::Disconnected) => {}
+                Ok(Err(error)) => warn_unreleased_lock(&name, &error),
+                Err(RecvTimeoutError::Timeout) => {
+                    warn_unreleased_lock(&name, &Error::Timeout(EXIT_TIMEOUT));
+                }
+            }
+        }
+        let mut state = self.state.lock();
+        state.budget = state.budget.min(deadline.since(Clock::Boot.now()));
+    }
+}
+
+pub(crate) fn warn_unreleased_lock(lock: &Name, error: &Error) {
+    log!(
+        warn,
+        "cannot release the lock at shutdown; it may stay held until its lease expires",
+        lock = lock.as_str(),
+        error
+    );
+}
+
+#[cfg(feature = "blocking")]
+pub(crate) fn warn_unreleased() {
+    log!(
+        warn,
+        "the store did not confirm every release before shutdown; those locks may stay held until \
+         their leases expire"
+    );
+}

@@ -1,0 +1,15 @@
+//! What the rest of the engine builds on: lock kinds, requests, retries, and the state that a
+//! client's calls share with its background tasks.
+
+pub(super) mod delayed_releases;
+pub(super) mod dispatch;
+pub(super) mod exit;
+pub(super) mod kind;
+pub(super) mod reaper;
+pub(super) mod request;
+pub(super) mod retry;
+pub(super) mod shared;
+pub(super) mod shutdown;
+pub(super) mod spec;
+pub(super) mod turns;
+pub(super) mod warnings;

@@ -1,0 +1,143 @@
+//! What a caller wants to acquire, and how long it will wait.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use super::kind::Kind;
+use crate::model::{Backoff, HoldId, LeaseTerm, Name, Owner, Timestamp, Ttl, WaiterTtl};
+use crate::store::Clock;
+
+/// The default time that a request gets for its reply, even if the caller's wait ends earlier.
+pub(crate) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
+
+/// The validated settings of one acquisition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct AcquireRequest {
+    pub(crate) kind: Kind,
+    pub(crate) name: Name,
+    pub(crate) term: LeaseTerm,
+    /// How long the lock stays busy after the grant, even if it is released earlier.
+    pub(crate) min_hold: Option<Ttl>,
+    /// Whether the store must issue a fencing token.
+    pub(crate) fenced: bool,
+    /// The TTL of the fencing token counter, if it expires.
+    pub(crate) token_ttl: Option<Ttl>,
+    /// The delays of a waiter that polls instead of subscribing.
+    pub(crate) polling: Option<Backoff>,
+    /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat. For a writer
+    /// with preference, how long its intent outlives its last request.
+    pub(crate) waiter_ttl: Option<WaiterTtl>,
+    /// For a permit semaphore, the total with which to create it if it is missing.
+    pub(crate) size: Option<NonZeroU64>,
+    /// Makes the lock reentrant for this owner.
+    pub(crate) owner: Option<Owner>,
+    /// Further mutexes in the same slot, which are acquired atomically with `name`.
+    pub(in crate::engine) extra_locks: Vec<Name>,
+    /// The write hold that this read hold replaces.
+    pub(in crate::engine) downgrades: Option<HoldId>,
+    /// The caller's read hold, which must exist and does not exclude this write hold.
+    pub(in crate::engine) upgrades: Option<HoldId>,
+}
+
+impl AcquireRequest {
+    pub(crate) fn new(kind: Kind, name: Name, term: LeaseTerm) -> Self {
+        Self {
+            kind,
+            name,
+            term,
+            min_hold: None,
+            fenced: false,
+            token_ttl: None,
+            polling: None,
+            waiter_ttl: None,
+            size: None,
+            owner: None,
+            extra_locks: vec![],
+            downgrades: None,
+            upgrades: None,
+        }
+    }
+
+    /// Returns the TTL of the intent that this request records while it waits for readers.
+    pub(in crate::engine) fn intent_ttl(&self) -> Option<WaiterTtl> {
+        self.waiter_ttl.filter(|_| self.kind == Kind::Write)
+    }
+
+    /// Returns the names of all requested locks.
+    pub(in crate::engine) fn names(&self) -> impl Iterator<Item = &Name> {
+        std::iter::once(&self.name).chain(&self.extra_locks)
+    }
+
+    /// Returns the names of all requested locks but `name`.
+    pub(in crate::engine) fn names_except<'a>(
+        &'a self,
+        name: &'a Name,
+    ) -> impl Iterator<Item = &'a Name> {
+        self.names().filter(move |other| *other != name)
+    }
+}
+
+/// How long an acquisition waits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WaitLimit {
+    /// Does not wait for a busy lock. Retries failed requests until the call timeout.
+    NoWait,
+    /// Waits this long in total, for a busy lock or an unavailable store.
+    Timeout(Duration),
+    /// Waits for a busy lock without limit, but fails if the store is unavailable for `outage`.
+    Unbounded { outage: Duration },
+}
+
+impl WaitLimit {
+    pub(crate) fn timeout(wait: Duration) -> Self {
+        if wait.is_zero() {
+            Self::NoWait
+        } else {
+            Self::Timeout(wait)
+        }
+    }
+
+    /// Returns how long the store may be unavailable, if no other deadline applies.
+    pub(in crate::engine) fn outage(self) -> Duration {
+        match self {
+            Self::Unbounded { outage } => outage,
+            Self::NoWait | Self::Timeout(_) => Duration::MAX,
+        }
+    }
+}
+
+/// Applies a [`WaitLimit`] to an algorithm that makes several acquisitions in rounds.
+#[derive(Debug)]
+pub(crate) struct WaitTimer {
+    pub(crate) clock: Clock,
+    pub(crate) limit: WaitLimit,
+    pub(crate) deadline: Timestamp,
+}
+
+impl WaitTimer {
+    pub(crate) fn start(clock: Clock, limit: WaitLimit) -> Self {
+        let deadline = match limit {
+            WaitLimit::Timeout(wait) => clock.now().after(wait),
+            WaitLimit::NoWait | WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+        };
+        Self {
+            clock,
+            limit,
+            deadline,
+        }
+    }
+
+    /// Returns `true` if the caller does not want another round.
+    pub(crate) fn is_expired(&self) -> bool {
+        self.limit == WaitLimit::NoWait || !self.clock.is_before(self.deadline)
+    }
+
+    /// Returns the time after `timeout`, or the caller's deadline if that is earlier.
+    pub(crate) fn after(&self, timeout: Duration) -> Timestamp {
+        self.clock.now().after(timeout).min(self.deadline)
+    }
+
+    pub(crate) async fn sleep(&self, delay: Duration) {
+        self.clock.sleep_until(self.after(delay)).await;
+    }
+}

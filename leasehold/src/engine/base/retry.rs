@@ -1,0 +1,55 @@
+//! Retries requests that failed for a transient reason.
+
+use futures_util::future::BoxFuture;
+
+use crate::error::{Error, Result};
+use crate::model::{Backoff, Timestamp};
+use crate::store::{Clock, Outcome};
+
+/// Calls `attempt` until it gets a reply, fails with a permanent error, or runs out of time.
+pub(crate) async fn retry<T, F: Future<Output = Outcome<T>>>(
+    clock: Clock,
+    deadline: Timestamp,
+    mut attempt: impl FnMut() -> F,
+) -> Result<T> {
+    let mut state = Retry::default();
+    loop {
+        let error = match attempt().await {
+            Outcome::Done(reply) => return Ok(reply),
+            Outcome::NotExecuted(error) if !error.is_retryable() => return Err(error),
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => error,
+        };
+        state.back_off(clock, deadline, error)?.await;
+    }
+}
+
+/// The state of a series of failed attempts.
+#[derive(Debug, Default)]
+pub(crate) struct Retry {
+    failures: u32,
+    may_have_executed: bool,
+}
+
+impl Retry {
+    /// Returns the sleep before the next attempt, or `error` if that would start after `deadline`.
+    /// The error reports an unknown outcome if any of the attempts had one.
+    pub(crate) fn back_off(
+        &mut self,
+        clock: Clock,
+        deadline: Timestamp,
+        error: Error,
+    ) -> Result<BoxFuture<'static, ()>> {
+        self.may_have_executed |= error.outcome_is_unknown();
+        let next_attempt = clock.now().after(Backoff::RETRY.delay(self.failures));
+        if next_attempt >= deadline {
+            return Err(if self.may_have_executed {
+                error.with_unknown_outcome()
+            } else {
+                error
+            });
+        }
+        self.failures = self.failures.saturating_add(1);
+        // Boxed, so that the many calls that never fail need no room for a timer.
+        Ok(Box::pin(clock.sleep_until(next_attempt)))
+    }
+}

@@ -1,0 +1,170 @@
+//! What a client's background tasks share with its calls.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::delayed_releases::DelayedReleases;
+use super::exit::ExitFlush;
+use super::retry::retry;
+use super::shutdown::Shutdown;
+use super::turns::Turns;
+use crate::error::Result;
+use crate::model::Timestamp;
+use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
+use crate::sync::Runtime;
+use crate::telemetry::{Telemetry, WakeCause};
+
+/// The store and its surroundings. Tasks hold this instead of the `Engine`, so that they do not
+/// keep the client open.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) store: Store,
+    pub(crate) clock: Clock,
+    pub(crate) shutdown: Shutdown,
+    /// Limits a call that does not wait for a lock, including its retries.
+    pub(crate) call_timeout: Duration,
+    /// The time that a request gets for its reply, even if the caller's wait ends earlier.
+    pub(crate) min_request_time: Duration,
+    runtime: Runtime,
+    /// The runtime of the watchdog, unless that is the client's own.
+    renewal_runtime: Option<Handle>,
+    /// Whether requests may make the store report changes to their keys.
+    pub(crate) key_tracking: bool,
+    /// Only tests turn this off.
+    pub(crate) slow_poll: AtomicBool,
+    pub(crate) delayed_releases: Arc<DelayedReleases>,
+    pub(crate) exit: Arc<ExitFlush>,
+    /// Ends the shutdown detector when it is dropped.
+    pub(crate) alive: watch::Sender<()>,
+    pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) turns: Turns,
+    pub(crate) stats: Stats,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        store: Store,
+        call_timeout: Duration,
+        min_request_time: Duration,
+        renewal_thread: bool,
+        key_tracking: bool,
+    ) -> Self {
+        Self {
+            key_tracking,
+            slow_poll: AtomicBool::new(slow_poll_default()),
+            runtime: Runtime::current(),
+            renewal_runtime: renewal_thread.then(|| store.renewal_runtime()).flatten(),
+            delayed_releases: Arc::default(),
+            exit: ExitFlush::new(Runtime::current()),
+            alive: watch::Sender::new(()),
+            clock: store.clock(),
+            telemetry: Arc::new(Telemetry::new(store.label())),
+            store,
+            shutdown: Shutdown::default(),
+            call_timeout,
+            min_request_time,
+            turns: Turns::default(),
+            stats: Stats::default(),
+        }
+    }
+
+    /// Returns `true` if waiters poll although their subscription is active.
+    pub(crate) fn has_slow_poll(&self) -> bool {
+        self.slow_poll.load(Ordering::Relaxed)
+    }
+
+    /// Returns the deadline of a call that starts now.
+    pub(crate) fn call_deadline(&self) -> Timestamp {
+        self.clock.now().after(self.call_timeout)
+    }
+
+    /// Spawns a task that keeps holds alive: on the renewal thread if the client uses it, and on
+    /// the client's runtime otherwise.
+    pub(crate) fn spawn_renewal(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match &self.renewal_runtime {
+            Some(runtime) => drop(runtime.spawn(task)),
+            None => self.runtime.spawn(task),
+        }
+    }
+
+    /// Returns the options for a request of such a task. Its writes end the tracking of its keys,
+    /// so it tracks them again.
+    pub(crate) fn renewal_options(&self, deadline: Timestamp) -> RequestOptions {
+        RequestOptions {
+            purpose: Purpose::Renewal,
+            track: self.key_tracking,
+            ..RequestOptions::new(deadline)
+        }
+    }
+
+    /// Submits a request and retries it until `deadline`. A request that is not idempotent is only
+    /// retried if the store certainly did not execute it.
+    pub(crate) async fn execute_until<T>(
+        &self,
+        deadline: Timestamp,
+        submit: impl Fn(&Store, RequestOptions) -> Response<T>,
+    ) -> Result<T> {
+        let options = RequestOptions::new(deadline);
+        let attempt = || {
+            let response = submit(&self.store, options.clone());
+            let idempotent = response.idempotent;
+            async move {
+                match response.await {
+                    Outcome::Unknown(error) if !idempotent => Outcome::Done(Err(error)),
+                    outcome => outcome.map(Ok),
+                }
+            }
+        };
+        retry(self.clock, deadline, attempt).await?
+    }
+
+    /// Submits a request and retries it until the call timeout, or until the client is closed.
+    pub(crate) async fn execute<T>(
+        &self,
+        submit: impl Fn(&Store, RequestOptions) -> Response<T>,
+    ) -> Result<T> {
+        let call = pin!(self.execute_until(self.call_deadline(), submit));
+        self.shutdown.while_open(call).await
+    }
+}
+
+/// Returns `false` if a test suite has turned the slow poll off for the whole process.
+fn slow_poll_default() -> bool {
+    !cfg!(feature = "test-util")
+        || std::env::var_os("LEASEHOLD_TEST_SLOW_POLL").is_none_or(|value| value != "off")
+}
+
+/// Counters for tests.
+#[derive(Debug, Default)]
+pub(crate) struct Stats {
+    pub(crate) wakeups: [AtomicU64; WakeCause::ALL.len()],
+    pub(crate) renewal_batches: AtomicU64,
+    pub(crate) checks: AtomicU64,
+    pub(crate) yields_started: AtomicU64,
+    pub(crate) yields_ended: AtomicU64,
+}
+
+impl Stats {
+    pub(crate) fn count_wakeup(&self, cause: WakeCause) {
+        self.wakeups[cause as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a waiter as yielding to other clients until the guard is dropped.
+    pub(crate) fn count_yield(&self) -> YieldGuard<'_> {
+        self.yields_started.fetch_add(1, Ordering::Relaxed);
+        YieldGuard(self)
+    }
+}
+
+pub(crate) struct YieldGuard<'a>(&'a Stats);
+
+impl Drop for YieldGuard<'_> {
+    fn drop(&mut self) {
+        self.0.yields_ended.fetch_add(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,72 @@
+//! The identity of a hold, which exists before its first request is sent.
+
+use std::num::NonZeroU64;
+use std::sync::{Arc, OnceLock};
+
+use super::kind::Kind;
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
+use crate::store::{HoldFile, InFlight, RequestOptions};
+
+/// Everything that is needed to acquire, renew or release one hold.
+#[derive(Clone, Debug)]
+pub(crate) struct HoldSpec {
+    pub(crate) kind: Kind,
+    pub(crate) name: Name,
+    pub(crate) id: HoldId,
+    pub(crate) term: LeaseTerm,
+    pub(crate) min_hold: Option<Ttl>,
+    /// The end of `min_hold`. It is set when the caller gets the hold, so a rollback ignores it.
+    pub(super) min_hold_end: OnceLock<Timestamp>,
+    pub(crate) fenced: bool,
+    pub(crate) token_ttl: Option<Ttl>,
+    pub(crate) size: Option<NonZeroU64>,
+    /// The store may have a writer's intent under this ID, which a rollback must remove.
+    pub(crate) records_intent: bool,
+    pub(crate) in_flight: Arc<InFlight>,
+    /// On the local store, the file that ties the hold to this process.
+    pub(crate) file: Option<Arc<HoldFile>>,
+}
+
+impl HoldSpec {
+    pub(crate) fn new(kind: Kind, name: &Name, id: HoldId, term: LeaseTerm) -> Self {
+        Self {
+            kind,
+            name: name.clone(),
+            id,
+            term,
+            min_hold: None,
+            min_hold_end: OnceLock::new(),
+            fenced: false,
+            token_ttl: None,
+            size: None,
+            records_intent: false,
+            in_flight: Arc::default(),
+            file: None,
+        }
+    }
+
+    /// Returns the TTL that the first acquire sets. It covers `min_hold`, in case of a crash.
+    pub(crate) fn initial_ttl(&self) -> Ttl {
+        let ttl = self.term.ttl();
+        self.min_hold.map_or(ttl, |min_hold| ttl.max(min_hold))
+    }
+
+    /// Makes a release within `min_hold` of `now` keep the lock busy until then.
+    pub(crate) fn start_min_hold(&self, now: Timestamp) {
+        if let Some(min_hold) = self.min_hold {
+            let _ = self.min_hold_end.set(now.after(min_hold.as_duration()));
+        }
+    }
+
+    /// Returns the options for a request that belongs to this hold.
+    pub(crate) fn options(&self, deadline: Timestamp) -> RequestOptions {
+        RequestOptions::tracked(&self.in_flight, deadline)
+    }
+
+    /// Removes the hold file. If the store still has the hold, it then lasts until its TTL expires.
+    pub(crate) fn unregister(&self) {
+        if let Some(file) = &self.file {
+            file.remove();
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! Bounds how long a client keeps a lock among its own tasks while other clients wait.
+//!
+//! A local waiter's acquire reaches the store right behind the release, so it beats every other
+//! client. The reply to a release tells how many other clients are subscribed. While there are any,
+//! this client uses the lock for one *turn*, and then *yields* for one turn of each of them. A
+//! client that yields sends a request only after a pause without notifications, so it takes the
+//! lock only if no other client wants it. The pause grows until distant clients get their turn.
+//!
+//! None of this affects mutual exclusion, and the store keeps no state for it.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use crate::model::{Name, Timestamp};
+use crate::sync::Mutex;
+
+/// The normal length of a turn, and the unit in which a client counts the turns of the others.
+const TURN: Duration = Duration::from_millis(50);
+/// The time that a yielding client gives the others, beyond two of its own round trips.
+const MIN_ALLOWANCE: Duration = Duration::from_millis(2);
+/// The allowance doubles at most this often, to 128 ms.
+const MAX_DOUBLINGS: u32 = 6;
+/// The allowance halves after this many complete yields in a row for each other client. While a
+/// distant client starves, only one of the nearby ones has an incomplete yield in each cycle.
+const COMPLETE_YIELDS_PER_CLIENT: u32 = 2;
+/// The turn after an incomplete yield lasts at least this many allowances, which limits the cost
+/// of a subscriber that never acquires the lock.
+const ALLOWANCES_PER_TURN: u32 = 4;
+/// A lock counts as contended for this long after a release that other clients waited for.
+const CONTENTION_TTL: Duration = Duration::from_secs(1);
+/// An entry that was not used for this long may be evicted.
+const ENTRY_TTL: Duration = Duration::from_secs(10);
+
+/// The locks for which other clients were waiting at this client's last release.
+#[derive(Debug, Default)]
+pub(crate) struct Turns(Mutex<HashMap<Name, Turn>>);
+
+/// What a call did before the request that acquired the lock.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WaitHistory {
+    /// It paused to let other clients go first.
+    pub(crate) has_paused: bool,
+    /// It received the notification of another client's release.
+    pub(crate) has_seen_other_client: bool,
+}
+
+#[derive(Debug)]
+struct Turn {
+    /// When the current turn began, whichever client has it. Moves forward by any time for which
+    /// a client had the lock out of turn.
+    started: Timestamp,
+    /// The length of this client's own turn.
+    length: Duration,
+    last_used: Timestamp,
+    other_clients: u32,
+    round_trip: Duration,
+    /// Rises when a yield ends before every other client has had a turn: one may be far away.
+    doublings: u32,
+    /// The consecutive yields in which every other client had a turn.
+    complete_yields: u32,
+    yielding: Option<Yield>,
+}
+
+#[derive(Debug, Default)]
+struct Yield {
+    /// The turns that other clients have completed.
+    turns: u32,
+    /// When this client acquired the lock without a pause, if it still holds it.
+    bypassed_at: Option<Timestamp>,
+}
+
+impl Turn {
+    fn allowance(&self) -> Duration {
+        MIN_ALLOWANCE * (1 << self.doublings)
+    }
+
+    /// Starts the next turn and returns `true` if the current one has lasted for `length`. The
+    /// holder and the yielding clients call this at the same releases, so they roughly agree.
+    fn advance(&mut self, now: Timestamp, length: Duration) -> bool {
+        let is_over = now.since(self.started) >= length;
+        if is_over {
+            self.started = now;
+        }
+        is_over
+    }
+
+    /// Adapts the allowance and the next turn's length to the result of a yield.
+    fn adapt(&mut self, is_complete: bool) {
+        if !is_complete {
+            self.length = TURN.max(self.allowance() * ALLOWANCES_PER_TURN);
+            self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
+            self.complete_yields = 0;
+            return;
+        }
+        self.length = TURN;
+        self.complete_yields += 1;
+        if self.complete_yields / COMPLETE_YIELDS_PER_CLIENT >= self.other_clients {
+            self.doublings = self.doublings.saturating_sub(1);
+            self.complete_yields = 0;
+        }
+    }
+
+    fn is_yielding(&self) -> bool {
+        (self.yielding.as_ref()).is_some_and(|yielding| yielding.turns < self.other_clients)
+    }
+}
+
+impl Turns {
+    /// Records that a release is about to be sent. Returns `false` if this client's turn is over.
+    pub(crate) fn on_release(&self, name: &Name, now: Timestamp) -> bool {
+        let mut turns = self.0.lock();
+        let Some(turn) = turns.get_mut(name) else {
+            return true;
+        };
+        turn.last_used = now;
+        if let Some(yielding) = &mut turn.yielding {
+            if let Some(acquired_at) = yielding.bypassed_at.take() {
+                turn.started = turn.started.after(now.since(acquired_at)).min(now);
+            }
+        } else {
+            turn.yielding = turn.advance(now, turn.length).then(Yield::default);
+        }
+        !turn.is_yielding()
+    }
+
+    /// Records that the release sent at `sent_at` notified `other_clients`.
+    pub(crate) fn on_notified(
+        &self,
+        name: &Name,
+        other_clients: u32,
+        sent_at: Timestamp,
+        now: impl FnOnce() -> Timestamp,
+    ) {
+        let mut turns = self.0.lock();
+        if other_clients == 0 {
+            if !turns.is_empty() {
+                turns.remove(name);
+            }
+            return;
+        }
+        let now = now();
+        if turns.len() == turns.capacity() {
+            turns.retain(|_, turn| now.since(turn.last_used) < ENTRY_TTL);
+            // Leave room for as many new entries as this scan kept, which amortizes the next one.
+            let kept = turns.len();
+            turns.reserve(kept + 1);
+        }
+        let turn = turns.entry(name.clone()).or_insert(Turn {
+            started: sent_at,
+            length: TURN,
+            last_used: sent_at,
+            other_clients,
+            round_trip: Duration::ZERO,
+            doublings: 0,
+            complete_yields: 0,
+            yielding: None,
+        });
+        // A reply may be read late, so one sample raises the estimate only gradually.
+        let limit = turn.round_trip * 2 + MIN_ALLOWANCE;
+        turn.round_trip = now.since(sent_at).min(limit);
+        turn.other_clients = other_clients;
+    }
+
+    /// Records that the request sent at `sent_at` acquired the lock.
+    ///
+    /// That ends an unfinished yield only if the caller has paused for this lock. A `try_lock`, or
+    /// a multi-lock that waited for another member, gave the other clients no chance.
+    pub(crate) fn on_grant(&self, name: &Name, sent_at: Timestamp, history: WaitHistory) {
+        let mut turns = self.0.lock();
+        let Some(turn) = turns.get_mut(name) else {
+            return;
+        };
+        let unused = sent_at.since(turn.last_used);
+        turn.last_used = turn.last_used.max(sent_at);
+        let is_complete = !turn.is_yielding();
+        match &mut turn.yielding {
+            Some(_) if is_complete || history.has_paused => {
+                // Notifications name no sender, so less than a turn serves only a sole client.
+                let is_served = turn.other_clients == 1 && history.has_seen_other_client;
+                turn.adapt(is_complete || is_served);
+                (turn.yielding, turn.started) = (None, sent_at);
+            }
+            Some(yielding) => yielding.bypassed_at = Some(sent_at),
+            None if unused >= turn.length => turn.started = sent_at,
+            // Two clients that alternate must take two turns, because the others wait for two.
+            None if history.has_seen_other_client => turn.started = turn.started.after(unused),
+            None => {}
+        }
+    }
+
+    /// Records that another client has released the lock.
+    pub(crate) fn on_other_release(&self, name: &Name) {
+        let mut turns = self.0.lock();
+        if let Some(yielding) = turns.get_mut(name).and_then(|turn| turn.yielding.as_mut()) {
+            yielding.bypassed_at = None;
+        }
+    }
+
+    /// Returns how long a waiter must pause, now that the lock may have been released.
+    pub(crate) fn next_pause(&self, name: &Name, now: Timestamp) -> Option<Duration> {
+        let mut turns = self.0.lock();
+        let turn = turns.get_mut(name).filter(|turn| turn.is_yielding())?;
+        turn.last_used = now;
+        if turn.yielding.as_ref()?.bypassed_at.is_none() && turn.advance(now, TURN) {
+            turn.yielding.as_mut()?.turns += 1;
+        }
+        let pause = turn.round_trip * 2 + turn.allowance();
+        turn.is_yielding().then_some(pause)
+    }
+
+    pub(crate) fn is_yielding(&self, name: &Name) -> bool {
+        self.0.lock().get(name).is_some_and(Turn::is_yielding)
+    }
+
+    /// Returns `true` if other clients were recently waiting for the lock.
+    pub(crate) fn is_contended(&self, name: &Name, now: impl FnOnce() -> Timestamp) -> bool {
+        let is_recent = |turn: &Turn| now().since(turn.last_used) < CONTENTION_TTL;
+        self.0.lock().get(name).is_some_and(is_recent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAUSED: WaitHistory = WaitHistory {
+        has_paused: true,
+        has_seen_other_client: false,
+    };
+
+    fn at(millis: u64) -> Timestamp {
+        Timestamp::from_origin(Duration::from_millis(millis))
+    }
+
+    /// Releases at `millis` with an immediate reply. Returns `true` if the turn continues.
+    fn release(turns: &Turns, name: &Name, millis: u64, other_clients: u32) -> bool {
+        let continues = turns.on_release(name, at(millis));
+        turns.on_notified(name, other_clients, at(millis), || at(millis));
+        continues
+    }
+
+    #[test]
+    fn a_client_yields_for_one_turn_of_each_other_client() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        assert!(release(&turns, &name, 0, 2));
+        assert!(release(&turns, &name, 49, 2));
+        assert!(!release(&turns, &name, 50, 2));
+        // One long hold is one turn, and many short ones are another.
+        for millis in [50, 5_000, 5_010, 5_049] {
+            assert_eq!(turns.next_pause(&name, at(millis)), Some(MIN_ALLOWANCE));
+        }
+        assert_eq!(turns.next_pause(&name, at(5_050)), None);
+    }
+
+    #[test]
+    fn a_client_does_not_yield_once_the_others_have_left() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        assert!(!release(&turns, &name, 60, 0));
+        assert_eq!(turns.next_pause(&name, at(60)), None);
+        assert!(turns.0.lock().is_empty());
+    }
+
+    #[test]
+    fn the_pause_grows_up_to_a_limit_while_no_client_takes_the_lock() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        let pauses = (1..10).map(|round| {
+            let now = round * 2_000;
+            release(&turns, &name, now, 1);
+            let pause = turns.next_pause(&name, at(now)).unwrap();
+            turns.on_grant(&name, at(now).after(pause), PAUSED);
+            pause.as_millis()
+        });
+        let pauses: Vec<_> = pauses.collect();
+        assert_eq!(pauses, [2, 4, 8, 16, 32, 64, 128, 128, 128]);
+    }
+
+    #[test]
+    fn a_hold_without_a_pause_neither_ends_a_yield_nor_counts_as_a_turn() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        assert!(!release(&turns, &name, 50, 1));
+        turns.on_grant(&name, at(51), WaitHistory::default());
+        assert_eq!(turns.next_pause(&name, at(200)), Some(MIN_ALLOWANCE));
+        assert!(!release(&turns, &name, 500, 1));
+        assert_eq!(turns.next_pause(&name, at(540)), Some(MIN_ALLOWANCE));
+        // The time between such holds does count.
+        turns.on_grant(&name, at(541), WaitHistory::default());
+        release(&turns, &name, 542, 1);
+        assert_eq!(turns.next_pause(&name, at(550)), None);
+    }
+
+    #[test]
+    fn any_grant_after_a_finished_yield_starts_a_turn_that_ends() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        assert!(!release(&turns, &name, 50, 1));
+        assert_eq!(turns.next_pause(&name, at(100)), None);
+        turns.on_grant(&name, at(110), WaitHistory::default());
+        assert!(release(&turns, &name, 159, 1));
+        assert!(!release(&turns, &name, 160, 1));
+    }
+
+    #[test]
+    fn a_hold_that_is_never_released_does_not_stop_the_count() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        release(&turns, &name, 50, 1);
+        turns.on_grant(&name, at(51), WaitHistory::default());
+        turns.on_other_release(&name);
+        assert_eq!(turns.next_pause(&name, at(100)), None);
+    }
+
+    #[test]
+    fn the_holds_of_another_client_do_not_use_up_a_turn() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 3);
+        let history = WaitHistory {
+            has_seen_other_client: true,
+            ..WaitHistory::default()
+        };
+        turns.on_grant(&name, at(30), history);
+        assert!(release(&turns, &name, 79, 3));
+        assert!(!release(&turns, &name, 80, 3));
+    }
+
+    #[test]
+    fn only_the_turn_after_an_incomplete_yield_is_long() {
+        let (turns, name) = (Turns::default(), Name::new("a").unwrap());
+        release(&turns, &name, 0, 1);
+        for second in 1..=10 {
+            release(&turns, &name, second * 1_000, 1);
+            turns.on_grant(&name, at(second * 1_000), PAUSED);
+        }
+        assert!(release(&turns, &name, 10_511, 1));
+        assert!(!release(&turns, &name, 10_512, 1));
+        // The other client's turn counts at its normal length.
+        assert_eq!(turns.next_pause(&name, at(10_562)), None);
+        turns.on_grant(&name, at(10_562), PAUSED);
+        assert!(!release(&turns, &name, 10_612, 1));
+    }
+
+    #[test]
+    fn unused_entries_are_evicted() {
+        let turns = Turns::default();
+        for second in 0..10_000 {
+            let name = Name::new(&format!("lock {second}")).unwrap();
+            release(&turns, &name, second * 1_000, 1);
+        }
+        assert!(turns.0.lock().len() < 100);
+    }
+}

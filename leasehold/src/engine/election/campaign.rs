@@ -1,0 +1,192 @@
+//! Campaigning: acquire a fenced mutex, and keep the leader record beside it up to date.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::engine::acquire::acquisition::acquire;
+use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
+use crate::engine::base::retry::retry;
+use crate::engine::base::shared::Shared;
+use crate::engine::hold::Hold;
+use crate::engine::hold::succession::{Ending, TermEnd};
+use crate::engine::release::owned_hold::OwnedHold;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::lease::LossReason;
+use crate::model::{Backoff, Token};
+use crate::op::election::{Keys, RECORD_TTL_MS, Write};
+use crate::store::Store;
+use crate::sync::Mutex;
+use crate::telemetry::log;
+
+/// How often the leader rewrites its record.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(RECORD_TTL_MS / 6);
+
+/// The hold of a leader. Dropping it releases the lock.
+pub(crate) struct Elected {
+    pub(crate) owned: OwnedHold,
+    pub(crate) publisher: Publisher,
+    pub(crate) end: TermEnd,
+}
+
+/// Writes the leader record of one term. It keeps neither the lock held nor the client open.
+#[derive(Clone)]
+pub(crate) struct Publisher {
+    shared: Arc<Shared>,
+    pub(crate) hold: Arc<Hold>,
+    pub(crate) term: Token,
+    /// The request with the latest value.
+    latest: Arc<Mutex<Write>>,
+}
+
+/// Acquires the lock and publishes `value`. Returns `None` if the lock stays busy.
+pub(crate) async fn campaign(
+    engine: &Arc<Engine>,
+    request: &AcquireRequest,
+    value: &str,
+    mut limit: WaitLimit,
+) -> Result<Option<Elected>> {
+    loop {
+        if limit != WaitLimit::NoWait {
+            let timer = WaitTimer::start(engine.shared.clock, limit);
+            let (terms, client) = (&engine.ended_terms, (&*engine.shared, &engine.reaper));
+            (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
+            if let WaitLimit::Timeout(_) = limit {
+                limit = WaitLimit::timeout(timer.deadline.since(timer.clock.now()));
+            }
+        }
+        let Some(grant) = acquire(engine, request, limit).await? else {
+            return Ok(None);
+        };
+        let (timeout, may_retry) = match limit {
+            WaitLimit::Unbounded { outage } => (outage, true),
+            WaitLimit::NoWait | WaitLimit::Timeout(_) => (engine.shared.call_timeout, false),
+        };
+        match Elected::start(grant.hold, value, timeout).await {
+            Err(Error::Lost(_)) if may_retry => {}
+            result => return result.map(Some),
+        }
+    }
+}
+
+/// Like [`campaign`], but starts over after every error from which the client may recover.
+pub(crate) async fn campaign_through_outages(
+    engine: &Arc<Engine>,
+    request: &AcquireRequest,
+    value: &str,
+    limit: WaitLimit,
+) -> Result<Option<Elected>> {
+    let (clock, mut failures) = (engine.shared.clock, 0_u32);
+    loop {
+        match campaign(engine, request, value, limit).await {
+            Err(error) if engine.may_recover_from(&error) => {
+                let lock = request.name.as_str();
+                log!(warn, "the campaign failed; retrying", lock, error);
+            }
+            result => return result,
+        }
+        let delay = Backoff::RETRY.delay(failures);
+        failures = failures.saturating_add(1);
+        clock.sleep_until(clock.now().after(delay)).await;
+    }
+}
+
+impl Elected {
+    /// Publishes the first value within `timeout`, and starts the task that refreshes the record.
+    async fn start(owned: OwnedHold, value: &str, timeout: Duration) -> Result<Self> {
+        let (engine, hold) = (&owned.engine, owned.hold());
+        let no_token = || Error::protocol("the store granted a fenced lock without a token");
+        let term = hold.token().ok_or_else(no_token)?;
+        let first = Write {
+            keys: Keys::new(hold.name()),
+            hold: hold.id().clone(),
+            term,
+            version: 0,
+            value: value.into(),
+        };
+        let publisher = Publisher {
+            shared: Arc::clone(&engine.shared),
+            hold: Arc::clone(hold),
+            term,
+            latest: Arc::new(Mutex::new(first.clone())),
+        };
+        let reconnects = engine.subscriptions.reconnects();
+        publisher.write(&first, timeout).await?;
+        engine
+            .shared
+            .spawn_renewal(publisher.clone().refresh(reconnects));
+        let end = TermEnd {
+            shared: Arc::clone(&engine.shared),
+            terms: Arc::clone(&engine.ended_terms),
+            hold: Arc::clone(hold),
+            ending: Ending::Dropped,
+        };
+        Ok(Self {
+            owned,
+            publisher,
+            end,
+        })
+    }
+}
+
+impl Publisher {
+    /// Publishes a new value. If that fails, the next refresh publishes it.
+    pub(crate) async fn set_value(&self, value: &str) -> Result<()> {
+        let request = {
+            let mut latest = self.latest.lock();
+            latest.version += 1;
+            latest.value = value.into();
+            latest.clone()
+        };
+        self.write(&request, self.shared.call_timeout).await
+    }
+
+    /// Writes the record, with retries until `timeout` or the end of the hold.
+    async fn write(&self, request: &Write, timeout: Duration) -> Result<()> {
+        let (shared, hold) = (&self.shared, &self.hold);
+        let submit = |store: &Store, options| store.submit(request.clone(), options);
+        let call = pin!(shared.execute_until(shared.clock.now().after(timeout), submit));
+        tokio::select! {
+            biased;
+            () = hold.ended() => {}
+            is_held = shared.shutdown.while_open(call) => {
+                if !is_held? {
+                    hold.mark_lost(LossReason::NotInStore);
+                }
+            }
+        }
+        hold.end_reason().map_or(Ok(()), |end| Err(end.into()))
+    }
+
+    /// Rewrites the record until the hold ends: periodically, so that it does not expire, and after
+    /// a reconnect, because a failover may have lost the last write.
+    ///
+    /// Detecting a loss is left to the watchdog.
+    async fn refresh(self, mut reconnects: watch::Receiver<()>) {
+        let (shared, clock) = (&self.shared, self.shared.clock);
+        let rewrite = async {
+            loop {
+                tokio::select! {
+                    Ok(()) = reconnects.changed() => {}
+                    () = clock.sleep_until(clock.now().after(REFRESH_INTERVAL)) => {}
+                }
+                let request = self.latest.lock().clone();
+                let options = shared.renewal_options(shared.call_deadline());
+                let submit = || shared.store.submit(request.clone(), options.clone());
+                if let Err(error) = retry(clock, options.deadline, submit).await {
+                    let lock = self.hold.name().as_str();
+                    log!(warn, "failed to refresh the leader record", lock, error);
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.hold.ended() => {}
+            _ = shared.shutdown.triggered() => {}
+            () = rewrite => {}
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Leader election: campaigning, and observing the current leader.
+
+mod campaign;
+pub(super) mod observer;
+
+pub(crate) use campaign::{Elected, Publisher, campaign, campaign_through_outages};

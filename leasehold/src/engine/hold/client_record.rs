@@ -1,0 +1,219 @@
+//! Keeps the client record alive while the client has holds.
+//!
+//! The record tells operators which process holds a lock. No lock operation depends on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::granted::Hold;
+use crate::engine::base::request::MIN_REQUEST_TIME;
+use crate::engine::base::shared::Shared;
+use crate::model::{ClientId, HoldId, Timestamp, Ttl};
+use crate::op::record::{ClientInfo, DeleteRecord, MAX_AGES, WriteRecord};
+use crate::store::{Outcome, RequestOptions, SharedClientInfo};
+use crate::sync::Mutex;
+use crate::telemetry::log;
+
+const MIN_TTL: Duration = Duration::from_secs(60);
+/// A shorter hold causes no refresh, so that a lock/unlock cycle stays at two requests.
+const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
+/// The age at which the client's oldest hold causes a refresh, if the record lacks it. Other holds
+/// wait for a regular refresh, so this adds at most one request per such period.
+const RECORDED_AGE: Duration = Duration::from_secs(2);
+/// The maximum number of characters in a host or program name.
+const MAX_NAME_LEN: usize = 64;
+
+/// Describes this process.
+pub(crate) fn client_info(id: ClientId, label: &str) -> Arc<SharedClientInfo> {
+    let program = std::env::current_exe().unwrap_or_default();
+    let info = ClientInfo {
+        host: host_name(),
+        pid: std::process::id(),
+        program: truncate(&program.file_name().unwrap_or_default().to_string_lossy()),
+        label: label.to_owned(),
+    };
+    let record = WriteRecord::new(id, info, record_ttl(MIN_TTL));
+    Arc::new(SharedClientInfo::new(record))
+}
+
+pub(crate) fn host_name() -> String {
+    truncate(&gethostname::gethostname().to_string_lossy())
+}
+
+fn truncate(name: &str) -> String {
+    name.chars().take(MAX_NAME_LEN).collect()
+}
+
+fn record_ttl(wanted: Duration) -> Ttl {
+    Ttl::fixed(wanted.clamp(MIN_TTL, Ttl::MAX)).unwrap_or(Ttl::DEFAULT)
+}
+
+/// A period throughout which the client has had at least one hold.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ActivePeriod {
+    pub(super) since: Timestamp,
+    pub(crate) max_ttl: Ttl,
+    /// When the oldest of the current holds was acquired.
+    pub(super) oldest: Timestamp,
+}
+
+/// What a refresh needs to know of the current holds.
+#[derive(Debug)]
+pub(crate) struct HoldSummary {
+    pub(crate) max_ttl: Ttl,
+    /// Up to [`MAX_AGES`] holds, oldest first.
+    pub(super) oldest: Vec<Arc<Hold>>,
+}
+
+/// A hold that stays in the store without this client.
+#[derive(Debug)]
+struct Detached {
+    id: HoldId,
+    acquired_at: Timestamp,
+    expiry: Timestamp,
+}
+
+/// Decides when the record must be written again. The watchdog's task does the writing.
+#[derive(Debug)]
+pub(crate) struct RecordRefresher {
+    shared: Arc<Shared>,
+    info: Arc<SharedClientInfo>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    next_refresh: Timestamp,
+    /// The TTL of the last write.
+    ttl: Ttl,
+    /// The server rejected the record, so it is not sent again on this connection.
+    rejected: bool,
+    /// Until when detached holds may exist in the store.
+    needed_until: Timestamp,
+    /// Up to [`MAX_AGES`] of those holds.
+    detached: Vec<Detached>,
+    /// When the ages were last written.
+    ages_at: Option<Timestamp>,
+}
+
+impl State {
+    /// Returns the ages to write, oldest first. A detached hold that this client has adopted again
+    /// is thus first listed with its full age.
+    fn ages(&mut self, holds: &[Arc<Hold>], now: Timestamp) -> Vec<(HoldId, Duration)> {
+        let is_held = |id: &HoldId| holds.iter().any(|hold| hold.id() == id);
+        (self.detached).retain(|hold| now < hold.expiry || is_held(&hold.id));
+        self.ages_at = Some(now);
+        let mut all = Vec::from_iter(holds.iter().map(|hold| (hold.created_at, hold.id())));
+        all.extend((self.detached.iter()).map(|hold| (hold.acquired_at, &hold.id)));
+        all.sort_unstable();
+        let oldest = all.into_iter().take(MAX_AGES);
+        oldest.map(|(at, id)| (id.clone(), now.since(at))).collect()
+    }
+}
+
+impl RecordRefresher {
+    /// Creates the refresher right after the store's first attempt to write the record.
+    pub(crate) fn new(shared: &Arc<Shared>, info: Arc<SharedClientInfo>) -> Arc<Self> {
+        let (now, ttl) = (shared.clock.now(), record_ttl(MIN_TTL));
+        let state = Mutex::new(State {
+            next_refresh: now.after(ttl.period()),
+            ttl,
+            rejected: false,
+            needed_until: now,
+            detached: vec![],
+            ages_at: None,
+        });
+        let shared = Arc::clone(shared);
+        Arc::new(Self {
+            shared,
+            info,
+            state,
+        })
+    }
+
+    /// Returns when the next refresh is due: never, if no hold needs the record.
+    pub(crate) fn due(&self, active: Option<ActivePeriod>, now: Timestamp) -> Timestamp {
+        let state = self.state.lock();
+        let earliest = active.map_or(now, |active| active.since.after(MIN_HOLD_TIME));
+        let detached = (now < state.needed_until).then(|| state.needed_until.since(now));
+        let needed = active.map(|active| active.max_ttl);
+        let unrecorded = active.filter(|active| Some(active.oldest) > state.ages_at);
+        let aged = unrecorded.map_or(Timestamp::NEVER, |active| active.oldest.after(RECORDED_AGE));
+        match needed.max(detached.map(record_ttl)) {
+            Some(_) if state.rejected => Timestamp::NEVER,
+            Some(needed) if needed > state.ttl => now.max(earliest),
+            Some(_) => state.next_refresh.min(aged).max(earliest),
+            None => Timestamp::NEVER,
+        }
+    }
+
+    /// Records that the handshake of a new connection has tried to write the record.
+    pub(super) fn on_reconnect(&self) {
+        let mut state = self.state.lock();
+        state.rejected = false;
+        state.next_refresh = self.shared.clock.now().after(state.ttl.period());
+    }
+
+    /// Keeps the record until a detached hold expires.
+    pub(crate) fn keep_for(&self, hold: &Hold) {
+        let expiry = hold.expires_at();
+        let mut state = self.state.lock();
+        state.needed_until = state.needed_until.max(expiry);
+        if state.detached.len() < MAX_AGES {
+            state.detached.push(Detached {
+                id: hold.id().clone(),
+                acquired_at: hold.created_at,
+                expiry,
+            });
+        }
+    }
+
+    /// Writes the record so that it lasts for the longest TTL. A failed write is not retried
+    /// before the next refresh.
+    pub(crate) async fn refresh(&self, HoldSummary { max_ttl, oldest }: HoldSummary) {
+        let now = self.shared.clock.now();
+        let ages = {
+            let mut state = self.state.lock();
+            state.ttl = record_ttl(max_ttl.as_duration().max(state.needed_until.since(now)));
+            state.next_refresh = now.after(state.ttl.period());
+            self.info.set_ttl(state.ttl);
+            state.ages(&oldest, now)
+        };
+        drop(oldest);
+        let Some(mut record) = self.info.record() else {
+            return;
+        };
+        record.ages = ages;
+        let mut options = self.shared.renewal_options(self.shared.call_deadline());
+        options.track = false;
+        match self.shared.store.submit(record, options).await {
+            Outcome::Done(since) => self.info.written(since),
+            Outcome::NotExecuted(error) if !error.is_retryable() => {
+                log!(debug, "the server rejected the client record", error);
+                self.state.lock().rejected = true;
+            }
+            Outcome::NotExecuted(_) | Outcome::Unknown(_) => {}
+        }
+    }
+
+    /// Deletes the record, or lets it expire together with the last detached hold.
+    pub(crate) async fn withdraw(&self, deadline: Timestamp) {
+        // Do not wait for a server that was never reached.
+        let Some(mut record) = self.info.withdraw().filter(|_| self.info.may_be_stored()) else {
+            return;
+        };
+        let (store, mut options) = (&self.shared.store, RequestOptions::new(deadline));
+        let now = self.shared.clock.now();
+        let needed = self.state.lock().needed_until.since(now);
+        if needed.is_zero() {
+            // The record expires anyway, so an outage need not delay the caller.
+            options.deadline = deadline.min(now.after(MIN_REQUEST_TIME));
+            options.fail_fast = true;
+            store.submit(DeleteRecord::of(&record), options).await;
+        } else {
+            record.ttl = record_ttl(needed);
+            record.ages = self.state.lock().ages(&[], now);
+            store.submit(record, options).await;
+        }
+    }
+}

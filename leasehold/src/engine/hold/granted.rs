@@ -1,0 +1,315 @@
+//! A granted hold: what this client knows of its lease, and the signal that it has ended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::engine::base::shared::Shared;
+use crate::engine::base::spec::HoldSpec;
+use crate::error::{Error, Result};
+use crate::model::lease::{End, LeaseState, LossReason, Tracker};
+use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};
+use crate::planted::{Fault, planted};
+use crate::store::Clock;
+use crate::sync::Mutex;
+use crate::telemetry::Telemetry;
+
+/// The lease state of one hold. It sends no requests: the watchdog renews it, and an `OwnedHold`
+/// releases it.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    pub(in crate::engine) spec: HoldSpec,
+    pub(super) created_at: Timestamp,
+    token: Option<Token>,
+    clock: Clock,
+    state: Mutex<State>,
+    /// Notified when the hold ends or is detached.
+    changed: Notify,
+    telemetry: Arc<Telemetry>,
+}
+
+#[derive(Debug)]
+struct State {
+    lease: Tracker,
+    /// This client must not release the hold.
+    detached: bool,
+    /// The tasks that wait for the end have been notified.
+    end_notified: bool,
+    /// The hold is included in the gauge of held locks.
+    counted: bool,
+    /// When to retry after a failed renewal.
+    retry_at: Option<Timestamp>,
+    /// Why renewals have failed since the last success. Boxed, because few holds ever have one.
+    renewal_error: Option<Box<Error>>,
+    /// The longest TTL that any request has set.
+    max_ttl: Ttl,
+}
+
+impl State {
+    fn clear_failure_if_confirmed(&mut self) {
+        if !self.lease.is_uncertain() {
+            (self.retry_at, self.renewal_error) = (None, None);
+        }
+    }
+}
+
+impl Hold {
+    pub(in crate::engine) fn new(
+        shared: &Shared,
+        spec: HoldSpec,
+        lease: Tracker,
+        token: Option<Token>,
+    ) -> Arc<Self> {
+        shared.telemetry.hold_started();
+        if let Some(file) = &spec.file {
+            file.mark_accepted();
+        }
+        let state = Mutex::new(State {
+            lease,
+            detached: false,
+            end_notified: false,
+            counted: true,
+            retry_at: None,
+            renewal_error: None,
+            max_ttl: spec.term.ttl(),
+        });
+        Arc::new(Self {
+            spec,
+            created_at: shared.clock.now(),
+            token,
+            clock: shared.clock,
+            state,
+            changed: Notify::new(),
+            telemetry: Arc::clone(&shared.telemetry),
+        })
+    }
+
+    /// Runs `change` at the current time, and reports the end of the hold if that is new.
+    fn update<T>(&self, change: impl FnOnce(&mut State, Timestamp) -> T) -> T {
+        let now = self.clock.now();
+        let mut state = self.state.lock();
+        let result = change(&mut state, now);
+        let Some(end) = state.lease.end(now) else {
+            return result;
+        };
+        let was_counted = std::mem::take(&mut state.counted);
+        let was_notified = std::mem::replace(&mut state.end_notified, true);
+        // Unlock first, so that a slow tracing subscriber cannot stall a renewal.
+        drop(state);
+        if was_counted {
+            self.telemetry.hold_ended();
+            if let End::Lost(reason) = end {
+                self.telemetry.lost(self.name(), self.id(), reason);
+            }
+        }
+        if !was_notified {
+            self.changed.notify_waiters();
+        }
+        result
+    }
+
+    pub(crate) fn name(&self) -> &Name {
+        &self.spec.name
+    }
+
+    pub(crate) fn id(&self) -> &HoldId {
+        &self.spec.id
+    }
+
+    pub(crate) fn token(&self) -> Option<Token> {
+        self.token
+    }
+
+    pub(crate) fn state(&self) -> LeaseState {
+        self.update(|state, now| state.lease.state(now))
+    }
+
+    /// Returns how the hold ended, if it has.
+    pub(crate) fn end_reason(&self) -> Option<End> {
+        self.update(|state, now| state.lease.end(now))
+    }
+
+    pub(in crate::engine) fn has_ended(&self) -> bool {
+        self.end_reason().is_some()
+    }
+
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        self.end_reason().and_then(End::loss)
+    }
+
+    /// Returns [`Error::Lost`] if the hold was lost.
+    pub(in crate::engine) fn check_not_lost(&self) -> Result<()> {
+        self.loss().map_or(Ok(()), |reason| Err(reason.into()))
+    }
+
+    /// Returns `true` if the hold has neither ended nor been detached.
+    pub(in crate::engine) fn is_active(&self) -> bool {
+        self.update(|state, now| state.lease.end(now).is_none() && !state.detached)
+    }
+
+    pub(in crate::engine) fn is_detached(&self) -> bool {
+        self.state.lock().detached
+    }
+
+    /// Returns how long the lease stays valid without another renewal.
+    pub(crate) fn remaining(&self) -> Duration {
+        self.update(|state, now| match state.lease.end(now) {
+            Some(_) => Duration::ZERO,
+            None => state.lease.deadline().since(now),
+        })
+    }
+
+    /// Returns a TTL that neither shortens nor noticeably extends the lease.
+    pub(in crate::engine) fn remaining_ttl(&self) -> Ttl {
+        Ttl::from_remaining(self.remaining())
+    }
+
+    pub(crate) fn deadline(&self) -> Timestamp {
+        self.state.lock().lease.deadline()
+    }
+
+    /// Returns the lease term, which a reentrant acquisition may have extended.
+    pub(in crate::engine) fn term(&self) -> LeaseTerm {
+        self.state.lock().lease.term()
+    }
+
+    pub(in crate::engine) fn max_ttl(&self) -> Ttl {
+        self.state.lock().max_ttl
+    }
+
+    /// Estimates when the key expires in the store if it is neither renewed nor released.
+    pub(super) fn expires_at(&self) -> Timestamp {
+        self.deadline().after(self.max_ttl().margin())
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<Error> {
+        self.state.lock().renewal_error.as_deref().cloned()
+    }
+
+    /// Returns the TTL that a renewal must set now, or `None` if it must only check the hold.
+    pub(super) fn renewal_ttl(&self) -> Option<Ttl> {
+        self.update(|state, now| state.lease.renewal_ttl(now))
+    }
+
+    /// Returns when the watchdog must next renew or check the hold, or report its expiry.
+    pub(in crate::engine) fn due(&self) -> Timestamp {
+        let state = self.state.lock();
+        let regular = || state.lease.due(self.spec.kind.max_renewal_interval());
+        let due = state.retry_at.unwrap_or_else(regular);
+        due.min(state.lease.deadline())
+    }
+
+    /// Waits until the hold is lost. A release is not a loss.
+    pub(crate) async fn lost(&self) {
+        self.wait(|| self.loss().is_some(), Duration::ZERO).await;
+    }
+
+    /// Waits until the hold is lost or released.
+    pub(crate) async fn ended(&self) {
+        self.wait(|| self.has_ended(), Duration::ZERO).await;
+    }
+
+    pub(super) async fn ended_or_detached(&self) {
+        self.wait(|| !self.is_active(), Duration::ZERO).await;
+    }
+
+    /// Waits until at most `margin` of the lease remains.
+    pub(crate) async fn ends_within(&self, margin: Duration) {
+        self.wait(|| self.remaining() <= margin, margin).await;
+    }
+
+    /// Waits until `condition` holds, checking it on each change and `margin` before the deadline.
+    async fn wait(&self, condition: impl Fn() -> bool, margin: Duration) {
+        loop {
+            // Created before the check, so that a change in between is not missed.
+            let changed = self.changed.notified();
+            if condition() {
+                return;
+            }
+            // The watchdog normally reports an expiry, but it may run on a blocked runtime.
+            let next_check = if self.has_ended() {
+                Timestamp::NEVER
+            } else {
+                self.deadline().before(margin)
+            };
+            self.clock.timeout_at(next_check, changed).await;
+        }
+    }
+
+    /// Records that a request sent at `sent_at` found the hold, and set `ttl` if there is one.
+    pub(in crate::engine) fn confirm(&self, sent_at: Timestamp, ttl: Option<Ttl>) {
+        self.update(|state, now| {
+            if planted(Fault::LossIsNotLatched) {
+                state.lease = Tracker::granted(state.lease.term(), sent_at);
+            }
+            state.lease.confirm(sent_at, ttl, now);
+            state.clear_failure_if_confirmed();
+        });
+    }
+
+    /// Records that the store granted a reentrant acquisition with `term`.
+    pub(super) fn confirm_reentry(&self, sent_at: Timestamp, term: LeaseTerm) {
+        self.update(|state, now| {
+            state.lease.reenter(term, sent_at, now);
+            state.clear_failure_if_confirmed();
+        });
+    }
+
+    /// Records that a request is about to set `ttl`, so the store may keep the hold that long.
+    pub(in crate::engine) fn raise_max_ttl(&self, ttl: Ttl) {
+        let mut state = self.state.lock();
+        state.max_ttl = state.max_ttl.max(ttl);
+    }
+
+    /// Marks the lease as uncertain, and makes its next check due after `delay`.
+    pub(in crate::engine) fn mark_uncertain(&self, delay: Duration) {
+        self.update(|state, now| {
+            state.lease.mark_uncertain(now);
+            state.retry_at = Some(now.after(delay));
+        });
+    }
+
+    /// Records why a renewal failed. A timeout does not replace an earlier reason, because the
+    /// last attempt before the deadline may have too little time for a reply.
+    pub(super) fn record_renewal_error(&self, error: &Error) {
+        let mut state = self.state.lock();
+        if state.renewal_error.is_none() || !matches!(error, Error::Timeout(_)) {
+            state.renewal_error = Some(Box::new(error.clone()));
+        }
+    }
+
+    /// Marks the hold as lost, unless it has already ended.
+    pub(in crate::engine) fn mark_lost(&self, reason: LossReason) {
+        self.update(|state, now| state.lease.finish(End::Lost(reason), now));
+    }
+
+    /// Marks the hold as released, unless it has already ended or is detached.
+    pub(in crate::engine) fn mark_released(&self) {
+        self.update(|state, now| {
+            if !state.detached {
+                state.lease.finish(End::Released, now);
+            }
+        });
+    }
+
+    /// Ends this client's responsibility for releasing the hold.
+    pub(in crate::engine) fn detach(&self) {
+        let was_counted = self.update(|state, _| {
+            state.detached = true;
+            std::mem::take(&mut state.counted)
+        });
+        if was_counted {
+            self.telemetry.hold_ended();
+            self.changed.notify_waiters();
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        if self.state.lock().counted {
+            self.telemetry.hold_ended();
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The combined lease of several holds, which is valid while enough of them are.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+use super::granted::Hold;
+use crate::model::lease::{End, LeaseState, LossReason};
+use crate::model::quorum::{may_join, nth_largest};
+use crate::sync::Mutex;
+
+/// A set of holds of which `required` must be valid.
+#[derive(Debug)]
+pub(crate) struct LeaseSet {
+    required: usize,
+    holds: Mutex<Vec<Arc<Hold>>>,
+    added: Notify,
+}
+
+/// A state of a hold that a caller can wait for.
+#[derive(Clone, Copy)]
+enum Condition {
+    Lost,
+    Ended,
+    EndsWithin(Duration),
+}
+
+impl Condition {
+    fn is_met(self, hold: &Hold) -> bool {
+        match self {
+            Self::Lost => hold.loss().is_some(),
+            Self::Ended => hold.has_ended(),
+            Self::EndsWithin(margin) => hold.remaining() <= margin,
+        }
+    }
+
+    async fn wait(self, hold: &Hold) {
+        match self {
+            Self::Lost => hold.lost().await,
+            Self::Ended => hold.ended().await,
+            Self::EndsWithin(margin) => hold.ends_within(margin).await,
+        }
+    }
+}
+
+impl LeaseSet {
+    pub(in crate::engine) fn new(required: usize, holds: Vec<Arc<Hold>>) -> Arc<Self> {
+        Arc::new(Self {
+            required,
+            holds: Mutex::new(holds),
+            added: Notify::new(),
+        })
+    }
+
+    /// Adds a hold that was granted late, and returns `true`.
+    ///
+    /// Returns `false` if too few of the other holds are still valid. Another client may then have
+    /// held the lock before this grant, so the grant must not make the set valid again.
+    pub(in crate::engine) fn add(&self, hold: &Arc<Hold>) -> bool {
+        let mut holds = self.holds.lock();
+        let valid = holds.iter().filter(|hold| !hold.has_ended()).count();
+        if !may_join(self.required, valid) {
+            return false;
+        }
+        holds.retain(|hold| !hold.has_ended());
+        holds.push(Arc::clone(hold));
+        drop(holds);
+        self.added.notify_waiters();
+        true
+    }
+
+    /// Returns a future that completes once a hold is added after this call.
+    pub(in crate::engine) fn added(&self) -> Notified<'_> {
+        self.added.notified()
+    }
+
+    pub(crate) fn holds(&self) -> Vec<Arc<Hold>> {
+        self.holds.lock().clone()
+    }
+
+    /// Returns the highest value that the required number of holds reach.
+    fn quorum_value<T: Ord>(&self, value: impl Fn(&Hold) -> T) -> Option<T> {
+        let holds = self.holds.lock();
+        nth_largest(self.required, holds.iter().map(|hold| value(hold)))
+    }
+
+    pub(crate) fn state(&self) -> LeaseState {
+        use LeaseState::{Held, Lost, Released, Uncertain};
+        const WORST_TO_BEST: [LeaseState; 4] = [Lost, Released, Uncertain, Held];
+        let rank = |hold: &Hold| {
+            let state = hold.state();
+            WORST_TO_BEST.iter().position(|other| *other == state)
+        };
+        WORST_TO_BEST[self.quorum_value(rank).flatten().unwrap_or(0)]
+    }
+
+    pub(crate) fn remaining(&self) -> Duration {
+        self.quorum_value(Hold::remaining).unwrap_or_default()
+    }
+
+    #[cfg(feature = "test-util")]
+    pub(crate) fn deadline(&self) -> crate::model::Timestamp {
+        let deadline = self.quorum_value(Hold::deadline);
+        deadline.unwrap_or(crate::model::Timestamp::NEVER)
+    }
+
+    /// Returns the reason of one lost hold, if too many are lost.
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        self.first_failure(Hold::loss)
+    }
+
+    /// Returns how one hold ended, if too many have ended.
+    pub(crate) fn end_reason(&self) -> Option<End> {
+        self.first_failure(Hold::end_reason)
+    }
+
+    fn first_failure<T: Copy>(&self, failure: impl Fn(&Hold) -> Option<T>) -> Option<T> {
+        let holds = self.holds.lock();
+        let failures: Vec<_> = holds.iter().filter_map(|hold| failure(hold)).collect();
+        let valid = holds.len() - failures.len();
+        failures.first().copied().filter(|_| valid < self.required)
+    }
+
+    pub(crate) async fn lost(&self) {
+        self.wait(Condition::Lost).await;
+    }
+
+    pub(crate) async fn ended(&self) {
+        self.wait(Condition::Ended).await;
+    }
+
+    pub(crate) async fn ends_within(&self, margin: Duration) {
+        self.wait(Condition::EndsWithin(margin)).await;
+    }
+
+    /// Waits until so many holds meet `condition` that the others are fewer than required.
+    async fn wait(&self, condition: Condition) {
+        loop {
+            // Created before the check, so that a hold that is added in between is not missed.
+            let added = self.added();
+            let mut others = self.holds();
+            others.retain(|hold| !condition.is_met(hold));
+            if others.len() < self.required {
+                return;
+            }
+            let waits = others.iter().map(|hold| condition.wait(hold));
+            let mut waits: FuturesUnordered<_> = waits.collect();
+            tokio::select! {
+                _ = waits.next() => {}
+                () = added => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The watchdog's schedule: when each hold must be renewed, or checked for a loss.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::client_record::{ActivePeriod, HoldSummary};
+use super::granted::Hold;
+use crate::model::{Name, Timestamp, Ttl};
+use crate::op::record::MAX_AGES;
+
+/// A hold is renewed at most this much too early in order to join a batch.
+pub(super) const MAX_EARLY_RENEWAL: Duration = Duration::from_secs(5);
+/// The age at which a hold is first checked, which makes the store track its key. Shorter holds
+/// cause no request.
+const TRACKING_AGE: Duration = Duration::from_millis(900);
+/// A first check is made at most this much too early in order to join a batch.
+const MAX_EARLY_TRACKING: Duration = Duration::from_millis(100);
+
+/// The watched holds, ordered by their due time.
+#[derive(Debug)]
+pub(super) struct Schedule {
+    by_due_time: BTreeMap<(Timestamp, Key), Arc<Hold>>,
+    /// Every watched hold with its due time. A hold has none while its renewal is in flight.
+    watched: BTreeMap<Key, (Arc<Hold>, Option<Timestamp>)>,
+    key_tracking: bool,
+    /// The holds that were created until this time have had their first check.
+    tracked_until: Option<Timestamp>,
+    /// Those holds, by name.
+    tracked: BTreeSet<(Name, Key)>,
+    /// `None` while no hold is watched.
+    pub(super) active: Option<ActivePeriod>,
+    /// When the watchdog's task wakes up next.
+    pub(super) alarm: Timestamp,
+}
+
+/// The creation time and address of a hold. Its ID is not unique: a Java thread uses one ID for all
+/// of its locks, and this client can adopt them.
+type Key = (Timestamp, usize);
+
+const FIRST_KEY: Key = (Timestamp::from_origin(Duration::ZERO), 0);
+const LAST_KEY: Key = (Timestamp::NEVER, usize::MAX);
+
+fn key(hold: &Hold) -> Key {
+    (hold.created_at, std::ptr::from_ref(hold).addr())
+}
+
+impl Schedule {
+    pub(super) fn new(key_tracking: bool) -> Self {
+        Self {
+            key_tracking,
+            by_due_time: BTreeMap::new(),
+            watched: BTreeMap::new(),
+            tracked_until: None,
+            tracked: BTreeSet::new(),
+            active: None,
+            alarm: Timestamp::NEVER,
+        }
+    }
+
+    pub(super) fn holds(&self) -> impl Iterator<Item = &Arc<Hold>> {
+        self.watched.values().map(|(hold, _)| hold)
+    }
+
+    pub(super) fn insert(&mut self, hold: &Arc<Hold>, now: Timestamp) {
+        let (key, due, max_ttl) = (key(hold), hold.due(), hold.max_ttl());
+        let (since, oldest) = (now, hold.created_at);
+        let active = self.active.get_or_insert(ActivePeriod {
+            since,
+            max_ttl,
+            oldest,
+        });
+        active.max_ttl = active.max_ttl.max(max_ttl);
+        if let Some((_, Some(old))) = self.watched.insert(key, (Arc::clone(hold), Some(due))) {
+            self.by_due_time.remove(&(old, key));
+        }
+        self.by_due_time.insert((due, key), Arc::clone(hold));
+        if self.is_tracked(hold) {
+            self.tracked.insert((hold.name().clone(), key));
+        }
+        debug_assert!(self.by_due_time.len() <= self.watched.len());
+    }
+
+    /// Recomputes the due time of `hold`, unless it is no longer watched.
+    pub(super) fn update(&mut self, hold: &Arc<Hold>, now: Timestamp) {
+        if self.watched.contains_key(&key(hold)) {
+            self.insert(hold, now);
+        }
+    }
+
+    pub(super) fn remove(&mut self, hold: &Hold) {
+        if let Some((_, Some(due))) = self.watched.remove(&key(hold)) {
+            self.by_due_time.remove(&(due, key(hold)));
+        }
+        if self.is_tracked(hold) {
+            self.tracked.remove(&(hold.name().clone(), key(hold)));
+        }
+        let first = self.active.zip(self.watched.keys().next());
+        self.active = first.map(|(active, &(oldest, _))| ActivePeriod { oldest, ..active });
+    }
+
+    /// Describes the current holds, and updates the cached TTL, which `insert` only ever raises.
+    pub(super) fn summarize(&mut self) -> HoldSummary {
+        let max_ttl = self.holds().map(|hold| hold.max_ttl()).max();
+        let max_ttl = max_ttl.unwrap_or(Ttl::DEFAULT);
+        if let Some(active) = &mut self.active {
+            active.max_ttl = max_ttl;
+        }
+        let oldest = self.holds().take(MAX_AGES).cloned().collect();
+        HoldSummary { max_ttl, oldest }
+    }
+
+    /// Makes every hold uncertain and due.
+    pub(super) fn mark_all_uncertain(&mut self, now: Timestamp) {
+        let watched: Vec<_> = self.watched.values().cloned().collect();
+        for (hold, due) in watched {
+            hold.mark_uncertain(Duration::ZERO);
+            // A batch in flight reschedules its holds when it ends.
+            if due.is_some() {
+                self.insert(&hold, now);
+            }
+        }
+    }
+
+    /// Returns when the next renewal or first check is due.
+    pub(super) fn next_due(&self) -> Timestamp {
+        self.next_renewal().min(self.next_tracking())
+    }
+
+    fn next_renewal(&self) -> Timestamp {
+        let first = self.by_due_time.keys().next();
+        first.map_or(Timestamp::NEVER, |(due, _)| *due)
+    }
+
+    /// Sets the alarm to the next due time, or to `latest` if that is earlier.
+    ///
+    /// An earlier alarm stays set even if its hold is gone. Otherwise each short hold would have to
+    /// set it again, which wakes the task.
+    pub(super) fn set_alarm(&mut self, now: Timestamp, latest: Timestamp) -> Timestamp {
+        let next = self.next_due().min(latest);
+        if self.alarm <= now || next < self.alarm {
+            self.alarm = next;
+        }
+        self.alarm
+    }
+
+    /// Takes the holds that are due and, if there are any, those that will be due soon.
+    pub(super) fn take_due(&mut self, now: Timestamp) -> Vec<Arc<Hold>> {
+        if self.next_renewal() > now {
+            return vec![];
+        }
+        let lead = |hold: &Hold| MAX_EARLY_RENEWAL.min(hold.term().ttl().period() / 2);
+        let last = (now.after(MAX_EARLY_RENEWAL), LAST_KEY);
+        let candidates = self.by_due_time.range(..=last);
+        let ready = candidates.filter(|((due, _), hold)| *due <= now.after(lead(hold)));
+        let entries: Vec<_> = ready.map(|(entry, _)| *entry).collect();
+        let taken = entries.into_iter().filter_map(|entry| {
+            let hold = self.by_due_time.remove(&entry)?;
+            self.watched.insert(entry.1, (Arc::clone(&hold), None));
+            Some(hold)
+        });
+        taken.collect()
+    }
+
+    /// Takes the holds that are old enough for their first check.
+    pub(super) fn take_untracked(&mut self, now: Timestamp) -> Vec<Arc<Hold>> {
+        if self.next_tracking() > now {
+            return vec![];
+        }
+        let until = now.after(MAX_EARLY_TRACKING).before(TRACKING_AGE);
+        let aged = self.untracked().take_while(|hold| hold.created_at <= until);
+        let aged: Vec<_> = aged.cloned().collect();
+        self.tracked_until = Some(until);
+        (self.tracked).extend(aged.iter().map(|hold| (hold.name().clone(), key(hold))));
+        aged
+    }
+
+    /// Returns the tracked holds of the lock `name`.
+    pub(super) fn tracked_of(&self, name: Name) -> impl Iterator<Item = &Arc<Hold>> {
+        let entries = (self.tracked).range((name.clone(), FIRST_KEY)..=(name, LAST_KEY));
+        entries.filter_map(|(_, key)| Some(&self.watched.get(key)?.0))
+    }
+
+    pub(super) fn all_tracked(&self) -> impl Iterator<Item = &Arc<Hold>> {
+        self.holds().take_while(|hold| self.is_tracked(hold))
+    }
+
+    fn is_tracked(&self, hold: &Hold) -> bool {
+        Some(hold.created_at) <= self.tracked_until
+    }
+
+    /// Returns the holds that have not had their first check, oldest first.
+    fn untracked(&self) -> impl Iterator<Item = &Arc<Hold>> {
+        let after = |until| Bound::Excluded((until, usize::MAX));
+        let start = self.tracked_until.map_or(Bound::Unbounded, after);
+        (self.watched.range((start, Bound::Unbounded))).map(|(_, (hold, _))| hold)
+    }
+
+    fn next_tracking(&self) -> Timestamp {
+        let oldest = self.untracked().next().filter(|_| self.key_tracking);
+        oldest.map_or(Timestamp::NEVER, |hold| hold.created_at.after(TRACKING_AGE))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alarm_stays_set_until_it_fires_or_an_earlier_one_replaces_it() {
+        let at = |seconds| Timestamp::from_origin(Duration::from_secs(seconds));
+        let mut schedule = Schedule {
+            alarm: at(10),
+            ..Schedule::new(true)
+        };
+        assert_eq!(schedule.set_alarm(at(1), Timestamp::NEVER), at(10));
+        assert_eq!(schedule.set_alarm(at(2), at(5)), at(5));
+        assert_eq!(
+            schedule.set_alarm(at(5), Timestamp::NEVER),
+            Timestamp::NEVER
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! Lets a waiting candidate go first after this client's term has ended.
+//!
+//! A campaign that follows its own release reaches the store before any other candidate has been
+//! notified, so a leader that hung or stepped down would be elected again.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::granted::Hold;
+use crate::engine::base::reaper::Reaper;
+use crate::engine::base::shared::Shared;
+use crate::model::{HoldId, Name, Timestamp};
+use crate::op::election::{Keys, Read};
+use crate::store::Store;
+use crate::sync::Mutex;
+
+/// How long after a term the client leaves the election to others.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// How often the client checks during that pause whether another candidate has been elected.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The terms of one client that ended less than [`PAUSE`] ago, and possibly some older ones.
+#[derive(Debug, Default)]
+pub(crate) struct EndedTerms(Mutex<HashMap<Name, EndedTerm>>);
+
+#[derive(Clone, Debug)]
+struct EndedTerm {
+    hold: HoldId,
+    paused_until: Timestamp,
+    ending: Ending,
+}
+
+/// What a client knows about other candidates at the end of its term.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    /// The reply to the release has told whether any were waiting.
+    Released,
+    /// A background release is about to tell that.
+    Dropped,
+    /// No reply will tell that, or the next campaign must pause in any case.
+    Yielded,
+}
+
+/// Records the end of a term when it is dropped.
+#[derive(Debug)]
+pub(crate) struct TermEnd {
+    pub(in crate::engine) shared: Arc<Shared>,
+    pub(in crate::engine) terms: Arc<EndedTerms>,
+    pub(in crate::engine) hold: Arc<Hold>,
+    pub(crate) ending: Ending,
+}
+
+impl Drop for TermEnd {
+    fn drop(&mut self) {
+        let ending = self.hold.loss().map_or(self.ending, |_| Ending::Yielded);
+        let (mut terms, now) = (self.terms.0.lock(), self.shared.clock.now());
+        if terms.len() == terms.capacity() {
+            terms.retain(|_, term| term.paused_until > now);
+        }
+        let (hold, paused_until) = (self.hold.id().clone(), now.after(PAUSE));
+        terms.insert(
+            self.hold.name().clone(),
+            EndedTerm {
+                hold,
+                paused_until,
+                ending,
+            },
+        );
+    }
+}
+
+impl EndedTerms {
+    /// Sleeps while another candidate for `name` may be on its way, but not beyond `deadline`.
+    pub(crate) async fn let_others_go_first(
+        &self,
+        (shared, reaper): (&Shared, &Reaper),
+        name: &Name,
+        deadline: Timestamp,
+    ) {
+        let Some(term) = self.0.lock().get(name).cloned() else {
+            return;
+        };
+        let (clock, until) = (shared.clock, term.paused_until.min(deadline));
+        let pause = async {
+            if term.ending == Ending::Dropped {
+                reaper.drained().await;
+            }
+            if term.ending != Ending::Yielded && !shared.turns.is_contended(name, || clock.now()) {
+                return;
+            }
+            loop {
+                clock.sleep_until(clock.now().after(POLL_INTERVAL)).await;
+                let read = |store: &Store, options| store.submit(Read(Keys::new(name)), options);
+                let current = shared.execute(read).await.ok().flatten();
+                if current.is_some_and(|current| current.leader.hold != term.hold) {
+                    return;
+                }
+            }
+        };
+        if clock.is_before(until) {
+            clock.timeout_at(until, pause).await;
+        }
+    }
+}

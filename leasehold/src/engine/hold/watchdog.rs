@@ -1,0 +1,376 @@
+//! The watchdog: one task per client that renews its holds in batches and detects their loss.
+//!
+//! Its requests make the store track the holds' keys. When the store reports a change, the watchdog
+//! checks the affected holds without waiting for their next renewal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{FutureExt, join_all};
+use tokio::sync::watch;
+
+use super::client_record::RecordRefresher;
+use super::granted::Hold;
+use super::schedule::{MAX_EARLY_RENEWAL, Schedule};
+use crate::engine::base::dispatch;
+use crate::engine::base::kind::Kind;
+use crate::engine::base::shared::Shared;
+use crate::engine::wait::invalidations::{CheckRounds, Invalidated};
+use crate::engine::wait::subscriptions::Subscriptions;
+use crate::error::Error;
+use crate::model::lease::LossReason;
+use crate::model::{Name, Timestamp, Ttl};
+use crate::op::renew::Renewal;
+use crate::planted::{Fault, planted};
+use crate::store::{Outcome, Purpose};
+use crate::sync::task::JoinSet;
+use crate::sync::{Mutex, MutexGuard};
+use crate::telemetry::{RenewSpan, log};
+
+/// The maximum number of holds per request.
+const MAX_BATCH: usize = 100;
+/// The minimum time between two checks of invalidated locks. A shared lock can change constantly.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(40);
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(crate) struct Watchdog {
+    shared: Arc<Shared>,
+    record: Arc<RecordRefresher>,
+    schedule: Mutex<Schedule>,
+    alarm_advanced: tokio::sync::Notify,
+}
+
+impl Watchdog {
+    /// Starts the watchdog's task, which runs until the client is closed.
+    pub(crate) fn start(
+        shared: &Arc<Shared>,
+        record: &Arc<RecordRefresher>,
+        subscriptions: &Arc<Subscriptions>,
+    ) -> Arc<Self> {
+        let watchdog = Arc::new(Self {
+            shared: Arc::clone(shared),
+            record: Arc::clone(record),
+            schedule: Mutex::new(Schedule::new(shared.key_tracking)),
+            alarm_advanced: tokio::sync::Notify::new(),
+        });
+        let (reconnects, subscriptions) = (subscriptions.reconnects(), Arc::clone(subscriptions));
+        shared.spawn_renewal(Arc::clone(&watchdog).run(reconnects, subscriptions));
+        watchdog
+    }
+
+    /// Renews `hold` until [`Watchdog::unwatch`] or its loss.
+    pub(crate) fn watch(&self, hold: &Arc<Hold>, now: Timestamp) {
+        let mut schedule = self.schedule.lock();
+        schedule.insert(hold, now);
+        self.advance_alarm(schedule, now);
+    }
+
+    /// Watches an adopted hold. Returns `false` if a hold with that name and ID is already watched.
+    pub(crate) fn watch_adopted(&self, hold: &Arc<Hold>) -> bool {
+        let now = self.shared.clock.now();
+        let mut schedule = self.schedule.lock();
+        let is_same = |other: &Arc<Hold>| other.id() == hold.id() && other.name() == hold.name();
+        if schedule.holds().any(is_same) {
+            return false;
+        }
+        schedule.insert(hold, now);
+        self.advance_alarm(schedule, now);
+        true
+    }
+
+    /// Updates the schedule after the lease of `hold` has changed.
+    pub(crate) fn reschedule(&self, hold: &Arc<Hold>) {
+        let now = self.shared.clock.now();
+        let mut schedule = self.schedule.lock();
+        schedule.update(hold, now);
+        self.advance_alarm(schedule, now);
+    }
+
+    /// Stops renewing `hold`. A batch in flight may still contain it.
+    pub(crate) fn unwatch(&self, hold: &Hold) {
+        self.schedule.lock().remove(hold);
+    }
+
+    pub(crate) fn holds(&self) -> Vec<Arc<Hold>> {
+        self.schedule.lock().holds().cloned().collect()
+    }
+
+    pub(crate) fn has_hold_of(&self, name: &Name) -> bool {
+        let schedule = self.schedule.lock();
+        schedule.holds().any(|hold| hold.name() == name)
+    }
+
+    /// Wakes the task if it would otherwise sleep past the next due time.
+    fn advance_alarm(&self, mut schedule: MutexGuard<'_, Schedule>, now: Timestamp) {
+        let next = schedule.next_due();
+        let next = next.min(self.record.due(schedule.active, now));
+        if next < schedule.alarm {
+            schedule.alarm = next;
+            drop(schedule);
+            self.alarm_advanced.notify_one();
+        }
+    }
+
+    async fn run(
+        self: Arc<Self>,
+        mut reconnects: watch::Receiver<()>,
+        subscriptions: Arc<Subscriptions>,
+    ) {
+        let clock = self.shared.clock;
+        let (mut requests, mut record_refresh) = (JoinSet::new(), JoinSet::new());
+        let (mut checks, mut rounds) = (JoinSet::<Vec<Arc<Hold>>>::new(), CheckRounds::default());
+        let mut next_check = clock.now();
+        loop {
+            let alarm = self.set_alarm(&mut record_refresh);
+            let (invalidations, has_changes) = (&subscriptions.invalidations, rounds.has_changes());
+            let is_tracking = self.schedule.lock().all_tracked().next().is_some();
+            invalidations.are_needed.send_replace(is_tracking);
+            let invalidated = async {
+                clock.sleep_until(next_check).await;
+                if has_changes {
+                    invalidations.take()
+                } else {
+                    Some(invalidations.next().await)
+                }
+            };
+            let mut changed = vec![];
+            tokio::select! {
+                _ = self.shared.shutdown.triggered() => break,
+                () = clock.sleep_until(alarm), if alarm < Timestamp::NEVER => {}
+                () = self.alarm_advanced.notified() => {}
+                Some(_) = requests.join_next() => {}
+                Some(_) = record_refresh.join_next() => {}
+                Some(Ok(checked)) = checks.join_next() => {
+                    let now = clock.now();
+                    checked.iter().for_each(|hold| rounds.finished(hold.name(), now));
+                }
+                Ok(()) = reconnects.changed() => self.on_reconnect(),
+                invalidated = invalidated => {
+                    changed = self.changed_holds(invalidated, &mut rounds);
+                    next_check = clock.now().after(MIN_CHECK_INTERVAL);
+                }
+            }
+            let now = clock.now();
+            let (due, untracked) = {
+                let mut schedule = self.schedule.lock();
+                (schedule.take_due(now), schedule.take_untracked(now))
+            };
+            for (kind, batch) in self.batches(due) {
+                requests.spawn(Arc::clone(&self).renew(kind, batch));
+            }
+            for (kind, batch) in self.batches(untracked) {
+                requests.spawn(Arc::clone(&self).check(kind, batch).map(drop));
+            }
+            for (kind, batch) in self.batches(changed) {
+                batch
+                    .iter()
+                    .for_each(|hold| rounds.started(hold.name(), now));
+                checks.spawn(Arc::clone(&self).check(kind, batch));
+            }
+        }
+        subscriptions.invalidations.are_needed.send_replace(false);
+    }
+
+    /// Starts to refresh the client record if that is due. Returns when the task must wake up.
+    fn set_alarm(&self, record_refresh: &mut JoinSet<()>) -> Timestamp {
+        let now = self.shared.clock.now();
+        let mut schedule = self.schedule.lock();
+        let mut refresh_at = self.record.due(schedule.active, now);
+        if record_refresh.is_empty() && refresh_at <= now {
+            let (record, holds) = (Arc::clone(&self.record), schedule.summarize());
+            record_refresh.spawn(async move { record.refresh(holds).await });
+        }
+        if !record_refresh.is_empty() {
+            refresh_at = Timestamp::NEVER;
+        }
+        schedule.set_alarm(now, refresh_at)
+    }
+
+    /// Makes every hold due, because the server may have lost its data.
+    fn on_reconnect(&self) {
+        self.record.on_reconnect();
+        if planted(Fault::NoDistrust) {
+            return;
+        }
+        let now = self.shared.clock.now();
+        self.schedule.lock().mark_all_uncertain(now);
+    }
+
+    /// Returns the tracked holds of the changed locks whose next round of checks may begin.
+    fn changed_holds(&self, new: Option<Invalidated>, rounds: &mut CheckRounds) -> Vec<Arc<Hold>> {
+        let schedule = self.schedule.lock();
+        let names = match new {
+            Some(Invalidated::Names(names)) => names,
+            Some(Invalidated::All) => {
+                (schedule.all_tracked().map(|hold| hold.name().clone())).collect()
+            }
+            None => BTreeSet::new(),
+        };
+        let ready = rounds.take_ready(names, self.shared.clock.now());
+        let holds = ready.into_iter().flat_map(|name| schedule.tracked_of(name));
+        holds.cloned().collect()
+    }
+
+    /// Checks that the store still has the holds, and makes it track their keys.
+    ///
+    /// A check changes no key, so two clients that share a lock do not invalidate each other in
+    /// turn. Nor does it affect the lease: if it fails, the next renewal takes its place.
+    async fn check(self: Arc<Self>, kind: Kind, holds: Vec<Arc<Hold>>) -> Vec<Arc<Hold>> {
+        let checks = holds.iter().map(|hold| renewal(hold, None)).collect();
+        let mut options = self.shared.renewal_options(self.shared.call_deadline());
+        options.purpose = Purpose::Check(holds.len());
+        let response = dispatch::renew_all(&self.shared.store, kind, checks, options);
+        if let Outcome::Done(held) = response.await {
+            (self.shared.stats.checks).fetch_add(holds.len() as u64, Ordering::Relaxed);
+            for (hold, _) in holds.iter().zip(held).filter(|(_, held)| !held) {
+                hold.mark_lost(LossReason::MissingAtRenewal);
+                self.unwatch(hold);
+            }
+        }
+        holds
+    }
+
+    /// Groups the holds that can share a request, and drops those that need no renewal.
+    fn batches(&self, due: Vec<Arc<Hold>>) -> Vec<(Kind, Vec<Arc<Hold>>)> {
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for hold in due {
+            if hold.is_active() {
+                let slot = self.shared.store.slot(hold.name());
+                let group = (hold.spec.kind, slot, timeout_class(&hold));
+                groups.entry(group).or_default().push(hold);
+            } else {
+                self.unwatch(&hold);
+            }
+        }
+        let batches = groups.iter().flat_map(|((kind, ..), holds)| {
+            holds.chunks(MAX_BATCH).map(|batch| (*kind, batch.to_vec()))
+        });
+        batches.collect()
+    }
+
+    /// Renews one batch, and schedules its holds again.
+    ///
+    /// A sharding proxy, a half-migrated slot or one bad key can fail a batch whose holds would
+    /// each succeed alone. Servers word that differently, so any error reply splits the batch.
+    async fn renew(self: Arc<Self>, kind: Kind, holds: Vec<Arc<Hold>>) {
+        let span = self.shared.telemetry.renew_span(holds.len());
+        let errors = match self.send(kind, &holds, &span).await {
+            Ok(()) => vec![],
+            Err(Failure { error, rejected }) if rejected && holds.len() > 1 => {
+                log!(debug, "batch renewal rejected; retrying each lock", error);
+                let singles = holds.iter().map(|hold| self.renew_alone(kind, hold, &span));
+                join_all(singles).await.into_iter().flatten().collect()
+            }
+            Err(Failure { error, .. }) => {
+                holds.iter().for_each(|hold| self.on_failure(hold, &error));
+                vec![error; holds.len()]
+            }
+        };
+        span.finish(&errors);
+        // The watchdog's task reads the new schedule when it joins this one.
+        let now = self.shared.clock.now();
+        let mut schedule = self.schedule.lock();
+        for hold in &holds {
+            if hold.has_ended() {
+                schedule.remove(hold);
+            } else if errors.is_empty() || !planted(Fault::FailedRenewalIsTheLast) {
+                schedule.update(hold, now);
+            }
+        }
+    }
+
+    /// Renews one hold of a rejected batch. Returns the error if that fails too.
+    async fn renew_alone(&self, kind: Kind, hold: &Arc<Hold>, span: &RenewSpan) -> Option<Error> {
+        // It may have been released or detached while the batch was in flight.
+        if !hold.is_active() {
+            return None;
+        }
+        let failure = self
+            .send(kind, std::slice::from_ref(hold), span)
+            .await
+            .err()?;
+        self.on_failure(hold, &failure.error);
+        Some(failure.error)
+    }
+
+    /// Sends one renewal request, and applies its reply to the holds.
+    async fn send(&self, kind: Kind, holds: &[Arc<Hold>], span: &RenewSpan) -> Result<(), Failure> {
+        let shared = &self.shared;
+        shared.stats.renewal_batches.fetch_add(1, Ordering::Relaxed);
+        let sent_at = shared.clock.now();
+        let ttls: Vec<_> = holds.iter().map(|hold| hold.renewal_ttl()).collect();
+        let (mut renewals, mut deadline) = (vec![], Timestamp::NEVER);
+        for (hold, &ttl) in holds.iter().zip(&ttls) {
+            // After one renewal period, a new request is as good as this one.
+            deadline = deadline.min(sent_at.after(hold.term().ttl().period()));
+            // A renewal after the lease's deadline would extend a lock that this client has lost.
+            if ttl.is_some() {
+                deadline = deadline.min(hold.deadline());
+            }
+            renewals.push(renewal(hold, ttl));
+        }
+        let options = shared.renewal_options(deadline);
+        let response = dispatch::renew_all(&shared.store, kind, renewals, options);
+        let (error, rejected) = match response.await {
+            Outcome::Done(held) if held.len() == holds.len() => {
+                let mut renewed = vec![];
+                for ((hold, held), ttl) in holds.iter().zip(held).zip(ttls) {
+                    if !held {
+                        hold.mark_lost(LossReason::MissingAtRenewal);
+                        continue;
+                    }
+                    let margin = hold.remaining();
+                    if ttl.is_some() && !margin.is_zero() {
+                        renewed.push((hold.name().clone(), hold.id().clone(), margin));
+                    }
+                    hold.confirm(sent_at, ttl);
+                }
+                span.renewed(renewed);
+                return Ok(());
+            }
+            Outcome::Done(_) => {
+                let message = "the renewal reply does not have one result per lock";
+                (Error::protocol(message), false)
+            }
+            Outcome::NotExecuted(error)
+            | Outcome::Unknown(error @ Error::Unavailable { source: None, .. }) => {
+                (error, shared.clock.is_before(deadline))
+            }
+            Outcome::Unknown(error) => (error, false),
+        };
+        Err(Failure { error, rejected })
+    }
+
+    fn on_failure(&self, hold: &Hold, error: &Error) {
+        let ttl = hold.term().ttl();
+        hold.record_renewal_error(error);
+        if planted(Fault::SilenceRenews) {
+            hold.confirm(self.shared.clock.now(), Some(ttl));
+        }
+        hold.mark_uncertain((ttl.period() / 8).min(MAX_RETRY_DELAY));
+    }
+}
+
+/// Why a renewal request failed.
+struct Failure {
+    error: Error,
+    /// The store replied with an error, as opposed to a timeout or an I/O failure.
+    rejected: bool,
+}
+
+fn renewal(hold: &Hold, ttl: Option<Ttl>) -> Renewal {
+    let (name, hold) = (hold.name().clone(), hold.id().clone());
+    Renewal { name, hold, ttl }
+}
+
+/// Returns the order of magnitude of the time that a renewal of `hold` can wait for its reply.
+///
+/// A batch times out with its shortest lease. On a slow connection, a long lease would otherwise
+/// miss every renewal that it shares with a short one.
+fn timeout_class(hold: &Hold) -> u32 {
+    let timeout = hold.term().ttl().period().min(hold.remaining());
+    timeout.min(MAX_EARLY_RENEWAL).as_millis().max(1).ilog2()
+}

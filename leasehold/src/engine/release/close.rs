@@ -1,0 +1,78 @@
+//! Closing a client: flush its releases, then disconnect.
+
+use super::send::release_in_background;
+use crate::engine::base::reaper::ReleaseStats;
+use crate::engine::base::shutdown::ShutdownReason;
+use crate::engine::hold::disconnect::disconnect_after_close;
+use crate::engine::state::Engine;
+use crate::model::lease::LossReason;
+
+/// What closing does with the holds that still have a guard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LiveHolds {
+    /// Stop renewing them. Their guards can still release them.
+    Keep,
+    /// Mark them as lost and release them.
+    Release,
+}
+
+/// Closes the client and waits up to the call timeout for its pending releases. Returns their
+/// counts, and the number of holds that were left to their guards.
+pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, usize) {
+    let shared = &engine.shared;
+    let deadline = shared.call_deadline();
+    // Keeps a concurrent `close` from disconnecting before the releases below are submitted.
+    let submitting = engine.reaper.in_flight();
+    let is_first = shared.shutdown.trigger(ShutdownReason::CloseCalled);
+    let mut holds = engine.watchdog.holds();
+    if live == LiveHolds::Release {
+        for hold in std::mem::take(&mut holds) {
+            hold.mark_lost(LossReason::ClientClosed);
+            hold.detach();
+            release_in_background(engine, &hold);
+        }
+    }
+    drop(submitting);
+    for hold in &holds {
+        engine.record.keep_for(hold);
+        // A concurrent `close` must not hide a hold from the call that disconnects.
+        if is_first {
+            engine.watchdog.unwatch(hold);
+        }
+        // On the local store too, the hold now lasts for its TTL, even if the process exits.
+        hold.spec.unregister();
+    }
+    let outstanding = holds.len();
+    let _closing = is_first.then(|| disconnect_after_close(shared, &engine.reaper, holds));
+    shared
+        .clock
+        .timeout_at(deadline, engine.reaper.drained())
+        .await;
+    shared.exit.on_flushed(shared.clock.now());
+    engine.record.withdraw(deadline).await;
+    (engine.reaper.stats(), outstanding)
+}
+
+/// Blocks for a bounded time until no background release is pending, and then calls `on_timeout` if
+/// one still is. The client's runtime must have its own thread.
+#[cfg(feature = "blocking")]
+pub(crate) fn flush_releases(engine: &Engine, on_timeout: fn()) {
+    use std::sync::mpsc::{self, RecvTimeoutError};
+
+    let stats = engine.reaper.stats();
+    if stats.pending + stats.outcomes == 0 {
+        return;
+    }
+    let (reaper, (sender, drained)) = (engine.reaper.clone(), mpsc::channel());
+    engine.reaper.spawn(async move {
+        reaper.drained().await;
+        let _ = sender.send(());
+    });
+    engine.reaper.runtime().block_exit(move || {
+        if drained.recv_timeout(crate::engine::base::exit::EXIT_TIMEOUT)
+            == Err(RecvTimeoutError::Timeout)
+        {
+            on_timeout();
+        }
+    });
+}

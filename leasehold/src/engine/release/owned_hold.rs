@@ -1,0 +1,189 @@
+//! The responsibility for releasing a hold.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use super::job_run::Recorder;
+use super::send::{reconcile_in_background, release, release_after, stop_renewal};
+use crate::engine::hold::Hold;
+use crate::engine::hold::reentrancy::ReentrantHold;
+use crate::engine::state::Engine;
+use crate::error::Result;
+use crate::model::Owner;
+
+/// A hold, or one entry of a reentrant hold, that is released when this is dropped.
+#[derive(Debug)]
+pub(crate) struct OwnedHold {
+    pub(in crate::engine) engine: Arc<Engine>,
+    hold: Arc<Hold>,
+    on_drop: OnDrop,
+    /// The run of a job, whose outcome must precede the release.
+    pub(in crate::engine) run: Option<Arc<Recorder>>,
+}
+
+#[derive(Debug)]
+enum OnDrop {
+    Nothing,
+    Release,
+    /// Remove one entry, and then release or reconcile.
+    Leave(Arc<ReentrantHold>),
+    /// The entry is removed, but the count in the store may still include it.
+    Reconcile(Arc<ReentrantHold>),
+}
+
+impl OwnedHold {
+    pub(in crate::engine) fn new(engine: &Arc<Engine>, hold: Arc<Hold>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            hold,
+            on_drop: OnDrop::Release,
+            run: None,
+        }
+    }
+
+    /// Takes responsibility for an entry that `reentrant` has already counted.
+    pub(in crate::engine) fn entry(engine: &Arc<Engine>, reentrant: Arc<ReentrantHold>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            hold: Arc::clone(&reentrant.hold),
+            on_drop: OnDrop::Leave(reentrant),
+            run: None,
+        }
+    }
+
+    pub(crate) fn hold(&self) -> &Arc<Hold> {
+        &self.hold
+    }
+
+    /// Returns the lock's name without the client's prefix.
+    pub(crate) fn name(&self) -> &str {
+        self.engine.strip_prefix(self.hold.name())
+    }
+
+    pub(in crate::engine) fn reentrant(&self) -> Option<&ReentrantHold> {
+        match &self.on_drop {
+            OnDrop::Leave(reentrant) => Some(reentrant),
+            OnDrop::Nothing | OnDrop::Release | OnDrop::Reconcile(_) => None,
+        }
+    }
+
+    pub(in crate::engine) fn owner(&self) -> Option<&Owner> {
+        self.reentrant().map(ReentrantHold::owner)
+    }
+
+    /// Makes dropping this a no-op.
+    pub(in crate::engine) fn disarm(&mut self) {
+        self.on_drop = OnDrop::Nothing;
+    }
+
+    /// Removes the entry of a reentrant hold, and works out what the store must be told.
+    fn leave(&mut self) {
+        if let OnDrop::Leave(reentrant) = &self.on_drop {
+            self.on_drop = if reentrant.leave() {
+                OnDrop::Release
+            } else {
+                OnDrop::Reconcile(Arc::clone(reentrant))
+            };
+        }
+        if self.hold.is_detached() {
+            self.disarm();
+        }
+    }
+
+    /// Releases the hold or entry. Fails with `Error::Lost` if the lock was lost before.
+    ///
+    /// If the future is dropped or the store does not confirm, `Drop` continues in the background.
+    pub(crate) async fn release(self) -> Result<()> {
+        let _in_flight = self.engine.reaper.in_flight();
+        // Declared second, so that it is dropped first: `close` must not find the client idle
+        // before a background release has started.
+        let mut this = self;
+        this.release_and_disarm().await
+    }
+
+    /// Waits for the outcome of a job's run. After an error, only `Drop` may release the mutex.
+    async fn record(&self, run: &Arc<Recorder>) -> Result<()> {
+        if run.has_ended() {
+            if !run.may_be_repeated {
+                return Ok(());
+            }
+            // An earlier wait may have used most of the lease, and this one must not cause a loss.
+            stop_renewal(&self.engine, &self.hold);
+        }
+        match run.record(&self.engine).await {
+            Err(error) if run.is_settled() => run.warn(&error),
+            Err(error) if run.may_be_repeated => return self.hold.check_not_lost().and(Err(error)),
+            // `Drop` retries an unconfirmed outcome.
+            Ok(()) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    async fn release_and_disarm(&mut self) -> Result<()> {
+        if let Some(run) = &self.run {
+            self.record(run).await?;
+        }
+        self.leave();
+        let shared = &self.engine.shared;
+        let (result, is_complete) = match &self.on_drop {
+            OnDrop::Release => release(&self.engine, &self.hold).await,
+            OnDrop::Reconcile(reentrant) => {
+                // Boxed, so that other releases allocate less.
+                let mut requests = Box::pin(reentrant.reconcile(shared, shared.call_deadline()));
+                shared.shutdown.while_open(requests.as_mut()).await?;
+                let is_complete = !self.hold.spec.in_flight.is_pending();
+                (self.hold.check_not_lost(), is_complete)
+            }
+            OnDrop::Nothing | OnDrop::Leave(_) => (self.hold.check_not_lost(), true),
+        };
+        if is_complete {
+            self.disarm();
+        }
+        result
+    }
+
+    /// Stops renewing the hold without releasing it, so that it lasts until its TTL expires.
+    pub(crate) fn forget(&self) {
+        self.detach();
+        self.hold.spec.unregister();
+    }
+
+    /// Leaves the hold to another process that has inherited its hold file. Returns `false` if
+    /// there is none, or if the hold is lost.
+    pub(crate) fn transfer(&self) -> bool {
+        let file = self.hold.spec.file.as_ref();
+        let inherited = self.hold.loss().is_none() && file.is_some_and(|f| f.transfer());
+        if inherited {
+            self.detach();
+        }
+        inherited
+    }
+
+    fn detach(&self) {
+        self.hold.detach();
+        self.engine.record.keep_for(&self.hold);
+        stop_renewal(&self.engine, &self.hold);
+    }
+
+    /// Returns a descriptor of the hold file, if the store is local.
+    pub(crate) fn hold_file(&self) -> Result<Option<File>> {
+        let file = self.hold.spec.file.as_ref();
+        file.map(|file| file.inheritable_fd()).transpose()
+    }
+}
+
+impl Drop for OwnedHold {
+    fn drop(&mut self) {
+        let run = self.run.take().filter(|run| !run.is_settled());
+        // Another client repeats such a run if it finds the mutex free and no outcome stored.
+        let must_wait = run.as_ref().is_some_and(|run| run.may_be_repeated);
+        let outcome = run.map(|run| run.record_in_background(&self.engine));
+        let outcome = outcome.filter(|_| must_wait);
+        self.leave();
+        match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
+            OnDrop::Release => release_after(&self.engine, &self.hold, outcome),
+            OnDrop::Reconcile(reentrant) => reconcile_in_background(&self.engine, reentrant),
+            OnDrop::Nothing | OnDrop::Leave(_) => {}
+        }
+    }
+}

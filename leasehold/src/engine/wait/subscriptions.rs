@@ -1,0 +1,335 @@
+//! Routes a store's notifications to the waiters of one client.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::invalidations::Invalidations;
+use super::slow_poll::{PollGroup, PollResult, SlowPoll};
+use crate::engine::base::shared::Shared;
+use crate::model::Name;
+use crate::planted::{Fault, planted};
+use crate::store::{Event, EventHandler};
+use crate::sync::{Mutex, MutexGuard};
+use crate::telemetry::WakeCause;
+
+/// The channels that a client's waiters have subscribed to.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions {
+    channels: Mutex<HashMap<String, Channel>>,
+    /// Orders calls to the store. Without it, the last subscriber could remove a channel, a new one
+    /// could subscribe, and only then would the first one's unsubscribe reach the store. It is not
+    /// the lock on `channels`, because the store may report an event during the call.
+    subscribe_lock: Mutex<()>,
+    reconnects: watch::Sender<()>,
+    pub(in crate::engine) invalidations: Invalidations,
+}
+
+#[derive(Debug, Default)]
+struct Channel {
+    subscribers: usize,
+    state: watch::Sender<ChannelState>,
+    poll_group: Arc<PollGroup>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ChannelState {
+    /// The store has confirmed the subscription, and delivers every notification.
+    active: bool,
+    /// The notifications of other clients.
+    messages: u64,
+    /// The notifications of this client's releases, and how many more are on their way.
+    ///
+    /// Notifications do not name their sender, so another client's can be taken for one of these.
+    /// The expected one then counts as the other client's, and wakes the waiters in its place.
+    own_messages: u64,
+    expected_own_messages: u64,
+    /// How often this client has woken its waiters without waiting for the notification.
+    hand_offs: u64,
+    /// How often notifications may have been lost.
+    gaps: u64,
+}
+
+impl ChannelState {
+    fn add_message(&mut self) {
+        if self.expected_own_messages > 0 {
+            self.expected_own_messages -= 1;
+            self.own_messages += 1;
+        } else {
+            self.messages += 1;
+        }
+    }
+
+    fn add_gap(&mut self) {
+        self.gaps += 1;
+        self.expected_own_messages = 0;
+    }
+
+    fn has_release_since(&self, seen: &Self) -> bool {
+        self.messages > seen.messages
+            || self.own_messages > seen.own_messages
+            || self.hand_offs > seen.hand_offs
+    }
+}
+
+/// A release whose notification this client's own subscription will receive. Dropping it without
+/// [`confirm_published`](Self::confirm_published) makes the waiters check the lock.
+#[derive(Debug)]
+pub(crate) struct OwnRelease {
+    state: watch::Sender<ChannelState>,
+    is_published: bool,
+}
+
+impl OwnRelease {
+    pub(crate) fn wake_waiters(&self) {
+        self.state.send_modify(|state| state.hand_offs += 1);
+    }
+
+    pub(crate) fn confirm_published(mut self) {
+        self.is_published = true;
+    }
+}
+
+impl Drop for OwnRelease {
+    fn drop(&mut self) {
+        if !self.is_published {
+            self.state.send_modify(ChannelState::add_gap);
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Returns a receiver that is notified when the store reconnects.
+    pub(in crate::engine) fn reconnects(&self) -> watch::Receiver<()> {
+        self.reconnects.subscribe()
+    }
+
+    /// Returns the number of channels, and the number of those whose subscription is active.
+    #[cfg(feature = "test-util")]
+    pub(in crate::engine) fn counts(&self) -> (usize, usize) {
+        let channels = self.channels.lock();
+        let is_active = |channel: &&Channel| channel.state.borrow().active;
+        (channels.len(), channels.values().filter(is_active).count())
+    }
+
+    /// Announces a release that is about to be sent, if the subscription to `channel` is active.
+    pub(in crate::engine) fn expect_own_release(
+        &self,
+        channel: impl FnOnce() -> String,
+    ) -> Option<OwnRelease> {
+        let channels = self.channels.lock();
+        if channels.is_empty() {
+            return None;
+        }
+        let state = &channels.get(&channel())?.state;
+        let mut is_active = false;
+        state.send_if_modified(|state| {
+            is_active = state.active;
+            state.expected_own_messages += u64::from(is_active);
+            false
+        });
+        is_active.then(|| OwnRelease {
+            state: state.clone(),
+            is_published: false,
+        })
+    }
+
+    /// Wakes the waiters on `channel` because a poll has found the lock available to them.
+    pub(super) fn on_available(&self, channel: &str) {
+        if let Some(channel) = self.channels.lock().get(channel) {
+            channel.poll_group.share(PollResult::Available);
+        }
+    }
+
+    fn lock_store_calls(&self) -> Option<MutexGuard<'_, ()>> {
+        (!planted(Fault::NoTurnstile)).then(|| self.subscribe_lock.lock())
+    }
+
+    fn update(&self, channel: &str, change: impl FnOnce(&mut ChannelState)) {
+        if let Some(channel) = self.channels.lock().get(channel) {
+            channel.state.send_modify(change);
+        }
+    }
+}
+
+impl EventHandler for Subscriptions {
+    fn on_event(&self, event: Event<'_>) {
+        match event {
+            // If the channel is already active, that confirmation was for an earlier subscriber.
+            // The store has unsubscribed since, and may have missed a notification.
+            Event::Subscribed(channel) => self.update(channel, |state| {
+                if std::mem::replace(&mut state.active, true) {
+                    state.add_gap();
+                }
+            }),
+            Event::Message(channel) => self.update(channel, ChannelState::add_message),
+            Event::Interrupted(channel) => self.update(channel, |state| {
+                state.active = false;
+                state.add_gap();
+            }),
+            Event::Lagged(channel) => self.update(channel, ChannelState::add_gap),
+            Event::Reconnected => self.reconnects.send_replace(()),
+            Event::Invalidated(key) => {
+                for name in Name::of_key(key) {
+                    // The holder of a plain lock may have released it without publishing.
+                    self.update(&name.plain_channel(), ChannelState::add_gap);
+                    self.invalidations.add(name);
+                }
+            }
+            Event::InvalidatedAll => self.invalidations.add_all(),
+        }
+    }
+
+    fn has_tracked_holds(&self) -> watch::Receiver<bool> {
+        self.invalidations.are_needed.subscribe()
+    }
+}
+
+/// One waiter's subscription to one channel. Dropping the last one unsubscribes from the store.
+#[derive(Debug)]
+pub(crate) struct Subscription {
+    shared: Arc<Shared>,
+    subscriptions: Arc<Subscriptions>,
+    name: Name,
+    channel: String,
+    state: watch::Receiver<ChannelState>,
+    /// The state at the last [`mark_seen`](Self::mark_seen).
+    seen: ChannelState,
+    /// Shared with the channel's other subscribers, unless [`Self::polling_alone`] replaced it.
+    pub(in crate::engine) slow_poll: SlowPoll,
+}
+
+impl Subscription {
+    /// Subscribes. Notifications can be missed until [`Subscription::active`] returns.
+    pub(in crate::engine) fn new(
+        shared: &Arc<Shared>,
+        subscriptions: &Arc<Subscriptions>,
+        name: &Name,
+        channel: String,
+    ) -> Self {
+        let _ordered = subscriptions.lock_store_calls();
+        let (state, slow_poll, is_first) = {
+            let mut channels = subscriptions.channels.lock();
+            let entry = channels.entry(channel.clone()).or_default();
+            entry.subscribers += 1;
+            let slow_poll = entry.poll_group.join();
+            (entry.state.subscribe(), slow_poll, entry.subscribers == 1)
+        };
+        if is_first {
+            shared.store.subscribe(name, &channel);
+        }
+        // Inactive even if the channel is active: this waiter has missed earlier notifications.
+        let seen = ChannelState {
+            messages: state.borrow().messages,
+            ..ChannelState::default()
+        };
+        Self {
+            shared: Arc::clone(shared),
+            subscriptions: Arc::clone(subscriptions),
+            name: name.clone(),
+            channel,
+            state,
+            seen,
+            slow_poll,
+        }
+    }
+
+    /// Leaves the channel's poll group, for a waiter that may get another reply than the others.
+    pub(in crate::engine) fn polling_alone(mut self) -> Self {
+        self.slow_poll = Arc::<PollGroup>::default().join();
+        self
+    }
+
+    pub(in crate::engine) fn channel(&self) -> &str {
+        &self.channel
+    }
+
+    /// Returns `true` if the subscription was active at the last [`mark_seen`](Self::mark_seen).
+    pub(in crate::engine) fn was_active(&self) -> bool {
+        self.seen.active
+    }
+
+    /// Waits until the store delivers every notification.
+    pub(crate) async fn active(&mut self) {
+        let _ = self.state.wait_for(|state| state.active).await;
+    }
+
+    /// Discards the notifications so far. The caller must check the lock afterwards.
+    pub(crate) fn mark_seen(&mut self) {
+        self.seen = *self.state.borrow_and_update();
+        self.slow_poll.mark_seen();
+    }
+
+    /// Also discards the notifications of the releases that this client sent before the last mark.
+    /// They are obsolete once a later request has acquired the lock exclusively.
+    pub(super) fn skip_own_notifications(&mut self) {
+        self.seen.own_messages += std::mem::take(&mut self.seen.expected_own_messages);
+    }
+
+    /// Waits until a notification has arrived, or may have been lost, since the last mark.
+    pub(crate) async fn notified(&mut self) -> WakeCause {
+        let seen = self.seen;
+        let is_new = |now: &ChannelState| now.has_release_since(&seen) || now.gaps > seen.gaps;
+        // The sender lives as long as any subscriber.
+        let _ = self.state.wait_for(is_new).await;
+        if self.state.borrow().has_release_since(&seen) {
+            WakeCause::Message
+        } else {
+            WakeCause::Gap
+        }
+    }
+
+    /// Returns `true` if a notification of another client has arrived since the last mark.
+    pub(in crate::engine) fn has_message_from_other_client(&self) -> bool {
+        self.state.borrow().messages > self.seen.messages
+    }
+
+    /// Waits for the next notification of another client. Leaves the mark unchanged.
+    pub(in crate::engine) async fn next_from_other_client(&mut self) {
+        let known = self.state.borrow().messages;
+        let _ = self.state.wait_for(|now| now.messages > known).await;
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let _ordered = self.subscriptions.lock_store_calls();
+        let mut channels = self.subscriptions.channels.lock();
+        let Some(channel) = channels.get_mut(&self.channel) else {
+            return;
+        };
+        channel.subscribers -= 1;
+        if channel.subscribers == 0 {
+            channels.remove(&self.channel);
+            drop(channels);
+            self.shared.store.unsubscribe(&self.name, &self.channel);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_confirmation_counts_as_a_gap() {
+        let subscriptions = Subscriptions::default();
+        let channel = Channel::default();
+        let state = channel.state.subscribe();
+        subscriptions
+            .channels
+            .lock()
+            .insert("c".to_owned(), channel);
+        let gaps = || state.borrow().gaps;
+        subscriptions.on_event(Event::Subscribed("c"));
+        assert_eq!(gaps(), 0);
+        subscriptions.on_event(Event::Subscribed("c"));
+        assert_eq!(gaps(), 1);
+        subscriptions.on_event(Event::Interrupted("c"));
+        subscriptions.on_event(Event::Subscribed("c"));
+        assert_eq!((gaps(), state.borrow().active), (2, true));
+        subscriptions.on_event(Event::Lagged("c"));
+        assert_eq!((gaps(), state.borrow().active), (3, true));
+    }
+}
