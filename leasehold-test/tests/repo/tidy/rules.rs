@@ -56,7 +56,7 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
     }
 }
 
-/// Returns a file's module path: `store/redis/node.rs` becomes `store`, `redis`, `node`.
+/// Returns a file's module path: `store/redis/scan.rs` becomes `store`, `redis`, `scan`.
 pub(crate) fn module_path(path: &str) -> Vec<String> {
     let path = path.trim_end_matches(".rs").trim_end_matches("/mod");
     path.split('/')

@@ -11,21 +11,21 @@ use super::address::Address;
 
 /// The meaning of an error reply to one command.
 #[derive(Debug)]
-pub(super) struct ErrorClass {
-    pub(super) error: Error,
+pub(crate) struct ErrorClass {
+    pub(crate) error: Error,
     /// The command certainly changed nothing.
-    pub(super) no_effect: bool,
+    pub(crate) no_effect: bool,
     /// The connection must be replaced, to find the new master or to authenticate again.
-    pub(super) reconnect: bool,
+    pub(crate) reconnect: bool,
     /// The node to retry on.
-    pub(super) redirect: Option<Redirect>,
+    pub(crate) redirect: Option<Redirect>,
     /// The keys span several slots, so each slot needs its own request.
-    pub(super) cross_slot: bool,
+    pub(crate) cross_slot: bool,
 }
 
 /// A cluster redirect, with the slot and the target node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Redirect {
+pub(crate) enum Redirect {
     /// The target now owns the slot.
     Moved(u16, Address),
     /// The slot is migrating to the target, and this key has already moved or does not exist.
@@ -113,7 +113,7 @@ const OUTAGE_PHRASES: [&str; 11] = [
 ];
 
 /// Classifies an error reply to a command on `key`.
-pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
+pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
     let message = server_message(error);
     let lower = message.to_ascii_lowercase();
     if lower.contains("unknown command") && lower.contains("sentinel") {
@@ -172,7 +172,7 @@ pub(super) fn classify(error: &ServerError, key: &str) -> ErrorClass {
 
 /// Returns `true` if the server refuses the command itself, in whatever words. Otherwise the error
 /// is about the server's current state, the credentials or the key's slot.
-pub(super) fn refuses_command(error: &ServerError) -> bool {
+pub(crate) fn refuses_command(error: &ServerError) -> bool {
     let class = classify(error, "");
     !class.error.is_retryable() && !class.reconnect && class.redirect.is_none()
 }
@@ -191,7 +191,7 @@ fn error_code<'a>(code: &'a str, message: &'a str) -> &'a str {
 }
 
 /// Returns the server's message without the echoed command arguments, which may contain secrets.
-pub(super) fn server_message(error: &ServerError) -> String {
+pub(crate) fn server_message(error: &ServerError) -> String {
     let details = error.details().unwrap_or_default();
     let details = details
         .split(", with args beginning with")
@@ -202,7 +202,7 @@ pub(super) fn server_message(error: &ServerError) -> String {
 
 /// Converts a handshake failure. `server` is the address, and `is_plaintext` is `true` for TCP
 /// without TLS.
-pub(super) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bool) -> Error {
+pub(crate) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bool) -> Error {
     if let Ok(error) = ServerError::try_from(error.clone()) {
         return match classify(&error, "").error {
             // The server's message describes `HELLO`, which would not help the user.
@@ -241,7 +241,7 @@ pub(super) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bo
 }
 
 /// Builds the error for a failed connection attempt. No command was sent.
-pub(super) fn unreachable(
+pub(crate) fn unreachable(
     server: &str,
     cause: impl std::error::Error + Send + Sync + 'static,
 ) -> Error {
@@ -253,7 +253,7 @@ pub(super) fn unreachable(
 }
 
 /// Builds the error for a connection that was lost while a command may have been executing.
-pub(super) fn connection_lost(server: &str, cause: RedisError) -> Error {
+pub(crate) fn connection_lost(server: &str, cause: RedisError) -> Error {
     Error::Unavailable {
         message: format!("the connection to {server} was lost: {cause}"),
         source: Some(Arc::new(cause)),

@@ -5,11 +5,13 @@ use std::time::Duration;
 use redis::Value;
 
 use super::address::Address;
-use super::address_map::AddressMap;
+use super::connect::address_map::AddressMap;
 use super::error::{self, Redirect};
 use super::reply::{info_fields, pairs, string};
+use super::session::epoch;
+use super::session::master;
 use super::slots::{SLOTS, Slots, preferred_endpoints};
-use super::{epoch, master, sentinel};
+use super::topology::sentinel;
 use crate::model::Timestamp;
 
 /// The nesting limit of decoded replies. The RESP parser has one too.

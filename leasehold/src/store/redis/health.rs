@@ -3,16 +3,17 @@
 use futures_util::future::try_join_all;
 use redis::Value;
 
-use super::capabilities::PROBE_KEY;
-use super::discovery::Discovery;
-use super::session::Session;
-use super::topology::Topology;
-use super::{error, master};
+use super::connect::capabilities::PROBE_KEY;
+use super::error;
+use super::session::master;
+use super::session::state::Session;
+use super::topology::discovery::Discovery;
+use super::topology::router::Topology;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::RequestOptions;
 
-pub(super) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<()> {
+pub(crate) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<()> {
     let mut options = RequestOptions::new(deadline);
     options.fail_fast = true;
     let topology = discovery.wait(&options).await?;

@@ -8,46 +8,24 @@
 //! A request passes through `request`, `topology`, `connection` and `pipeline`.
 
 mod address;
-mod address_map;
-mod backoff;
-mod capabilities;
-mod cluster;
-mod connection;
-mod dial;
-mod discovery;
+mod connect;
 mod doctor;
-mod driver;
-mod epoch;
 mod error;
 #[cfg(feature = "test-util")]
 pub(super) mod fuzz;
-mod handle;
 mod health;
-mod identity;
-mod master;
-mod native;
-mod node;
-mod peers;
-mod pipeline;
+mod io;
 mod pubsub;
 mod pubsub_mode;
-mod reauth;
-mod renewal;
-mod replicas;
 mod reply;
 mod request;
 mod scan;
 mod script;
-mod sentinel;
 mod session;
-mod settings;
 mod slots;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod topology;
-mod tracking;
-mod url;
-mod window;
 
 use std::sync::Arc;
 
@@ -60,11 +38,12 @@ use crate::error::Result;
 use crate::model::{Examined, Name, ServerEpoch, Timestamp};
 use crate::op::Operation;
 
-use discovery::Discovery;
+pub(crate) use connect::settings::Settings;
 use doctor::Doctor;
-pub(crate) use settings::Settings;
+use session::{epoch, replicas};
 pub(crate) use tls::TlsConfig;
-use topology::Topology;
+use topology::discovery::Discovery;
+use topology::router::Topology;
 
 /// One client's connections. They close when this and all pending responses are dropped.
 #[derive(Debug)]

@@ -30,20 +30,20 @@ impl TlsConfig {
 
 /// Uninhabited, because [`Tls::new`] always fails.
 #[derive(Clone)]
-pub(super) enum Tls {}
+pub(crate) enum Tls {}
 
 impl Tls {
-    pub(super) fn new(_host: &str, _config: &TlsConfig) -> Result<Self> {
+    pub(crate) fn new(_host: &str, _config: &TlsConfig) -> Result<Self> {
         Err(Error::config(
             "the URL requires TLS, but leasehold was built without the Cargo feature \"tls\"",
         ))
     }
 
-    pub(super) fn for_host(&self, _host: &str) -> Result<Self> {
+    pub(crate) fn for_host(&self, _host: &str) -> Result<Self> {
         match *self {}
     }
 
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         &self,
         _stream: Socket<TcpStream>,
         _server: &str,
@@ -52,6 +52,6 @@ impl Tls {
     }
 }
 
-pub(super) fn classify(_cause: &(dyn StdError + 'static), _server: &str) -> Option<Error> {
+pub(crate) fn classify(_cause: &(dyn StdError + 'static), _server: &str) -> Option<Error> {
     None
 }

@@ -4,7 +4,7 @@ use crate::model::Name;
 
 /// The pub/sub mode of release notifications.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum PubSubMode {
+pub(crate) enum PubSubMode {
     /// Messages are broadcast to every node.
     Global,
     /// Messages stay on the shard that owns the channel's slot.
@@ -13,7 +13,7 @@ pub(super) enum PubSubMode {
 
 impl PubSubMode {
     /// Returns the mode for `channel`. A channel outside its lock's slot cannot be sharded.
-    pub(super) fn for_channel(self, channel: &str) -> Self {
+    pub(crate) fn for_channel(self, channel: &str) -> Self {
         if Name::is_cross_slot(channel) {
             Self::Global
         } else {
@@ -22,7 +22,7 @@ impl PubSubMode {
     }
 
     /// Returns the command that scripts publish with.
-    pub(super) fn publish(self) -> &'static str {
+    pub(crate) fn publish(self) -> &'static str {
         match self {
             Self::Global => "PUBLISH",
             Self::Sharded => "SPUBLISH",
@@ -30,7 +30,7 @@ impl PubSubMode {
     }
 
     /// Returns the subscribe and unsubscribe commands.
-    pub(super) fn commands(self) -> [&'static str; 2] {
+    pub(crate) fn commands(self) -> [&'static str; 2] {
         match self {
             Self::Global => ["SUBSCRIBE", "UNSUBSCRIBE"],
             Self::Sharded => ["SSUBSCRIBE", "SUNSUBSCRIBE"],

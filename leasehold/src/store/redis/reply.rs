@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redis::Value;
 
 /// Returns a string or integer reply as text, or an empty string for any other type.
-pub(super) fn string(reply: &Value) -> String {
+pub(crate) fn string(reply: &Value) -> String {
     match reply {
         Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::SimpleString(text) | Value::VerbatimString { text, .. } => text.clone(),
@@ -15,12 +15,12 @@ pub(super) fn string(reply: &Value) -> String {
 }
 
 /// Parses a map, or a flat array of alternating names and values.
-pub(super) fn pairs(reply: &Value) -> BTreeMap<String, String> {
+pub(crate) fn pairs(reply: &Value) -> BTreeMap<String, String> {
     pair_list(reply).into_iter().collect()
 }
 
 /// Like [`pairs`], but keeps a name that is repeated.
-pub(super) fn pair_list(reply: &Value) -> Vec<(String, String)> {
+pub(crate) fn pair_list(reply: &Value) -> Vec<(String, String)> {
     match reply {
         Value::Map(pairs) => {
             let pair = |(name, value): &(Value, Value)| (string(name), string(value));
@@ -36,7 +36,7 @@ pub(super) fn pair_list(reply: &Value) -> Vec<(String, String)> {
 }
 
 /// Parses the fields of an `INFO` reply, ignoring section headers.
-pub(super) fn info_fields(reply: &Value) -> BTreeMap<String, String> {
+pub(crate) fn info_fields(reply: &Value) -> BTreeMap<String, String> {
     let text = string(reply);
     let pairs = text.lines().filter_map(|line| line.split_once(':'));
     pairs

@@ -11,15 +11,17 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use redis::{Cmd, Value};
 
-use super::discovery::Discovery;
 use super::error::{ErrorClass, Redirect};
-use super::pipeline::{Commands, PendingReply};
+use super::io::pipeline::{Commands, PendingReply};
 use super::pubsub_mode::PubSubMode;
+use super::script;
 use super::script::ScriptMode;
-use super::session::Session;
+use super::session::master;
+use super::session::native;
+use super::session::state::Session;
 use super::slots::hash_tag;
-use super::topology::Topology;
-use super::{master, native, script};
+use super::topology::discovery::Discovery;
+use super::topology::router::Topology;
 use crate::error::{Error, Result};
 use crate::op::{Native, Operation, Raw, Script};
 use crate::planted::{Fault, planted};
@@ -28,7 +30,7 @@ use crate::store::{Clock, Outcome, Purpose, RequestOptions};
 const MAX_REDIRECTS: u32 = 5;
 
 /// Queues `op` on its master's connection if that is open, and returns the future of its outcome.
-pub(super) fn submit<O: Operation>(
+pub(crate) fn submit<O: Operation>(
     discovery: &Discovery,
     replicas: u32,
     op: O,

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use futures_util::future::{join_all, try_join};
 use redis::Value;
 
-use super::identity::Identity;
-use super::session::Session;
-use super::topology::Topology;
-use super::{error, reply};
+use super::connect::identity::Identity;
+use super::error;
+use super::reply;
+use super::session::state::Session;
+use super::topology::router::Topology;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{HoldId, Name, Timestamp};
 use crate::store::RequestOptions;
@@ -26,7 +27,7 @@ const MAX_CONNECTIONS_PER_MASTER: usize = 8;
 ///
 /// A `SCAN` cursor is valid only for the server process that returned it. Cursors are therefore
 /// kept by connection, so that a master is scanned from the start after a restart or a failover.
-pub(super) async fn page(
+pub(crate) async fn page(
     topology: &Topology,
     pattern: &str,
     cursor: &Cursor,

@@ -21,7 +21,7 @@ static SOURCES: [OnceLock<(Cow<'static, str>, String)>; SCRIPTS.len()] =
 
 /// How a connection calls scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ScriptMode {
+pub(crate) enum ScriptMode {
     /// `SCRIPT LOAD` once, and then `EVALSHA`.
     Hash,
     /// `EVAL`, on servers that refuse either of those.
@@ -30,20 +30,20 @@ pub(super) enum ScriptMode {
 
 /// A script as servers receive it.
 #[derive(Clone, Copy)]
-pub(super) struct Source<'a> {
-    pub(super) text: &'a str,
-    pub(super) hash: &'a str,
+pub(crate) struct Source<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) hash: &'a str,
 }
 
 impl Source<'_> {
-    pub(super) fn load(self) -> Cmd {
+    pub(crate) fn load(self) -> Cmd {
         let mut load = redis::cmd("SCRIPT");
         load.arg("LOAD").arg(self.text);
         load
     }
 
     /// Writes a call, up to and including its keys, to an empty command.
-    pub(super) fn call(self, mode: ScriptMode, keys: &[&str], command: &mut Cmd) {
+    pub(crate) fn call(self, mode: ScriptMode, keys: &[&str], command: &mut Cmd) {
         match mode {
             ScriptMode::Hash => command.arg("EVALSHA").arg(self.hash),
             ScriptMode::Text => command.arg("EVAL").arg(self.text),
@@ -106,12 +106,12 @@ fn source(script: Script) -> Source<'static> {
 }
 
 /// Builds the `SCRIPT LOAD` for a script.
-pub(super) fn load(script: Script) -> Cmd {
+pub(crate) fn load(script: Script) -> Cmd {
     source(script).load()
 }
 
 /// Builds the call for an operation, whose script publishes as `kind` requires.
-pub(super) fn call<O: Operation>(op: &O, mode: ScriptMode, kind: PubSubMode) -> Cmd {
+pub(crate) fn call<O: Operation>(op: &O, mode: ScriptMode, kind: PubSubMode) -> Cmd {
     pack(O::SCRIPT, &op.keys(), &|args| op.args(args), mode, kind)
 }
 
@@ -133,7 +133,7 @@ fn pack(
 
 /// Classifies the error of a call. Many servers do not say which permission is missing, so this
 /// adds the keys or commands that the script needs.
-pub(super) fn refused(error: &ServerError, script: Script, keys: &[&str]) -> ErrorClass {
+pub(crate) fn refused(error: &ServerError, script: Script, keys: &[&str]) -> ErrorClass {
     let mut class = error::classify(error, keys.first().map_or("", |key| key));
     if let Some(damaged) = check::parse_error(&error::server_message(error), keys) {
         class.error = damaged;
@@ -163,7 +163,7 @@ fn commands(script: &str) -> Vec<&str> {
 
 /// Prefixes a call with `SCRIPT LOAD` for a server that lacks the script, and with `ASKING` for a
 /// node that is importing the slot.
-pub(super) fn pipeline(missing: Option<Script>, is_asking: bool, call: &Cmd) -> Pipeline {
+pub(crate) fn pipeline(missing: Option<Script>, is_asking: bool, call: &Cmd) -> Pipeline {
     let mut pipeline = redis::pipe();
     if let Some(script) = missing {
         pipeline.add_command(load(script));
@@ -176,7 +176,7 @@ pub(super) fn pipeline(missing: Option<Script>, is_asking: bool, call: &Cmd) -> 
 }
 
 /// Returns `true` for `NOSCRIPT`, which means that nothing was executed.
-pub(super) fn is_missing(reply: &Value) -> bool {
+pub(crate) fn is_missing(reply: &Value) -> bool {
     let Value::ServerError(error) = reply else {
         return false;
     };
@@ -184,7 +184,7 @@ pub(super) fn is_missing(reply: &Value) -> bool {
 }
 
 /// Classifies the rejection of a `SCRIPT LOAD` after which the script was still missing.
-pub(super) fn load_failed(error: &ServerError) -> ErrorClass {
+pub(crate) fn load_failed(error: &ServerError) -> ErrorClass {
     ErrorClass {
         no_effect: true,
         ..disabled(error)
@@ -193,7 +193,7 @@ pub(super) fn load_failed(error: &ServerError) -> ErrorClass {
 
 /// Returns a transient error if `reply` refuses the `EVAL` that followed a successful load.
 /// The documented ACL lacks `EVAL`, and the next load can succeed.
-pub(super) fn eval_refused(reply: &Value) -> Option<ErrorClass> {
+pub(crate) fn eval_refused(reply: &Value) -> Option<ErrorClass> {
     let Value::ServerError(error) = reply else {
         return None;
     };
@@ -210,7 +210,7 @@ pub(super) fn eval_refused(reply: &Value) -> Option<ErrorClass> {
 
 /// Fails for a script that uses `GETEX` or `ZADD GT`, which might fail only after a lock is
 /// acquired, and for one that creates a key which only such scripts can use.
-pub(super) fn check_runs_before_6_2(script: Script) -> Result<()> {
+pub(crate) fn check_runs_before_6_2(script: Script) -> Result<()> {
     let creates_count = matches!(script.name, "permit_set" | "count_put");
     if !creates_count && !script.text.contains("'getex'") && !script.text.contains("'GT'") {
         return Ok(());
@@ -221,7 +221,7 @@ pub(super) fn check_runs_before_6_2(script: Script) -> Result<()> {
 }
 
 /// Classifies an error from a server that cannot run scripts, whatever its wording.
-pub(super) fn disabled(error: &ServerError) -> ErrorClass {
+pub(crate) fn disabled(error: &ServerError) -> ErrorClass {
     let mut class = error::classify(error, "");
     if matches!(class.error, Error::Protocol(_)) {
         class.error = Error::Refused(Refusal::ScriptsDisabled(error::server_message(error)));
@@ -230,7 +230,7 @@ pub(super) fn disabled(error: &ServerError) -> ErrorClass {
 }
 
 /// Converts a reply to [`Raw`]. No script returns an error inside an array.
-pub(super) fn raw(reply: Value) -> Result<Raw> {
+pub(crate) fn raw(reply: Value) -> Result<Raw> {
     Ok(match reply {
         Value::Nil => Raw::Nil,
         Value::Int(value) => Raw::Int(value),

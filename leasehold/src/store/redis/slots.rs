@@ -9,17 +9,17 @@ use super::address::Address;
 use super::reply::string;
 
 /// The number of hash slots in a cluster.
-pub(super) const SLOTS: u16 = 16_384;
+pub(crate) const SLOTS: u16 = 16_384;
 
 static CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
 
 /// Returns the hash slot of a key or channel, honoring its hash tag.
-pub(super) fn slot_of(key: &str) -> u16 {
+pub(crate) fn slot_of(key: &str) -> u16 {
     CRC.checksum(hash_tag(key).as_bytes()) % SLOTS
 }
 
 /// Returns the part of a key or channel that determines its slot.
-pub(super) fn hash_tag(key: &str) -> &str {
+pub(crate) fn hash_tag(key: &str) -> &str {
     let tag = key
         .split_once('{')
         .and_then(|(_, rest)| rest.split_once('}'));
@@ -28,10 +28,10 @@ pub(super) fn hash_tag(key: &str) -> &str {
 }
 
 /// The preferred endpoint of each node, by node ID. An empty host means the replying node's host.
-pub(super) type PreferredEndpoints = BTreeMap<String, Address>;
+pub(crate) type PreferredEndpoints = BTreeMap<String, Address>;
 
 /// Parses the reply to `CLUSTER SLOTS`. Returns an empty map if the server rejected the command.
-pub(super) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
+pub(crate) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
     let items = |value: &Value| match value {
         Value::Array(items) => items.clone(),
         _ => vec![],
@@ -52,19 +52,19 @@ pub(super) fn preferred_endpoints(reply: &Value) -> PreferredEndpoints {
 
 /// The owner of each slot, as reported by one or more nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     /// Maps the last slot of each range to its first slot, its owner and the owner's config epoch.
     ranges: BTreeMap<u16, (u16, Address, u64)>,
     /// All nodes of the cluster, including replicas.
-    pub(super) known: BTreeSet<Address>,
+    pub(crate) known: BTreeSet<Address>,
     /// Slots that are being migrated to another master.
-    pub(super) migrating: BTreeSet<u16>,
+    pub(crate) migrating: BTreeSet<u16>,
 }
 
 impl Slots {
     /// Parses the reply to `CLUSTER NODES` from the node at `source`, which may not know its own
     /// address.
-    pub(super) fn parse(text: &str, endpoints: &PreferredEndpoints, source: &Address) -> Self {
+    pub(crate) fn parse(text: &str, endpoints: &PreferredEndpoints, source: &Address) -> Self {
         let mut slots = Self::default();
         for line in text.lines() {
             let fields: Vec<_> = line.split(' ').collect();
@@ -102,7 +102,7 @@ impl Slots {
     }
 
     /// Merges another node's view. Where claims conflict, the higher epoch wins.
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         for (&last, (first, address, epoch)) in &other.ranges {
             self.claim((*first, last), address, *epoch);
         }
@@ -151,20 +151,20 @@ impl Slots {
     }
 
     /// Applies a `MOVED` redirect, overriding the slot's current claim.
-    pub(super) fn apply_moved(&mut self, slot: u16, address: &Address) {
+    pub(crate) fn apply_moved(&mut self, slot: u16, address: &Address) {
         self.known.insert(address.clone());
         let epoch = self.ranges.range(slot..).next();
         let epoch = epoch.map_or(0, |(_, (_, _, epoch))| *epoch);
         self.claim((slot, slot), address, epoch + 1);
     }
 
-    pub(super) fn server(&self, slot: u16) -> Option<&Address> {
+    pub(crate) fn server(&self, slot: u16) -> Option<&Address> {
         let (_, (first, address, _)) = self.ranges.range(slot..).next()?;
         (*first <= slot).then_some(address)
     }
 
     /// Returns `true` if every slot has a master.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let lengths = self
             .ranges
             .iter()
@@ -173,7 +173,7 @@ impl Slots {
     }
 
     /// Returns one slot for each master that owns any.
-    pub(super) fn one_per_master(&self) -> Vec<u16> {
+    pub(crate) fn one_per_master(&self) -> Vec<u16> {
         let mut slots = BTreeMap::new();
         for (first, (_, address, _)) in &self.ranges {
             slots.entry(address).or_insert(*first);
@@ -181,7 +181,7 @@ impl Slots {
         slots.into_values().collect()
     }
 
-    pub(super) fn servers(&self) -> BTreeSet<&Address> {
+    pub(crate) fn servers(&self) -> BTreeSet<&Address> {
         self.ranges
             .values()
             .map(|(_, address, _)| address)

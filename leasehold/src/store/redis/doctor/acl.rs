@@ -10,7 +10,7 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::hold::RECORD_PREFIX;
 use crate::model::{Finding, Name, Severity, Topic};
 use crate::store::redis::error;
-use crate::store::redis::handle::Dialect;
+use crate::store::redis::io::handle::Dialect;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
 use crate::store::redis::script::ScriptMode;

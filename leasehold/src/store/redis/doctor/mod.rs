@@ -19,12 +19,12 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::address::Address;
-use super::cluster;
-use super::dial::Endpoint;
+use super::connect::dial::Endpoint;
+use super::connect::settings::Settings;
 use super::pubsub_mode::PubSubMode;
-use super::settings::Settings;
 use super::slots::{SLOTS, Slots, slot_of};
-use super::url::Servers;
+use super::topology::cluster;
+use super::topology::url::Servers;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Examined, Finding, Name, Severity, Topic};
 use crate::store::url::StoreUrl;

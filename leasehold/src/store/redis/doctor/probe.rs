@@ -11,10 +11,10 @@ use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::clock::unix_time;
 use crate::store::redis::address::Address;
-use crate::store::redis::dial::Endpoint;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::identity::is_envoy;
 use crate::store::redis::error;
-use crate::store::redis::handle::{Dialect, Handle};
-use crate::store::redis::identity::is_envoy;
+use crate::store::redis::io::handle::{Dialect, Handle};
 use crate::store::redis::reply::{info_fields, pair_list, string};
 
 /// The parameters to read with `CONFIG GET`.

@@ -10,10 +10,10 @@ use super::probe::{ProbeConnection, command, most_relevant_error};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Examined, Finding, Severity, Topic};
 use crate::store::redis::address::Address;
-use crate::store::redis::dial::Endpoint;
+use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::error;
 use crate::store::redis::reply::pairs;
-use crate::store::redis::sentinel::{Group, parse_address};
+use crate::store::redis::topology::sentinel::{Group, parse_address};
 
 /// With fewer sentinels, one host failure may leave no majority.
 const MIN_SENTINELS: u64 = 3;

@@ -10,13 +10,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::super::dial::Endpoint;
-use super::super::handle::Dialect;
-use super::super::reauth;
-use super::super::reply::string;
 use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::credentials::Credentials;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::reauth;
+use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::reply::string;
 
 /// A frame from the server.
 #[derive(PartialEq, Debug)]

@@ -11,9 +11,9 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use super::backoff::ReconnectBackoff;
-use super::dial::Endpoint;
-use super::handle::Dialect;
+use super::connect::backoff::ReconnectBackoff;
+use super::connect::dial::Endpoint;
+use super::io::handle::Dialect;
 use super::pubsub_mode::PubSubMode;
 use crate::model::Timestamp;
 use crate::store::{Clock, EventHandler};

@@ -7,13 +7,13 @@ use std::time::Duration;
 use redis::{Cmd, Value};
 use tokio::sync::{Notify, oneshot};
 
-use super::super::dial::Endpoint;
-use super::super::error;
-use super::super::pubsub_mode::PubSubMode;
 use super::connection::{AuthRequest, Frame, PubSubConnection};
 use super::state::{SubscriptionState, SubscriptionTable};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::error;
+use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::telemetry::log;
 
 /// The number of commands to pipeline, so that many channels take few round trips.

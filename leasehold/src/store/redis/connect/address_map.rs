@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use super::address::Address;
 use crate::error::{Error, Result};
+use crate::store::redis::address::Address;
 
 /// Pairs of an advertised address and its replacement.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AddressMap(Arc<[(HostPattern, HostPattern)]>);
+pub(crate) struct AddressMap(Arc<[(HostPattern, HostPattern)]>);
 
 /// A host with an optional port. Without one, a source matches every port, and a destination keeps
 /// the advertised port.
@@ -20,7 +20,7 @@ struct HostPattern {
 
 impl AddressMap {
     /// Parses `(advertised, reachable)` pairs, each written as `host` or `host:port`.
-    pub(super) fn parse(pairs: &[(String, String)]) -> Result<Self> {
+    pub(crate) fn parse(pairs: &[(String, String)]) -> Result<Self> {
         let parse_pair = |(from, to): &(String, String)| {
             Ok((HostPattern::parse(from)?, HostPattern::parse(to)?))
         };
@@ -44,7 +44,7 @@ impl AddressMap {
     }
 
     /// Returns the address to dial for `advertised`. A mapping with a port takes precedence.
-    pub(super) fn resolve(&self, advertised: &Address) -> Address {
+    pub(crate) fn resolve(&self, advertised: &Address) -> Address {
         let find_mapping = |port: Option<u16>| {
             let is_match = |from: &HostPattern| {
                 from.port == port && from.host.eq_ignore_ascii_case(&advertised.host)

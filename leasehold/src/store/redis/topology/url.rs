@@ -1,14 +1,14 @@
 //! Converts a URL into the endpoints of a host list, a Sentinel deployment or a cluster.
 
-use super::dial::Endpoint;
 use super::sentinel::Group;
-use super::settings::Settings;
 use crate::error::{Error, Result};
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::settings::Settings;
 use crate::store::url::{Host, StoreUrl, Target};
 
 /// How the client finds the master.
 #[derive(Debug)]
-pub(super) enum Servers {
+pub(crate) enum Servers {
     /// A host list that contains the master.
     Listed(Vec<Endpoint>),
     /// Sentinels that report the master.
@@ -18,7 +18,7 @@ pub(super) enum Servers {
 }
 
 impl Servers {
-    pub(super) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
+    pub(crate) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self> {
         let endpoints = |hosts: &[Host]| -> Result<Vec<_>> {
             hosts
                 .iter()

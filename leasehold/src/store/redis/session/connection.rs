@@ -7,13 +7,13 @@ use std::time::Duration;
 use redis::{Cmd, Pipeline, Value};
 use tokio::sync::Notify;
 
-use super::capabilities::Capabilities;
-use super::driver::Standby;
-use super::error;
-use super::pipeline::{Commands, PendingReply, RequestQueue};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::redis::connect::capabilities::Capabilities;
+use crate::store::redis::error;
+use crate::store::redis::io::driver::Standby;
+use crate::store::redis::io::pipeline::{Commands, PendingReply, RequestQueue};
 use crate::sync::Mutex;
 use crate::telemetry;
 use crate::threads::is_renewal_thread;
@@ -28,11 +28,11 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// A connection that is shared by all callers. It never reconnects or resends.
 #[derive(Debug)]
-pub(super) struct Connection {
-    pub(super) id: u64,
-    pub(super) server: Arc<str>,
-    pub(super) opened_at: Timestamp,
-    pub(super) capabilities: Capabilities,
+pub(crate) struct Connection {
+    pub(crate) id: u64,
+    pub(crate) server: Arc<str>,
+    pub(crate) opened_at: Timestamp,
+    pub(crate) capabilities: Capabilities,
     response_timeout: Duration,
     queue: RequestQueue,
     stall: Mutex<StallTracker>,
@@ -49,7 +49,7 @@ struct StallTracker {
 }
 
 impl Connection {
-    pub(super) fn new(
+    pub(crate) fn new(
         server: &str,
         capabilities: Capabilities,
         response_timeout: Duration,
@@ -72,46 +72,46 @@ impl Connection {
         }
     }
 
-    pub(super) fn response_timeout(&self) -> Duration {
+    pub(crate) fn response_timeout(&self) -> Duration {
         self.response_timeout
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.queue.driver.is_running()
     }
 
-    pub(super) async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         self.queue.driver.stopped().await;
     }
 
     /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.queue.driver.stop();
     }
 
     /// Makes the current runtime take over the I/O if the client's runtime is blocked.
-    pub(super) fn stand_by(&self) -> Option<Standby> {
+    pub(crate) fn stand_by(&self) -> Option<Standby> {
         self.queue.driver.stand_by()
     }
 
     /// Queues a request before returning. Pass the result to [`Connection::receive`].
-    pub(super) fn submit(&self, commands: Commands) -> PendingReply<Value> {
+    pub(crate) fn submit(&self, commands: Commands) -> PendingReply<Value> {
         self.queue.submit(commands)
     }
 
     /// Queues a request whose reply is discarded.
-    pub(super) fn submit_detached(&self, commands: Commands) {
+    pub(crate) fn submit_detached(&self, commands: Commands) {
         self.queue.submit_detached(commands);
     }
 
     /// Sends a command and waits for its reply, which may be a server error.
-    pub(super) async fn send(&self, command: Cmd, deadline: Timestamp) -> Result<Value> {
+    pub(crate) async fn send(&self, command: Cmd, deadline: Timestamp) -> Result<Value> {
         self.receive(self.submit(Commands::One(command)), deadline)
             .await
     }
 
     /// Sends commands that no other request may separate, and waits for their replies.
-    pub(super) async fn send_pipeline(
+    pub(crate) async fn send_pipeline(
         &self,
         commands: Pipeline,
         deadline: Timestamp,
@@ -132,7 +132,7 @@ impl Connection {
     /// a backlog also postpones `deadline`.
     ///
     /// The timer runs on the caller's runtime, so a call times out even if the client's is blocked.
-    pub(super) async fn receive<T>(
+    pub(crate) async fn receive<T>(
         &self,
         mut reply: PendingReply<T>,
         deadline: Timestamp,

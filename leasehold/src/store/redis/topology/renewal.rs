@@ -12,13 +12,13 @@ use futures_util::FutureExt;
 use redis::Value;
 use tokio::sync::Notify;
 
-use super::connection::Connection;
-use super::dial::Endpoint;
-use super::master;
-use super::session::{ActiveSession, Session, SessionContext};
-use super::slots::hash_tag;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::session::connection::Connection;
+use crate::store::redis::session::master;
+use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
+use crate::store::redis::slots::hash_tag;
 use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -31,7 +31,7 @@ const MIN_PROOF_TIME: Duration = Duration::from_millis(250);
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
-pub(super) struct RenewalConnection {
+pub(crate) struct RenewalConnection {
     session: Mutex<Option<Arc<Session>>>,
     /// A key of the latest request. The server certainly serves its slot.
     key: Mutex<String>,
@@ -40,21 +40,21 @@ pub(super) struct RenewalConnection {
 
 impl RenewalConnection {
     /// Returns the session for a request on `key`, or else starts to open one.
-    pub(super) fn session(&self, key: &str) -> Option<Arc<Session>> {
+    pub(crate) fn session(&self, key: &str) -> Option<Arc<Session>> {
         key.clone_into(&mut self.key.lock());
         self.used.notify_one();
         let session = self.session.lock().clone();
         session.filter(|session| session.connection.is_open())
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         if let Some(session) = self.session.lock().take() {
             session.connection.close();
         }
     }
 
     /// Opens the connection whenever it is needed, for as long as `main` is open.
-    pub(super) async fn maintain(
+    pub(crate) async fn maintain(
         self: Arc<Self>,
         main: Arc<Session>,
         server: Arc<Endpoint>,
@@ -153,7 +153,7 @@ impl RenewalConnection {
             if let Value::ServerError(rejection) = reply {
                 return Err(Error::unavailable(format!(
                     "cannot compare the servers of two connections: {}",
-                    super::error::server_message(rejection)
+                    crate::store::redis::error::server_message(rejection)
                 )));
             }
         }

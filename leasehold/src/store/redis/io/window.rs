@@ -18,7 +18,7 @@ const MAX_DELAY: Duration = Duration::from_millis(200);
 const LIFETIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(crate) struct Window {
     in_flight: usize,
     limit: usize,
     /// The latency of the last write that left few requests in flight, or else of the first one.
@@ -29,13 +29,13 @@ pub(super) struct Window {
 
 /// Describes the requests that were written together. A TLS record delays all of them equally.
 #[derive(Clone, Copy)]
-pub(super) struct Write {
+pub(crate) struct Write {
     at: Timestamp,
     leaves_few_in_flight: bool,
 }
 
 impl Window {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             in_flight: 0,
             limit: INITIAL_LIMIT,
@@ -45,7 +45,7 @@ impl Window {
     }
 
     /// Forgets a limit that has not been needed lately, because the link may have changed.
-    pub(super) fn advance(&mut self, now: Timestamp) {
+    pub(crate) fn advance(&mut self, now: Timestamp) {
         if self.in_flight >= self.limit.min(INITIAL_LIMIT) {
             self.needed_at = Some(now);
         } else if self
@@ -58,23 +58,23 @@ impl Window {
     }
 
     /// Returns the number of queued requests that may be sent.
-    pub(super) fn room(&self) -> usize {
+    pub(crate) fn room(&self) -> usize {
         self.limit.saturating_sub(self.in_flight)
     }
 
     /// Describes a write of up to this many requests.
-    pub(super) fn write(&self, requests: usize, now: Timestamp) -> Write {
+    pub(crate) fn write(&self, requests: usize, now: Timestamp) -> Write {
         Write {
             at: now,
             leaves_few_in_flight: self.in_flight + requests <= MIN_LIMIT,
         }
     }
 
-    pub(super) fn on_sent(&mut self, requests: usize) {
+    pub(crate) fn on_sent(&mut self, requests: usize) {
         self.in_flight += requests;
     }
 
-    pub(super) fn on_replies(&mut self, replies: usize, write: Write, now: Timestamp) {
+    pub(crate) fn on_replies(&mut self, replies: usize, write: Write, now: Timestamp) {
         let latency = now.since(write.at);
         self.in_flight -= replies;
         let known = self.baseline.filter(|_| !write.leaves_few_in_flight);

@@ -14,15 +14,15 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::address::Address;
-use super::backoff::ReconnectBackoff;
-use super::dial::Endpoint;
-use super::error;
-use super::handle::Dialect;
-use super::reply::{pairs, string};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::redis::address::Address;
+use crate::store::redis::connect::backoff::ReconnectBackoff;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::reply::{pairs, string};
 use crate::sync::Mutex;
 use crate::telemetry;
 
@@ -36,26 +36,26 @@ const FAILOVER_CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
 
 /// The sentinels of a URL and the master that they monitor.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(crate) struct Group {
     /// For each sentinel, the logins to try in order.
-    pub(super) sentinels: Vec<Vec<Endpoint>>,
+    pub(crate) sentinels: Vec<Vec<Endpoint>>,
     /// The master name.
-    pub(super) service: String,
+    pub(crate) service: String,
     /// The credentials and TLS settings for the monitored servers. Its address is unused.
-    pub(super) server: Endpoint,
+    pub(crate) server: Endpoint,
 }
 
 /// Monitors the sentinels until it is dropped.
 #[derive(Debug)]
-pub(super) struct SentinelMonitor {
-    pub(super) masters: watch::Receiver<Vec<Arc<Endpoint>>>,
+pub(crate) struct SentinelMonitor {
+    pub(crate) masters: watch::Receiver<Vec<Arc<Endpoint>>>,
     _tasks: JoinSet<()>,
 }
 
 impl SentinelMonitor {
     /// Starts monitoring, and waits until a sentinel has reported the master and the others have
     /// had time to reply. If all fail, returns the last error.
-    pub(super) async fn start(group: Group, timeout: Duration, runtime: &Handle) -> Result<Self> {
+    pub(crate) async fn start(group: Group, timeout: Duration, runtime: &Handle) -> Result<Self> {
         let (sender, masters) = watch::channel(vec![]);
         let (startup, mut outcomes) = mpsc::unbounded_channel();
         let state = Arc::new(SentinelState {
@@ -258,7 +258,7 @@ impl SentinelState {
 }
 
 /// Parses the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
-pub(super) fn parse_address(reply: &Value) -> Result<Address> {
+pub(crate) fn parse_address(reply: &Value) -> Result<Address> {
     if let Value::Array(items) = reply
         && let [host, port] = items.as_slice()
         && let Ok(port) = string(port).parse()
@@ -272,7 +272,7 @@ pub(super) fn parse_address(reply: &Value) -> Result<Address> {
 }
 
 /// Extracts `config-epoch` from the reply to `SENTINEL MASTER`, defaulting to 0.
-pub(super) fn parse_epoch(reply: &Value) -> u64 {
+pub(crate) fn parse_epoch(reply: &Value) -> u64 {
     let fields = pairs(reply);
     let epoch = fields
         .get("config-epoch")

@@ -6,35 +6,36 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
+use super::epoch;
 use super::master::Dialled;
 use super::native::DeleteIfEqualProbe;
 use super::peers::Peers;
-use super::pipeline::Commands;
 use super::replicas::Replication;
-use super::script::ScriptMode;
-use super::settings::Runtimes;
 use super::tracking::Tracking;
-use super::{epoch, script};
 use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
 use crate::store::EventHandler;
+use crate::store::redis::connect::settings::Runtimes;
+use crate::store::redis::io::pipeline::Commands;
+use crate::store::redis::script;
+use crate::store::redis::script::ScriptMode;
 use crate::threads::is_renewal_thread;
 
 /// How many holds the checks in flight may cover. No more than that is ever ahead of a renewal.
 const MAX_CHECKED_HOLDS: u16 = 100;
 
 #[derive(Debug)]
-pub(super) struct Session {
-    pub(super) connection: Arc<Connection>,
+pub(crate) struct Session {
+    pub(crate) connection: Arc<Connection>,
     /// For the requests of callers, and for those of the renewal thread.
     replication: [Replication; 2],
-    pub(super) delete_if_equal: Arc<DeleteIfEqualProbe>,
-    pub(super) tracking: Tracking,
+    pub(crate) delete_if_equal: Arc<DeleteIfEqualProbe>,
+    pub(crate) tracking: Tracking,
     checks: Semaphore,
     /// The main connection, if this is the renewal connection.
     main: Option<Arc<Connection>>,
-    pub(super) renewal_timed_out: Notify,
+    pub(crate) renewal_timed_out: Notify,
     /// Whether each script has been sent on this connection.
     loaded_scripts: [Once; SCRIPTS.len()],
     peers: Arc<Peers>,
@@ -44,17 +45,17 @@ pub(super) struct Session {
 
 /// What the successive sessions of one connection to a node share.
 #[derive(Clone)]
-pub(super) struct SessionContext {
-    pub(super) runtimes: Runtimes,
-    pub(super) events: Arc<dyn EventHandler>,
+pub(crate) struct SessionContext {
+    pub(crate) runtimes: Runtimes,
+    pub(crate) events: Arc<dyn EventHandler>,
     /// Notified when the connection is lost or slow.
-    pub(super) on_trouble: Arc<Notify>,
+    pub(crate) on_trouble: Arc<Notify>,
     peers: Arc<Peers>,
     main: Option<Arc<Connection>>,
 }
 
 impl SessionContext {
-    pub(super) fn new(
+    pub(crate) fn new(
         runtimes: &Runtimes,
         events: &Arc<dyn EventHandler>,
         on_trouble: Arc<Notify>,
@@ -69,7 +70,7 @@ impl SessionContext {
     }
 
     /// Returns the context of the renewal connection beside `main`.
-    pub(super) fn for_renewals(&self, main: &Arc<Connection>) -> Self {
+    pub(crate) fn for_renewals(&self, main: &Arc<Connection>) -> Self {
         let mut context = self.clone();
         context.runtimes.client = self.runtimes.supervisor.clone();
         (context.peers, context.main) = (Arc::default(), Some(Arc::clone(main)));
@@ -78,13 +79,13 @@ impl SessionContext {
 }
 
 /// A session and the tasks that serve it.
-pub(super) struct ActiveSession {
-    pub(super) session: Arc<Session>,
+pub(crate) struct ActiveSession {
+    pub(crate) session: Arc<Session>,
     _tasks: JoinSet<()>,
 }
 
 impl Session {
-    pub(super) fn start(dialled: Dialled, context: &SessionContext) -> ActiveSession {
+    pub(crate) fn start(dialled: Dialled, context: &SessionContext) -> ActiveSession {
         let (endpoint, raw) = (dialled.endpoint, dialled.connection);
         let (Runtimes { client, supervisor }, mut tasks) = (&context.runtimes, raw.tasks);
         (raw.queue.driver).set_owner(client, |task| client.spawn(task).abort_handle());
@@ -124,24 +125,24 @@ impl Session {
     }
 
     /// Returns the queue for `WAIT` whose task runs whenever the caller does.
-    pub(super) fn replication(&self) -> &Replication {
+    pub(crate) fn replication(&self) -> &Replication {
         &self.replication[usize::from(is_renewal_thread())]
     }
 
-    pub(super) fn track(&self, keys: &[&str]) {
+    pub(crate) fn track(&self, keys: &[&str]) {
         self.tracking
             .track(&self.connection, keys, self.main.is_some());
     }
 
     /// Waits until a check of this many holds may be sent.
-    pub(super) async fn admit_check(&self, holds: usize) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn admit_check(&self, holds: usize) -> Option<SemaphorePermit<'_>> {
         let holds = u16::try_from(holds).unwrap_or(u16::MAX);
         let permits = holds.min(MAX_CHECKED_HOLDS).into();
         self.checks.acquire_many(permits).await.ok()
     }
 
     /// Lets the retry use another connection, if there is one.
-    pub(super) fn on_renewal_timeout(&self) {
+    pub(crate) fn on_renewal_timeout(&self) {
         match &self.main {
             Some(main) if main.is_open() => self.connection.close(),
             Some(_) => {}
@@ -152,7 +153,7 @@ impl Session {
     /// Queues `SCRIPT LOAD` ahead of a script's first call. Waiting for `NOSCRIPT` instead would
     /// cost a round trip, in which later requests could overtake the call. If the server rejects
     /// the load, the call reports that.
-    pub(super) fn load_once(&self, script: Script) {
+    pub(crate) fn load_once(&self, script: Script) {
         if self.connection.capabilities.scripts == ScriptMode::Text {
             return;
         }
@@ -161,7 +162,7 @@ impl Session {
     }
 
     /// Keeps the server from executing requests that are delayed on connections from `oldest` on.
-    pub(super) async fn kill_earlier_connections(
+    pub(crate) async fn kill_earlier_connections(
         &self,
         oldest: u64,
         deadline: Timestamp,
@@ -171,11 +172,11 @@ impl Session {
             .await
     }
 
-    pub(super) fn cached_epoch(&self) -> Option<ServerEpoch> {
+    pub(crate) fn cached_epoch(&self) -> Option<ServerEpoch> {
         self.epoch.get().copied()
     }
 
-    pub(super) async fn epoch(&self, deadline: Timestamp) -> ServerEpoch {
+    pub(crate) async fn epoch(&self, deadline: Timestamp) -> ServerEpoch {
         if let Some(epoch) = self.cached_epoch() {
             return epoch;
         }

@@ -14,11 +14,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::script::{ScriptMode, Source};
-use super::{error, script};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
+use crate::store::redis::error;
+use crate::store::redis::script;
+use crate::store::redis::script::{ScriptMode, Source};
 
 const SCRIPT: &str = include_str!("replicas.lua");
 static HASH: LazyLock<String> = LazyLock::new(|| redis::Script::new(SCRIPT).get_hash().to_owned());
@@ -32,7 +33,7 @@ fn source() -> Source<'static> {
 
 /// The queue of the task that sends `WAIT` on one connection.
 #[derive(Debug)]
-pub(super) struct Replication {
+pub(crate) struct Replication {
     connection: Arc<Connection>,
     waiters: mpsc::UnboundedSender<Waiter>,
 }
@@ -52,7 +53,7 @@ struct Waiter {
 }
 
 impl Replication {
-    pub(super) fn start(
+    pub(crate) fn start(
         connection: &Arc<Connection>,
         tasks: &mut JoinSet<()>,
         runtime: &Handle,
@@ -67,7 +68,7 @@ impl Replication {
     }
 
     /// Waits until `replicas` replicas have everything that the master did before this call.
-    pub(super) async fn wait(
+    pub(crate) async fn wait(
         &self,
         keys: &[&str],
         is_asking: bool,
@@ -192,7 +193,7 @@ fn write_failed(connection: &Connection, reply: &Value) -> Error {
 }
 
 /// Checks that the server supports `WAIT`.
-pub(super) async fn probe(connection: &Connection) -> Result<()> {
+pub(crate) async fn probe(connection: &Connection) -> Result<()> {
     match parse_count(
         connection
             .send(wait_command(0, 0), Timestamp::NEVER)

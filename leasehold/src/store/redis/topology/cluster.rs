@@ -11,19 +11,19 @@ use redis::{Pipeline, Value};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use super::address::Address;
-use super::dial::Endpoint;
-use super::error::{self, Redirect};
-use super::handle::Handle;
 use super::node::Node;
-use super::pubsub::PubSub;
-use super::pubsub_mode::PubSubMode;
-use super::reply::string;
-use super::session::{Session, SessionContext};
-use super::settings::{Runtimes, Settings};
-use super::slots::{Slots, preferred_endpoints, slot_of};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
+use crate::store::redis::address::Address;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::settings::{Runtimes, Settings};
+use crate::store::redis::error::{self, Redirect};
+use crate::store::redis::io::handle::Handle;
+use crate::store::redis::pubsub::PubSub;
+use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::reply::string;
+use crate::store::redis::session::state::{Session, SessionContext};
+use crate::store::redis::slots::{Slots, preferred_endpoints, slot_of};
 use crate::store::{Clock, Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::{self, log};
@@ -38,7 +38,7 @@ const MERGE_WINDOW: Duration = Duration::from_millis(250);
 
 /// The connections to a cluster. Dropping it closes them.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     shared: Arc<Shared>,
     _refresher: JoinSet<()>,
 }
@@ -87,7 +87,7 @@ struct Master {
 impl Cluster {
     /// Discovers the cluster from `seeds` and connects to its masters. Detects the pub/sub mode
     /// unless `settings` specify it.
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         seeds: Vec<Endpoint>,
         settings: &Settings,
         events: Arc<dyn EventHandler>,
@@ -136,7 +136,7 @@ impl Cluster {
     ///
     /// Returns `None` if the node is the only master, does not reveal the others, or announces only
     /// unreachable addresses. It then works as one server.
-    pub(super) async fn of_node(
+    pub(crate) async fn of_node(
         node: Endpoint,
         settings: &Settings,
         events: Arc<dyn EventHandler>,
@@ -168,22 +168,22 @@ impl Cluster {
         Ok(None)
     }
 
-    pub(super) fn pubsub_mode(&self) -> PubSubMode {
+    pub(crate) fn pubsub_mode(&self) -> PubSubMode {
         self.shared.kind
     }
 
     /// Returns the connection to the slot's master, if it is connected.
-    pub(super) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
+    pub(crate) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
         self.shared.try_session(slot)
     }
 
-    pub(super) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
+    pub(crate) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
         let routes = self.shared.routes.borrow();
         routes.server(slot)?.node.renewal_session(key)
     }
 
     /// Waits until `deadline` for a connection to the slot's master.
-    pub(super) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
+    pub(crate) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
         if let Some(connection) = self.shared.try_session(slot) {
             return Ok(connection);
         }
@@ -211,22 +211,22 @@ impl Cluster {
     }
 
     /// Returns `true` if the slot has no master, or the latest attempt to connect to it failed.
-    pub(super) fn is_down(&self, slot: u16) -> bool {
+    pub(crate) fn is_down(&self, slot: u16) -> bool {
         let routes = self.shared.routes.borrow();
         (routes.server(slot)).is_none_or(|server| server.node.is_down())
     }
 
     /// Returns one slot of each master.
-    pub(super) fn one_slot_per_master(&self) -> Vec<u16> {
+    pub(crate) fn one_slot_per_master(&self) -> Vec<u16> {
         self.shared.routes.borrow().slots.one_per_master()
     }
 
-    pub(super) fn has_all_slots(&self) -> bool {
+    pub(crate) fn has_all_slots(&self) -> bool {
         self.shared.routes.borrow().slots.is_complete()
     }
 
     /// Returns the connections to the masters that are currently connected.
-    pub(super) fn open_sessions(&self) -> Vec<Arc<Session>> {
+    pub(crate) fn open_sessions(&self) -> Vec<Arc<Session>> {
         let routes = self.shared.routes.borrow();
         routes
             .servers
@@ -236,7 +236,7 @@ impl Cluster {
     }
 
     /// Follows a redirect received on `source`, and returns the connection to its target.
-    pub(super) async fn redirect(
+    pub(crate) async fn redirect(
         &self,
         source: &Session,
         redirect: &Redirect,
@@ -286,11 +286,11 @@ impl Cluster {
     }
 
     /// Requests a refresh of the slot map, after a failure that may indicate a failover.
-    pub(super) fn mark_stale(&self) {
+    pub(crate) fn mark_stale(&self) {
         self.shared.stale.notify_one();
     }
 
-    pub(super) fn subscribe(&self, channel: &str) {
+    pub(crate) fn subscribe(&self, channel: &str) {
         let mut channels = self.shared.channels.lock();
         let server = self.shared.master_for_channel(channel);
         if let Some(server) = &server {
@@ -299,7 +299,7 @@ impl Cluster {
         channels.insert(channel.to_owned(), server);
     }
 
-    pub(super) fn unsubscribe(&self, channel: &str) {
+    pub(crate) fn unsubscribe(&self, channel: &str) {
         let mut channels = self.shared.channels.lock();
         if let Some(Some(server)) = channels.remove(channel) {
             server.pubsub.unsubscribe(channel);
@@ -555,7 +555,7 @@ fn parse_slot_map(replies: &[Value], source: &Address) -> Result<Slots> {
 
 /// Queries `servers` concurrently, and returns the first valid slot map and the supported pub/sub
 /// mode.
-pub(super) async fn discover(
+pub(crate) async fn discover(
     servers: Vec<Endpoint>,
     timeout: Duration,
 ) -> Result<(Slots, PubSubMode)> {

@@ -17,13 +17,13 @@ const MIN_DELAY: Duration = Duration::from_millis(50);
 const RETRY: Backoff = Backoff::exponential(Duration::from_millis(250), Duration::from_secs(30), 2);
 
 /// What one connection needs to stay authenticated.
-pub(super) struct Reauthentication {
-    pub(super) login: Login,
+pub(crate) struct Reauthentication {
+    pub(crate) login: Login,
     /// The credentials that the connection last authenticated with.
-    pub(super) current: Option<Credentials>,
-    pub(super) server: String,
+    pub(crate) current: Option<Credentials>,
+    pub(crate) server: String,
     /// Limits the provider and `AUTH` together.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Reauthentication {
@@ -31,7 +31,7 @@ impl Reauthentication {
     ///
     /// A failure leaves the connection open: it stays authenticated until the server decides
     /// otherwise.
-    pub(super) async fn run<F>(mut self, send: impl Fn(Cmd) -> F)
+    pub(crate) async fn run<F>(mut self, send: impl Fn(Cmd) -> F)
     where
         F: Future<Output = Option<Value>>,
     {
@@ -88,7 +88,7 @@ impl Reauthentication {
 }
 
 /// Builds the `AUTH` for `credentials`.
-pub(super) fn auth(credentials: &Credentials) -> Cmd {
+pub(crate) fn auth(credentials: &Credentials) -> Cmd {
     let mut auth = redis::cmd("AUTH");
     auth.arg(credentials.named_user())
         .arg(&credentials.password);

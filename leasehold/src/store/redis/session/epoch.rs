@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::capabilities::Capabilities;
 use super::connection::Connection;
-use super::error;
-use super::handle::Dialect;
-use super::identity::Identity;
-use super::reply::{info_fields, pairs};
 use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
 use crate::store::Clock;
+use crate::store::redis::connect::capabilities::Capabilities;
+use crate::store::redis::connect::identity::Identity;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::reply::{info_fields, pairs};
 
 /// The settings with which a server keeps every write across a restart.
 const DURABLE_SETTINGS: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "always")];
@@ -22,7 +22,7 @@ const DURABLE_SETTINGS: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsyn
 const UPTIME_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// Returns the epoch to assume for an unreachable server: it may have lost data just now.
-pub(super) fn unknown() -> ServerEpoch {
+pub(crate) fn unknown() -> ServerEpoch {
     let since = Some(Clock::Boot.now());
     ServerEpoch {
         intact_since: since,
@@ -36,7 +36,7 @@ pub(super) fn unknown() -> ServerEpoch {
 /// unavailable too, the epoch starts when the connection was opened, because a later restart would
 /// have closed the connection. A proxy could keep it open, so the uptime of anything that may be
 /// one is valid only for the moment.
-pub(super) async fn query(
+pub(crate) async fn query(
     connection: &Connection,
     deadline: Timestamp,
 ) -> Result<(ServerEpoch, bool)> {
@@ -74,7 +74,7 @@ pub(super) async fn query(
 
 /// Parses the replies to `INFO server` and to `CONFIG GET` of each durable setting. The server is
 /// known to have been running since `running_at`.
-pub(super) fn parse(replies: &[Value], running_at: Timestamp, now: Timestamp) -> ServerEpoch {
+pub(crate) fn parse(replies: &[Value], running_at: Timestamp, now: Timestamp) -> ServerEpoch {
     let info = replies.first().map(info_fields).unwrap_or_default();
     let settings = replies.iter().skip(1).flat_map(pairs);
     let matching = settings.filter(|(name, value)| DURABLE_SETTINGS.contains(&(name, value)));

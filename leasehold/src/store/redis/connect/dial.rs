@@ -14,19 +14,19 @@ use tokio::runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::address::Address;
 use super::address_map::AddressMap;
 use super::capabilities::{Failure, Negotiation, Stream};
-use super::error;
-use super::handle::{Dialect, Handle};
-use super::pipeline::{Commands, RequestQueue};
 use super::reauth::Reauthentication;
 use super::settings::Settings;
-use super::tls::{self, Tls};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::platform::{self, Socket};
 use crate::store::credentials::{Credentials, Login};
+use crate::store::redis::address::Address;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::{Dialect, Handle};
+use crate::store::redis::io::pipeline::{Commands, RequestQueue};
+use crate::store::redis::tls::{self, Tls};
 use crate::store::url::{Host, StoreUrl};
 use crate::store::{Clock, SharedClientInfo};
 use crate::sync::Mutex;
@@ -36,19 +36,19 @@ const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
 /// A server's address, and the settings for connecting to it. `Debug` omits the password.
 #[derive(Clone)]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     transport: Transport,
     login: Login,
     database: i64,
-    pub(super) connect_timeout: Duration,
-    pub(super) response_timeout: Duration,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) response_timeout: Duration,
     /// Translates the addresses that sentinels and cluster nodes announce.
     address_map: AddressMap,
     /// The name for `CLIENT SETNAME`.
-    pub(super) name: String,
-    pub(super) client_info: Arc<SharedClientInfo>,
+    pub(crate) name: String,
+    pub(crate) client_info: Arc<SharedClientInfo>,
     /// Set once the client has selected it as the only master of its host list.
-    pub(super) was_selected: Arc<AtomicBool>,
+    pub(crate) was_selected: Arc<AtomicBool>,
     history: Arc<Mutex<History>>,
     renewal_runtime: Option<runtime::Handle>,
 }
@@ -74,17 +74,17 @@ enum Transport {
 
 /// An authenticated connection.
 #[derive(Debug)]
-pub(super) struct RawConnection {
+pub(crate) struct RawConnection {
     /// For handshakes and control connections, whose requests are written at once.
-    pub(super) handle: Handle,
+    pub(crate) handle: Handle,
     /// For the requests of concurrent callers.
-    pub(super) queue: RequestQueue,
+    pub(crate) queue: RequestQueue,
     /// The connection's tasks. Dropping them and `queue` closes it.
-    pub(super) tasks: JoinSet<()>,
+    pub(crate) tasks: JoinSet<()>,
 }
 
 impl Endpoint {
-    pub(super) fn tcp(host: &Host, url: &StoreUrl, settings: &Settings) -> Result<Self> {
+    pub(crate) fn tcp(host: &Host, url: &StoreUrl, settings: &Settings) -> Result<Self> {
         let tls = (url.options.tls == Some(true)).then(|| Tls::new(&host.name, &settings.tls));
         let transport = Transport::Tcp {
             host: host.name.clone(),
@@ -94,7 +94,7 @@ impl Endpoint {
         Self::new(transport, url, settings)
     }
 
-    pub(super) fn unix(path: &Path, url: &StoreUrl, settings: &Settings) -> Result<Self> {
+    pub(crate) fn unix(path: &Path, url: &StoreUrl, settings: &Settings) -> Result<Self> {
         Self::new(Transport::Unix(path.to_owned()), url, settings)
     }
 
@@ -115,7 +115,7 @@ impl Endpoint {
     }
 
     /// Returns the same address with a sentinel's credentials and no database.
-    pub(super) fn to_sentinel(&self, login: &Login) -> Self {
+    pub(crate) fn to_sentinel(&self, login: &Login) -> Self {
         Self {
             login: login.clone(),
             database: 0,
@@ -125,7 +125,7 @@ impl Endpoint {
     }
 
     /// Returns the same endpoint for a connection that does not write the client record.
-    pub(super) fn without_client_record(&self) -> Self {
+    pub(crate) fn without_client_record(&self) -> Self {
         Self {
             client_info: Arc::new(SharedClientInfo::none()),
             ..self.clone()
@@ -133,7 +133,7 @@ impl Endpoint {
     }
 
     /// Returns an endpoint with the same settings for an address that a server has announced.
-    pub(super) fn at(&self, address: &Address) -> Result<Self> {
+    pub(crate) fn at(&self, address: &Address) -> Result<Self> {
         let Address { host, port } = self.address_map.resolve(address);
         let tls = match &self.transport {
             Transport::Tcp { tls: Some(tls), .. } => Some(tls.for_host(&host)?),
@@ -147,7 +147,7 @@ impl Endpoint {
     }
 
     /// Returns the host and port, or `None` for a Unix socket.
-    pub(super) fn address(&self) -> Option<Address> {
+    pub(crate) fn address(&self) -> Option<Address> {
         match &self.transport {
             Transport::Unix(_) => None,
             Transport::Tcp { host, port, .. } => Some(Address {
@@ -158,7 +158,7 @@ impl Endpoint {
     }
 
     /// Returns `true` if both endpoints have the same address.
-    pub(super) fn is_at(&self, other: &Self) -> bool {
+    pub(crate) fn is_at(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {
             (Transport::Unix(one), Transport::Unix(other)) => one == other,
             _ => self.address() == other.address(),
@@ -166,7 +166,7 @@ impl Endpoint {
     }
 
     /// Connects and authenticates, then runs `handshake` within the same timeout.
-    pub(super) async fn dial<T>(
+    pub(crate) async fn dial<T>(
         &self,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
         handshake: impl AsyncFnOnce(&Self, &mut Handle) -> Result<T>,
@@ -197,15 +197,15 @@ impl Endpoint {
     }
 
     /// Returns the dialect of the latest connection, or `None` before the first.
-    pub(super) fn dialect(&self) -> Option<Dialect> {
+    pub(crate) fn dialect(&self) -> Option<Dialect> {
         self.history.lock().dialect
     }
 
-    pub(super) async fn credentials(&self, deadline: Timestamp) -> Result<Option<Credentials>> {
+    pub(crate) async fn credentials(&self, deadline: Timestamp) -> Result<Option<Credentials>> {
         self.login.credentials(deadline).await
     }
 
-    pub(super) fn reauthentication(&self, current: Option<Credentials>) -> Reauthentication {
+    pub(crate) fn reauthentication(&self, current: Option<Credentials>) -> Reauthentication {
         Reauthentication {
             login: self.login.clone(),
             current,
@@ -215,18 +215,18 @@ impl Endpoint {
     }
 
     /// Opens a stream, without authenticating. The caller must enforce `deadline`.
-    pub(super) async fn connect(&self, deadline: Timestamp) -> Result<Box<dyn Stream>> {
+    pub(crate) async fn connect(&self, deadline: Timestamp) -> Result<Box<dyn Stream>> {
         self.open_stream(deadline, &AtomicBool::new(false)).await
     }
 
     /// Records that the server has accepted a login, which ends a rotation.
-    pub(super) fn login_succeeded(&self, used: Option<&Credentials>) {
+    pub(crate) fn login_succeeded(&self, used: Option<&Credentials>) {
         self.login.on_accepted(used);
         self.history.lock().rejected_at = None;
     }
 
     /// Converts the failure of a login.
-    pub(super) fn login_failed(&self, cause: RedisError, used: Option<&Credentials>) -> Error {
+    pub(crate) fn login_failed(&self, cause: RedisError, used: Option<&Credentials>) -> Error {
         let server = self.to_string();
         let is_plaintext = matches!(self.transport, Transport::Tcp { tls: None, .. });
         // With TLS 1.3, the server rejects a client certificate after the TLS handshake.
@@ -355,7 +355,7 @@ mod tests {
     use crate::model::{ClientId, Ttl};
     use crate::op::record::{ClientInfo, WriteRecord};
     use crate::store::credentials::Provider;
-    use crate::store::redis::url::Servers;
+    use crate::store::redis::topology::url::Servers;
 
     fn parse(url: &str) -> Result<Endpoint> {
         let info = ClientInfo {

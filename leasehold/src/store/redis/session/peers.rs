@@ -17,17 +17,17 @@ const MAX_PEERS: usize = 256;
 
 /// A connection's identity at the server, from `CLIENT INFO`.
 #[derive(Clone, Debug)]
-pub(super) struct Peer {
-    pub(super) id: String,
-    pub(super) address: String,
+pub(crate) struct Peer {
+    pub(crate) id: String,
+    pub(crate) address: String,
 }
 
 /// The client id and address of each connection to one node, by connection ID.
 #[derive(Debug, Default)]
-pub(super) struct Peers(Mutex<BTreeMap<u64, Peer>>);
+pub(crate) struct Peers(Mutex<BTreeMap<u64, Peer>>);
 
 impl Peers {
-    pub(super) fn insert(&self, id: u64, peer: Peer) {
+    pub(crate) fn insert(&self, id: u64, peer: Peer) {
         let mut peers = self.0.lock();
         peers.insert(id, peer);
         if peers.len() > MAX_PEERS {
@@ -40,7 +40,7 @@ impl Peers {
     ///
     /// Fails if the server does not reply. A rejection is not an error, because the permission for
     /// `CLIENT KILL` is optional.
-    pub(super) async fn kill_since(
+    pub(crate) async fn kill_since(
         &self,
         oldest: u64,
         connection: &Connection,

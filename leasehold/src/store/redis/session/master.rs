@@ -9,20 +9,21 @@ use redis::{Cmd, Pipeline, PushInfo, Value};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::capabilities::Capabilities;
 use super::connection::Connection;
-use super::dial::{Endpoint, RawConnection};
-use super::handle::Handle;
-use super::identity::Identity;
 use super::peers::Peer;
-use super::pubsub_mode::PubSubMode;
-use super::reply::{info_fields, string};
-use super::script::ScriptMode;
-use super::{error, script};
 use crate::error::{Error, Refusal, Result};
 use crate::model::{ClientId, Timestamp};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
+use crate::store::redis::connect::capabilities::Capabilities;
+use crate::store::redis::connect::dial::{Endpoint, RawConnection};
+use crate::store::redis::connect::identity::Identity;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::Handle;
+use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::reply::{info_fields, string};
+use crate::store::redis::script;
+use crate::store::redis::script::ScriptMode;
 use crate::store::{Clock, SharedClientInfo};
 use crate::telemetry::log;
 
@@ -32,12 +33,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 const ROLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection that has completed the handshake.
-pub(super) struct Dialled {
-    pub(super) endpoint: Arc<Endpoint>,
-    pub(super) connection: RawConnection,
-    pub(super) capabilities: Capabilities,
-    pub(super) peer: Option<Peer>,
-    pub(super) pushes: mpsc::UnboundedReceiver<PushInfo>,
+pub(crate) struct Dialled {
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) connection: RawConnection,
+    pub(crate) capabilities: Capabilities,
+    pub(crate) peer: Option<Peer>,
+    pub(crate) pushes: mpsc::UnboundedReceiver<PushInfo>,
 }
 
 /// Connects to the master among `masters`.
@@ -48,7 +49,7 @@ pub(super) struct Dialled {
 /// A client's first connection also fails if there are several masters, so it gives the other hosts
 /// a third of the connect timeout to reply. A reconnection does not wait, because leases are
 /// expiring and the old master may never reply.
-pub(super) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
+pub(crate) async fn dial(masters: &[Arc<Endpoint>]) -> Result<Dialled> {
     let is_reconnect = masters
         .iter()
         .any(|endpoint| endpoint.was_selected.load(Ordering::Relaxed));
@@ -115,7 +116,7 @@ async fn dial_after(
 
 /// Completes once the server reports that it is a replica. A demotion does not always close client
 /// connections.
-pub(super) async fn wait_for_demotion(connection: &Connection) {
+pub(crate) async fn wait_for_demotion(connection: &Connection) {
     loop {
         Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
         let role = connection.send(redis::cmd("ROLE"), Timestamp::NEVER).await;
@@ -127,7 +128,7 @@ pub(super) async fn wait_for_demotion(connection: &Connection) {
 
 /// Checks that the server is still a master, and closes the connection if it is not. A writable
 /// replica executes scripts too, but a key that it lacks may exist on the master.
-pub(super) async fn verify(connection: &Connection, deadline: Timestamp) -> Result<()> {
+pub(crate) async fn verify(connection: &Connection, deadline: Timestamp) -> Result<()> {
     if is_replica(&connection.send(redis::cmd("ROLE"), deadline).await?) {
         connection.close();
         return Err(Error::unavailable(format!(
@@ -223,7 +224,7 @@ fn check_role(reply: Option<&Value>, server: impl Display, is_cluster_node: bool
 }
 
 /// Parses the reply to `CLIENT INFO`. Returns `None` if the server rejected the command.
-pub(super) fn parse_peer(reply: &Value) -> Option<Peer> {
+pub(crate) fn parse_peer(reply: &Value) -> Option<Peer> {
     let info = string(reply);
     let field = |name: &str| {
         let mut fields = info
@@ -242,7 +243,7 @@ pub(super) fn parse_peer(reply: &Value) -> Option<Peer> {
 const PROBE_KEY_TTL_SECS: u32 = 60;
 
 /// Returns the commands that create and delete a new key, optionally with a hash tag.
-pub(super) fn temporary_key(tag: Option<&str>) -> (Cmd, Cmd) {
+pub(crate) fn temporary_key(tag: Option<&str>) -> (Cmd, Cmd) {
     // The documented ACL allows this prefix, for client records.
     let tag = tag.map(|tag| format!("{{{tag}}}:")).unwrap_or_default();
     let key = format!("leasehold:client:{tag}{}", ClientId::random());

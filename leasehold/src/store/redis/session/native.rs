@@ -7,16 +7,16 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::error;
-use super::pipeline::Commands;
-use super::pubsub_mode::PubSubMode;
 use crate::model::{ClientId, Timestamp};
 use crate::op::reply::Released;
 use crate::op::{Native, Raw};
 use crate::planted::{Fault, planted};
+use crate::store::redis::error;
+use crate::store::redis::io::pipeline::Commands;
+use crate::store::redis::pubsub_mode::PubSubMode;
 
 /// Builds the commands for `native`, unless the server lacks them.
-pub(super) fn commands(
+pub(crate) fn commands(
     native: &Native<'_>,
     mode: PubSubMode,
     server: &DeleteIfEqualProbe,
@@ -49,7 +49,7 @@ pub(super) fn commands(
 
 /// Converts the reply to [`commands`] into the script's reply. Otherwise returns the reply to the
 /// first command, which was rejected or found the lock busy.
-pub(super) fn script_reply(reply: Value) -> Result<Raw, Value> {
+pub(crate) fn script_reply(reply: Value) -> Result<Raw, Value> {
     match reply {
         Value::Okay => Ok(Raw::Nil),
         Value::Array(mut replies) => match replies.as_mut_slice() {
@@ -69,7 +69,7 @@ pub(super) fn script_reply(reply: Value) -> Result<Raw, Value> {
 
 /// Returns `true` if `error` must be handled like the script's, instead of sending the script to
 /// the same server: it is a redirect, or the command may have executed, as after a proxy's timeout.
-pub(super) fn is_final(error: &ServerError) -> bool {
+pub(crate) fn is_final(error: &ServerError) -> bool {
     let class = error::classify(error, "");
     class.redirect.is_some() || !class.no_effect
 }
@@ -104,14 +104,14 @@ impl DeleteIfEqual {
 ///
 /// A release must not be the probe: if it had to be sent again, the next acquire would overtake it.
 #[derive(Debug, Default)]
-pub(super) struct DeleteIfEqualProbe {
+pub(crate) struct DeleteIfEqualProbe {
     supported: OnceLock<Option<DeleteIfEqual>>,
     /// Starts the probe. Clients that never use the plain format cause no errors on the server.
     needed: Notify,
 }
 
 impl DeleteIfEqualProbe {
-    pub(super) fn start(connection: &Arc<Connection>, tasks: &mut JoinSet<()>) -> Arc<Self> {
+    pub(crate) fn start(connection: &Arc<Connection>, tasks: &mut JoinSet<()>) -> Arc<Self> {
         let probe = Arc::new(Self::default());
         let (this, connection) = (Arc::clone(&probe), Arc::clone(connection));
         tasks.spawn(async move {

@@ -38,15 +38,15 @@ const MAX_BATCH: usize = 32;
 /// The queue of requests to one connection. The server executes them in the order of submission,
 /// except that those of the renewal thread come first.
 #[derive(Clone, Debug)]
-pub(super) struct RequestQueue {
+pub(crate) struct RequestQueue {
     ordinary: mpsc::UnboundedSender<QueuedRequest>,
     urgent: mpsc::UnboundedSender<QueuedRequest>,
     backlog_moved_at: Arc<Mutex<Timestamp>>,
-    pub(super) driver: Arc<Driver>,
+    pub(crate) driver: Arc<Driver>,
 }
 
 /// The commands of one request.
-pub(super) enum Commands {
+pub(crate) enum Commands {
     One(Cmd),
     /// The reply is an array of both replies.
     Two(Cmd, Cmd),
@@ -75,16 +75,16 @@ impl Ticket {
 }
 
 /// The reply to a queued request. Dropping it cancels the request if that is not written yet.
-pub(super) struct PendingReply<T> {
+pub(crate) struct PendingReply<T> {
     reply: oneshot::Receiver<RedisResult<T>>,
     ticket: Ticket,
     /// A hold that has no other request pending on the connection with this ID.
-    pub(super) only_request_of: Option<(Arc<InFlight>, u64)>,
+    pub(crate) only_request_of: Option<(Arc<InFlight>, u64)>,
     _standby: Option<Standby>,
 }
 
 impl<T> PendingReply<T> {
-    pub(super) async fn receive(&mut self) -> RedisResult<T> {
+    pub(crate) async fn receive(&mut self) -> RedisResult<T> {
         let closed = |_| Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
         (&mut self.reply).await.unwrap_or_else(closed)
     }
@@ -103,7 +103,7 @@ impl<T> Drop for PendingReply<T> {
 
 impl RequestQueue {
     /// Creates the queue. `io` is the `redis` crate's I/O future for `handle`.
-    pub(super) fn new(handle: Handle, io: impl Future<Output = ()> + Send + 'static) -> Self {
+    pub(crate) fn new(handle: Handle, io: impl Future<Output = ()> + Send + 'static) -> Self {
         let moved_at = Arc::new(Mutex::new(Clock::Boot.now()));
         let ((ordinary, queue), (urgent, first)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
@@ -116,22 +116,22 @@ impl RequestQueue {
     }
 
     /// Returns when a reply last arrived while requests had to wait in the queue.
-    pub(super) fn backlog_moved_at(&self) -> Timestamp {
+    pub(crate) fn backlog_moved_at(&self) -> Timestamp {
         *self.backlog_moved_at.lock()
     }
 
     /// Queues a request before returning. Needs no runtime.
-    pub(super) fn submit(&self, commands: Commands) -> PendingReply<Value> {
+    pub(crate) fn submit(&self, commands: Commands) -> PendingReply<Value> {
         self.enqueue(|reply| QueuedRequest::Commands(commands, Some(reply)))
     }
 
     /// Queues a request that cannot be canceled, and whose reply is discarded.
-    pub(super) fn submit_detached(&self, commands: Commands) {
+    pub(crate) fn submit_detached(&self, commands: Commands) {
         self.send(QueuedRequest::Commands(commands, None));
     }
 
     /// Queues commands that no other request may separate.
-    pub(super) fn submit_pipeline(&self, commands: Pipeline) -> PendingReply<Vec<Value>> {
+    pub(crate) fn submit_pipeline(&self, commands: Pipeline) -> PendingReply<Vec<Value>> {
         self.enqueue(|reply| QueuedRequest::Pipeline(commands, reply))
     }
 
@@ -354,7 +354,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, DuplexStream};
 
     use super::*;
-    use crate::store::redis::handle::Dialect;
+    use crate::store::redis::io::handle::Dialect;
 
     /// Polls `task` once, and returns the commands that it wrote.
     async fn written(task: &mut BoxFuture<'_, ()>, server: &mut DuplexStream) -> Vec<String> {

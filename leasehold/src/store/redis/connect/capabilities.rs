@@ -15,14 +15,14 @@ use redis::{
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
-use super::error;
-use super::handle::{Dialect, Handle};
 use super::identity::{Identity, Introduction};
 use super::reauth::auth;
-use super::reply::{pairs, string};
-use super::script::{ScriptMode, Source};
 use crate::error::{Error, Refusal, Result};
 use crate::store::credentials::Credentials;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::{Dialect, Handle};
+use crate::store::redis::reply::{pairs, string};
+use crate::store::redis::script::{ScriptMode, Source};
 
 /// The capacity of the request queue: in effect unbounded. A full queue reserves each freed slot
 /// for the next waiting sender, so futures that are no longer polled would block all renewals.
@@ -38,30 +38,30 @@ const GETEX_PROBE: Source<'static> = Source {
     hash: "f5141deff035f25da8abb87c5626f45639f5a067",
 };
 /// A key for proxies that require one. It is never written. The documented ACL allows it.
-pub(super) const PROBE_KEY: &str = "leasehold:client:probe";
+pub(crate) const PROBE_KEY: &str = "leasehold:client:probe";
 
 /// What the server behind one command connection can do.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Capabilities {
-    pub(super) dialect: Dialect,
-    pub(super) scripts: ScriptMode,
+pub(crate) struct Capabilities {
+    pub(crate) dialect: Dialect,
+    pub(crate) scripts: ScriptMode,
     /// The server refused every script call, even that of a missing script.
-    pub(super) refuses_scripts: bool,
+    pub(crate) refuses_scripts: bool,
     /// The server is older than Redis 6.2.
-    pub(super) lacks_getex: bool,
-    pub(super) is_cluster_node: bool,
-    pub(super) identity: Identity,
+    pub(crate) lacks_getex: bool,
+    pub(crate) is_cluster_node: bool,
+    pub(crate) identity: Identity,
 }
 
 impl Capabilities {
     /// Returns `true` if the server may be a proxy that sends a script to the shard of its first
     /// key, without checking the others.
-    pub(super) fn may_misroute_keys(self) -> bool {
+    pub(crate) fn may_misroute_keys(self) -> bool {
         self.identity != Identity::Server
     }
 
     /// Sends the probes and `handshake` in one pipeline, and returns the handshake's replies too.
-    pub(super) async fn probe(
+    pub(crate) async fn probe(
         handle: &mut Handle,
         handshake: &Pipeline,
         lost: impl Fn(RedisError) -> Error,
@@ -153,24 +153,24 @@ fn is_refusal(reply: &Value) -> bool {
 }
 
 /// A byte stream to a server.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// Why a negotiation failed.
-pub(super) enum Failure {
+pub(crate) enum Failure {
     Connect(Error),
     Login(RedisError),
 }
 
 /// Authenticates with the best protocol that a server accepts.
-pub(super) struct Negotiation<'a> {
+pub(crate) struct Negotiation<'a> {
     /// Opens another stream to the server.
-    pub(super) connect: &'a (dyn Fn() -> BoxFuture<'a, Result<Box<dyn Stream>>> + Sync),
-    pub(super) credentials: Option<&'a Credentials>,
-    pub(super) database: i64,
+    pub(crate) connect: &'a (dyn Fn() -> BoxFuture<'a, Result<Box<dyn Stream>>> + Sync),
+    pub(crate) credentials: Option<&'a Credentials>,
+    pub(crate) database: i64,
     /// The dialect of the previous connection to this server.
-    pub(super) previous: Option<Dialect>,
+    pub(crate) previous: Option<Dialect>,
 }
 
 /// A handle, and the future that does its I/O.
@@ -178,7 +178,7 @@ type Negotiated = (Handle, BoxFuture<'static, ()>);
 
 impl Negotiation<'_> {
     /// Opens a connection. Only a RESP3 connection sends to `pushes`.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         pushes: Option<mpsc::UnboundedSender<PushInfo>>,
     ) -> Result<Negotiated, Failure> {

@@ -10,14 +10,14 @@ use crate::store::Clock;
 const STABLE_CONNECTION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct ReconnectBackoff {
+pub(crate) struct ReconnectBackoff {
     failures: u32,
     connected_at: Option<Timestamp>,
 }
 
 impl ReconnectBackoff {
     /// Sleeps before the next attempt.
-    pub(super) async fn sleep(&mut self) {
+    pub(crate) async fn sleep(&mut self) {
         let now = Clock::Boot.now();
         let was_stable = |connected_at| now.since(connected_at) >= STABLE_CONNECTION;
         if self.connected_at.take().is_some_and(was_stable) {
@@ -28,7 +28,7 @@ impl ReconnectBackoff {
         Clock::Boot.sleep_until(now.after(delay)).await;
     }
 
-    pub(super) fn connected(&mut self) {
+    pub(crate) fn connected(&mut self) {
         self.connected_at = Some(Clock::Boot.now());
     }
 }

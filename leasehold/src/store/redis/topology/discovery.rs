@@ -9,10 +9,10 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::backoff::ReconnectBackoff;
-use super::settings::Settings;
-use super::topology::Topology;
+use super::router::Topology;
 use crate::error::{Error, Result};
+use crate::store::redis::connect::backoff::ReconnectBackoff;
+use crate::store::redis::connect::settings::Settings;
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, Event, EventHandler, RequestOptions};
 use crate::sync::Mutex;
@@ -20,7 +20,7 @@ use crate::telemetry::ConnectionKind;
 
 /// Dropping it closes all connections, once their pending responses are dropped too.
 #[derive(Debug)]
-pub(super) struct Discovery {
+pub(crate) struct Discovery {
     state: Arc<State>,
     /// The result of the latest attempt. Closed when the task ends.
     attempts: watch::Receiver<Option<Result<()>>>,
@@ -35,7 +35,7 @@ struct State {
 }
 
 impl Discovery {
-    pub(super) fn ready(topology: Topology) -> Self {
+    pub(crate) fn ready(topology: Topology) -> Self {
         let state = State::default();
         state.complete(topology);
         Self {
@@ -46,7 +46,7 @@ impl Discovery {
     }
 
     /// Connects in a task, retrying until it succeeds.
-    pub(super) fn start(url: StoreUrl, settings: Settings, events: Arc<dyn EventHandler>) -> Self {
+    pub(crate) fn start(url: StoreUrl, settings: Settings, events: Arc<dyn EventHandler>) -> Self {
         let (state, (sender, attempts)) = (Arc::<State>::default(), watch::channel(None));
         let (task_state, mut task) = (Arc::clone(&state), JoinSet::new());
         let discover = async move {
@@ -78,12 +78,12 @@ impl Discovery {
         }
     }
 
-    pub(super) fn get(&self) -> Option<&Arc<Topology>> {
+    pub(crate) fn get(&self) -> Option<&Arc<Topology>> {
         self.state.topology.get()
     }
 
     /// Waits for the topology until the request's deadline, unless discovery fails permanently.
-    pub(super) fn wait(
+    pub(crate) fn wait(
         &self,
         options: &RequestOptions,
     ) -> impl Future<Output = Result<Arc<Topology>>> + use<> {
@@ -107,7 +107,7 @@ impl Discovery {
         }
     }
 
-    pub(super) fn subscribe(&self, channel: &str) {
+    pub(crate) fn subscribe(&self, channel: &str) {
         let mut channels = self.state.channels.lock();
         match self.get() {
             Some(topology) => topology.subscribe(channel),
@@ -115,7 +115,7 @@ impl Discovery {
         }
     }
 
-    pub(super) fn unsubscribe(&self, channel: &str) {
+    pub(crate) fn unsubscribe(&self, channel: &str) {
         let mut channels = self.state.channels.lock();
         match self.get() {
             Some(topology) => topology.unsubscribe(channel),

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use super::tls::TlsConfig;
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
+use crate::store::redis::tls::TlsConfig;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -35,23 +35,23 @@ pub(crate) struct Settings {
 
 /// Where the tasks of a client's connections run.
 #[derive(Clone, Debug)]
-pub(super) struct Runtimes {
+pub(crate) struct Runtimes {
     /// For the tasks that callers wait for, which then need no thread switch.
-    pub(super) client: Handle,
+    pub(crate) client: Handle,
     /// For the tasks that follow the topology and keep connections open: the renewal thread's, if
     /// the client uses it.
-    pub(super) supervisor: Handle,
+    pub(crate) supervisor: Handle,
 }
 
 impl Runtimes {
     /// Must be called on the client's runtime.
-    pub(super) fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         let (client, renewal) = (Handle::current(), settings.renewal_runtime.clone());
         let supervisor = renewal.unwrap_or_else(|| client.clone());
         Self { client, supervisor }
     }
 
-    pub(super) fn has_renewal_thread(&self) -> bool {
+    pub(crate) fn has_renewal_thread(&self) -> bool {
         self.client.id() != self.supervisor.id()
     }
 }

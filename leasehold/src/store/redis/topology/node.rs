@@ -6,24 +6,24 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::backoff::ReconnectBackoff;
-use super::capabilities::Capabilities;
-use super::connection::Connection;
-use super::dial::Endpoint;
-use super::master::{Dialled, dial, wait_for_demotion};
 use super::renewal::RenewalConnection;
-use super::session::{ActiveSession, Session, SessionContext};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
+use crate::store::redis::connect::backoff::ReconnectBackoff;
+use crate::store::redis::connect::capabilities::Capabilities;
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::session::connection::Connection;
+use crate::store::redis::session::master::{Dialled, dial, wait_for_demotion};
+use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
 use crate::store::{Clock, Event};
 use crate::telemetry::ConnectionKind;
 
 /// The servers of which one is believed to be the master. Sentinels update it on a failover.
-pub(super) type Candidates = watch::Receiver<Vec<Arc<Endpoint>>>;
+pub(crate) type Candidates = watch::Receiver<Vec<Arc<Endpoint>>>;
 
 /// A master and its connections. Dropping it closes them.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(crate) struct Node {
     state: watch::Receiver<State>,
     endpoint: watch::Receiver<Arc<Endpoint>>,
     renewal: Arc<RenewalConnection>,
@@ -43,7 +43,7 @@ enum State {
 
 impl Node {
     /// Connects once, and then starts the supervisor. Also returns what that server can do.
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         mut candidates: Candidates,
         context: SessionContext,
     ) -> Result<(Self, Capabilities)> {
@@ -58,7 +58,7 @@ impl Node {
     }
 
     /// Starts the supervisor without a connection.
-    pub(super) fn lazy(
+    pub(crate) fn lazy(
         first: Arc<Endpoint>,
         candidates: Candidates,
         context: SessionContext,
@@ -67,17 +67,17 @@ impl Node {
     }
 
     /// Waits until the first attempt to connect has succeeded or failed.
-    pub(super) async fn first_attempt(&self) {
+    pub(crate) async fn first_attempt(&self) {
         let mut state = self.state.clone();
         let _ = state.wait_for(|state| !matches!(state, State::New)).await;
     }
 
     /// Returns a receiver that is updated with each new connection, even to the same server.
-    pub(super) fn endpoint(&self) -> watch::Receiver<Arc<Endpoint>> {
+    pub(crate) fn endpoint(&self) -> watch::Receiver<Arc<Endpoint>> {
         self.endpoint.clone()
     }
 
-    pub(super) fn try_session(&self) -> Option<Arc<Session>> {
+    pub(crate) fn try_session(&self) -> Option<Arc<Session>> {
         match &*self.state.borrow() {
             State::Up(session) if session.connection.is_open() => Some(Arc::clone(session)),
             _ => None,
@@ -85,17 +85,17 @@ impl Node {
     }
 
     /// Returns the renewal connection for a request on `key`, if it is open.
-    pub(super) fn renewal_session(&self, key: &str) -> Option<Arc<Session>> {
+    pub(crate) fn renewal_session(&self, key: &str) -> Option<Arc<Session>> {
         self.renewal.session(key)
     }
 
     /// Returns `true` if the latest attempt to connect failed.
-    pub(super) fn is_down(&self) -> bool {
+    pub(crate) fn is_down(&self) -> bool {
         matches!(*self.state.borrow(), State::Down(_))
     }
 
     /// Waits for an open session until `deadline`, unless connecting has failed permanently.
-    pub(super) async fn session(&self, deadline: Timestamp) -> Result<Arc<Session>> {
+    pub(crate) async fn session(&self, deadline: Timestamp) -> Result<Arc<Session>> {
         if let Some(session) = self.try_session() {
             return Ok(session);
         }

@@ -7,17 +7,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::cluster::Cluster;
-use super::dial::Endpoint;
 use super::node::Node;
-use super::pubsub::PubSub;
-use super::pubsub_mode::PubSubMode;
 use super::sentinel::SentinelMonitor;
-use super::session::{Session, SessionContext};
-use super::settings::{Runtimes, Settings};
-use super::slots::slot_of;
 use super::url::Servers;
 use crate::error::Result;
 use crate::model::{Name, Timestamp};
+use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::settings::{Runtimes, Settings};
+use crate::store::redis::pubsub::PubSub;
+use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::session::state::{Session, SessionContext};
+use crate::store::redis::slots::slot_of;
 use crate::store::url::StoreUrl;
 use crate::store::{Clock, EventHandler, RequestOptions};
 
@@ -26,7 +26,7 @@ const FAIL_FAST_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Dropping it closes all connections.
 #[derive(Debug)]
-pub(super) enum Topology {
+pub(crate) enum Topology {
     /// One master at a time, which may be named by sentinels or found in a host list.
     Single {
         node: Node,
@@ -39,7 +39,7 @@ pub(super) enum Topology {
 }
 
 impl Topology {
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         url: &StoreUrl,
         settings: &Settings,
         events: Arc<dyn EventHandler>,
@@ -85,7 +85,7 @@ impl Topology {
     }
 
     /// Returns the slot by which a request is routed. Only a cluster needs its `first_key`.
-    pub(super) fn route<'k>(&self, first_key: impl FnOnce() -> Option<&'k str>) -> u16 {
+    pub(crate) fn route<'k>(&self, first_key: impl FnOnce() -> Option<&'k str>) -> u16 {
         match self {
             Self::Single { .. } => 0,
             Self::Cluster(_) => first_key().map_or(0, slot_of),
@@ -93,7 +93,7 @@ impl Topology {
     }
 
     /// Returns the session with the slot's master, if it is open.
-    pub(super) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
+    pub(crate) fn try_session(&self, slot: u16) -> Option<Arc<Session>> {
         match self {
             Self::Single { node, .. } => node.try_session(),
             Self::Cluster(cluster) => cluster.try_session(slot),
@@ -101,7 +101,7 @@ impl Topology {
     }
 
     /// Returns the renewal connection to the master of `slot` and `key`, if it is open.
-    pub(super) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
+    pub(crate) fn renewal_session(&self, slot: u16, key: &str) -> Option<Arc<Session>> {
         match self {
             Self::Single { node, .. } => node.renewal_session(key),
             Self::Cluster(cluster) => cluster.renewal_session(slot, key),
@@ -109,7 +109,7 @@ impl Topology {
     }
 
     /// Waits for a session with the slot's master.
-    pub(super) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
+    pub(crate) async fn session(&self, slot: u16, deadline: Timestamp) -> Result<Arc<Session>> {
         match self {
             Self::Single { node, .. } => node.session(deadline).await,
             Self::Cluster(cluster) => cluster.session(slot, deadline).await,
@@ -117,7 +117,7 @@ impl Topology {
     }
 
     /// Waits for a session with the slot's master, for as long as `options` allow.
-    pub(super) async fn session_for(
+    pub(crate) async fn session_for(
         &self,
         slot: u16,
         options: &RequestOptions,
@@ -145,7 +145,7 @@ impl Topology {
     }
 
     /// Waits for a session with every master.
-    pub(super) async fn sessions(&self, options: &RequestOptions) -> Result<Vec<Arc<Session>>> {
+    pub(crate) async fn sessions(&self, options: &RequestOptions) -> Result<Vec<Arc<Session>>> {
         let slots = match self {
             Self::Single { .. } => vec![0],
             Self::Cluster(cluster) => cluster.one_slot_per_master(),
@@ -158,7 +158,7 @@ impl Topology {
         Ok(sessions)
     }
 
-    pub(super) fn open_sessions(&self) -> Vec<Arc<Session>> {
+    pub(crate) fn open_sessions(&self) -> Vec<Arc<Session>> {
         match self {
             Self::Single { node, .. } => node.try_session().into_iter().collect(),
             Self::Cluster(cluster) => cluster.open_sessions(),
@@ -166,13 +166,13 @@ impl Topology {
     }
 
     /// Makes a cluster client refresh its slot map, because a master may have failed.
-    pub(super) fn mark_stale(&self) {
+    pub(crate) fn mark_stale(&self) {
         if let Self::Cluster(cluster) = self {
             cluster.mark_stale();
         }
     }
 
-    pub(super) fn pubsub_mode(&self) -> PubSubMode {
+    pub(crate) fn pubsub_mode(&self) -> PubSubMode {
         match self {
             Self::Single { .. } => PubSubMode::Global,
             Self::Cluster(cluster) => cluster.pubsub_mode(),
@@ -180,7 +180,7 @@ impl Topology {
     }
 
     /// Returns a number that is equal for names that can share a request.
-    pub(super) fn slot(&self, name: &Name) -> u64 {
+    pub(crate) fn slot(&self, name: &Name) -> u64 {
         match self {
             Self::Single { enforces_slots, .. } if !enforces_slots.load(Ordering::Relaxed) => 0,
             _ => slot_of(name.as_str()).into(),
@@ -188,20 +188,20 @@ impl Topology {
     }
 
     /// Records that the server rejects requests whose keys span several slots.
-    pub(super) fn enforce_slots(&self) {
+    pub(crate) fn enforce_slots(&self) {
         if let Self::Single { enforces_slots, .. } = self {
             enforces_slots.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn subscribe(&self, channel: &str) {
+    pub(crate) fn subscribe(&self, channel: &str) {
         match self {
             Self::Single { pubsub, .. } => pubsub.subscribe(channel),
             Self::Cluster(cluster) => cluster.subscribe(channel),
         }
     }
 
-    pub(super) fn unsubscribe(&self, channel: &str) {
+    pub(crate) fn unsubscribe(&self, channel: &str) {
         match self {
             Self::Single { pubsub, .. } => pubsub.unsubscribe(channel),
             Self::Cluster(cluster) => cluster.unsubscribe(channel),

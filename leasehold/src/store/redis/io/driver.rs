@@ -21,7 +21,7 @@ use crate::sync::Mutex;
 /// How long the owner may take to run after it was woken.
 const OWNER_TIMEOUT: Duration = Duration::from_millis(10);
 
-pub(super) struct Driver {
+pub(crate) struct Driver {
     state: Mutex<State>,
     /// The I/O future has the sender, so this is closed once that has ended or been dropped.
     running: watch::Receiver<()>,
@@ -41,13 +41,13 @@ struct State {
 }
 
 /// Makes the renewal thread stand by until it is dropped.
-pub(super) struct Standby {
+pub(crate) struct Standby {
     _demand: Arc<()>,
 }
 
 impl Driver {
     /// Creates a driver that polls `io` once it has an owner.
-    pub(super) fn new(io: impl Future<Output = ()> + Send + 'static) -> Arc<Self> {
+    pub(crate) fn new(io: impl Future<Output = ()> + Send + 'static) -> Arc<Self> {
         let (sender, running) = watch::channel(());
         let io = async move {
             io.await;
@@ -61,7 +61,7 @@ impl Driver {
     }
 
     /// Replaces the owner with the task that `spawn` starts on `runtime`.
-    pub(super) fn set_owner(
+    pub(crate) fn set_owner(
         self: &Arc<Self>,
         runtime: &Handle,
         spawn: impl FnOnce(BoxFuture<'static, ()>) -> AbortHandle,
@@ -85,22 +85,22 @@ impl Driver {
         wake(&mut state.owner_waker);
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.running.has_changed().is_ok()
     }
 
-    pub(super) async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         let _ = self.running.clone().changed().await;
     }
 
     /// Closes the socket, and fails the pending requests.
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         let io = self.state.lock().end();
         drop(io);
     }
 
     /// Makes the current runtime stand by, unless the owner runs on it.
-    pub(super) fn stand_by(self: &Arc<Self>) -> Option<Standby> {
+    pub(crate) fn stand_by(self: &Arc<Self>) -> Option<Standby> {
         let (mut state, runtime) = (self.state.lock(), Handle::current());
         state.owner.as_ref().filter(|(id, _)| *id != runtime.id())?;
         let demand = state.demand.get_or_insert_with(|| {

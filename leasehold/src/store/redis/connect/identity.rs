@@ -6,15 +6,15 @@
 
 use redis::{Pipeline, Value};
 
-use super::error;
-use super::handle::Dialect;
-use super::reply::{pairs, string};
 use crate::error::Result;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::reply::{pairs, string};
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Identity {
+pub(crate) enum Identity {
     /// One server. Only this allows the shortcuts that a proxy would make unsafe.
     Server,
     Unknown,
@@ -23,17 +23,17 @@ pub(super) enum Identity {
 }
 
 /// What a server says about itself and the connection.
-pub(super) struct Introduction {
-    pub(super) role: Value,
-    pub(super) client_info: Value,
-    pub(super) hello: Value,
+pub(crate) struct Introduction {
+    pub(crate) role: Value,
+    pub(crate) client_info: Value,
+    pub(crate) hello: Value,
     time: Value,
     dialect: Dialect,
 }
 
 impl Introduction {
     /// Returns a pipeline that starts with the commands that identify the server.
-    pub(super) fn request(dialect: Dialect) -> Pipeline {
+    pub(crate) fn request(dialect: Dialect) -> Pipeline {
         let mut pipeline = redis::pipe();
         pipeline.cmd("ROLE").cmd("CLIENT").arg("INFO");
         // The `redis` crate discards the reply to the first `HELLO`.
@@ -46,7 +46,7 @@ impl Introduction {
     }
 
     /// Takes their replies from `replies`. Fails if one is a transient error.
-    pub(super) fn parse(
+    pub(crate) fn parse(
         dialect: Dialect,
         replies: &mut impl Iterator<Item = Value>,
     ) -> Result<Self> {
@@ -80,7 +80,7 @@ impl Introduction {
         Ok(this)
     }
 
-    pub(super) fn identity(&self) -> Identity {
+    pub(crate) fn identity(&self) -> Identity {
         let hello = pairs(&self.hello);
         let program = hello.get("server").map_or("", String::as_str);
         if self.dialect == Dialect::Minimal
@@ -113,7 +113,7 @@ impl Introduction {
 ///
 /// Envoy wraps the roles of its shards in an array. It replies to `TIME` itself, with all
 /// microseconds since 1970 in the second field.
-pub(super) fn is_envoy(role: Option<&Value>, time: Option<&Value>) -> bool {
+pub(crate) fn is_envoy(role: Option<&Value>, time: Option<&Value>) -> bool {
     fn item(array: Option<&Value>, index: usize) -> Option<&Value> {
         match array? {
             Value::Array(items) => items.get(index),

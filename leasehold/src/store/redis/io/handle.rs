@@ -10,7 +10,7 @@ const MINIMAL_COMMANDS: [&str; 8] = [
 
 /// The protocol that a server speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Dialect {
+pub(crate) enum Dialect {
     Resp3,
     /// The server rejects `HELLO 3`.
     Resp2,
@@ -20,20 +20,20 @@ pub(super) enum Dialect {
 
 /// A handle to a connection's I/O task. A server error is an ordinary reply.
 #[derive(Clone, Debug)]
-pub(super) struct Handle {
+pub(crate) struct Handle {
     connection: MultiplexedConnection,
-    pub(super) dialect: Dialect,
+    pub(crate) dialect: Dialect,
 }
 
 impl Handle {
-    pub(super) fn new(connection: MultiplexedConnection, dialect: Dialect) -> Self {
+    pub(crate) fn new(connection: MultiplexedConnection, dialect: Dialect) -> Self {
         Self {
             connection,
             dialect,
         }
     }
 
-    pub(super) async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
+    pub(crate) async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
         if self.is_unsupported(command) {
             return unsupported(command);
         }
@@ -41,7 +41,7 @@ impl Handle {
     }
 
     /// Sends the commands together, and returns one reply for each.
-    pub(super) async fn send_pipeline(&mut self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
+    pub(crate) async fn send_pipeline(&mut self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
         if pipeline
             .cmd_iter()
             .any(|command| self.is_unsupported(command))

@@ -11,17 +11,17 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
-use super::error;
-use super::handle::Dialect;
-use super::pipeline::{Commands, PendingReply};
-use super::reply::string;
+use crate::store::redis::error;
+use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::io::pipeline::{Commands, PendingReply};
+use crate::store::redis::reply::string;
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
 
 /// The tracking state of one connection.
 #[derive(Debug)]
-pub(super) struct Tracking {
+pub(crate) struct Tracking {
     state: Arc<Mutex<State>>,
     /// Passes the replies to `CLIENT TRACKING` to the task.
     reply: UnboundedSender<PendingReply<Value>>,
@@ -36,7 +36,7 @@ enum State {
 
 impl Tracking {
     /// Starts the task that reports the invalidations among `pushes`.
-    pub(super) fn start(
+    pub(crate) fn start(
         dialect: Dialect,
         mut pushes: UnboundedReceiver<PushInfo>,
         events: Arc<dyn EventHandler>,
@@ -70,7 +70,7 @@ impl Tracking {
         Self { state, reply }
     }
 
-    pub(super) fn is_supported(&self) -> bool {
+    pub(crate) fn is_supported(&self) -> bool {
         *self.state.lock() != State::Unsupported
     }
 
@@ -78,7 +78,7 @@ impl Tracking {
     ///
     /// The renewal connection needs no report of its own writes, because each of its requests
     /// tracks its keys again. On the main connection, any request can end the tracking of a key.
-    pub(super) fn track(&self, connection: &Connection, keys: &[&str], is_renewal: bool) {
+    pub(crate) fn track(&self, connection: &Connection, keys: &[&str], is_renewal: bool) {
         let mut state = self.state.lock();
         if *state == State::Unsupported {
             return;

@@ -1,0 +1,9 @@
+//! Opens a connection, authenticates, and finds out what the server can do.
+
+pub(super) mod address_map;
+pub(super) mod backoff;
+pub(super) mod capabilities;
+pub(super) mod dial;
+pub(super) mod identity;
+pub(super) mod reauth;
+pub(super) mod settings;
