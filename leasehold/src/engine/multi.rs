@@ -23,7 +23,6 @@ use super::release::owned_hold::OwnedHold;
 use super::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, LeaseTerm, Timestamp};
-use crate::planted::{Fault, planted};
 use crate::store::{Outcome, RequestOptions};
 use crate::sync::{Mutex, task};
 
@@ -350,7 +349,7 @@ impl MultiHolds {
         task::spawn(async move {
             tokio::select! {
                 _ = stopped => {}
-                () = leases.lost(), if !planted(Fault::RestStays) => drop(take(&holds)),
+                () = leases.lost() => drop(take(&holds)),
             }
         });
         this

@@ -23,7 +23,6 @@ use super::wait::subscriptions::Subscriptions;
 use crate::error::{Error, Result};
 use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
-use crate::planted::{Fault, planted};
 use crate::store::url::StoreUrl;
 use crate::store::{SharedClientInfo, Store};
 use crate::sync::Runtime;
@@ -165,11 +164,7 @@ impl Engine {
     /// Returns an ID that no other hold or request has ever had.
     pub(crate) fn new_request_id(&self) -> HoldId {
         let serial = self.next_serials(1);
-        self.id.hold(if planted(Fault::OneFieldForAll) {
-            0
-        } else {
-            serial
-        })
+        self.id.hold(serial)
     }
 
     pub(super) fn new_hold_id(&self, kind: Kind) -> HoldId {

@@ -3,15 +3,10 @@
 use std::time::Duration;
 
 use super::Timestamp;
-use crate::planted::{Fault, planted};
 
 /// Returns the size of a majority. Any two majorities have a member in common.
 pub(crate) fn majority(size: usize) -> usize {
-    if planted(Fault::HalfIsEnough) {
-        (size / 2).max(1)
-    } else {
-        size / 2 + 1
-    }
+    size / 2 + 1
 }
 
 /// The state of a vote.
@@ -64,9 +59,9 @@ impl ServerEpoch {
     /// Returns how much longer a hold that the server has lost may still be valid, given that no
     /// lease exceeds `max_ttl`.
     pub(crate) fn quarantine_remaining(&self, now: Timestamp, max_ttl: Duration) -> Duration {
-        let since = self.intact_since.filter(|_| !planted(Fault::ForgetfulVote));
         let rest = max_ttl.saturating_sub(self.uptime);
-        since.map_or(Duration::ZERO, |since| since.after(rest).since(now))
+        self.intact_since
+            .map_or(Duration::ZERO, |since| since.after(rest).since(now))
     }
 }
 

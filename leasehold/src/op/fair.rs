@@ -11,7 +11,6 @@ use super::reply::{Acquired, Released, unexpected};
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
-use crate::planted::{Fault, planted};
 
 /// The script's reply to a waiter that is not first in the queue.
 const NOT_FIRST: i64 = -6;
@@ -131,11 +130,7 @@ impl Operation for Release {
             return self.mutex.apply(state, now);
         }
         queue.leave(&self.mutex.hold);
-        let first = if planted(Fault::LastIsWoken) {
-            queue.waiters().last().map(str::to_owned)
-        } else {
-            queue.prune_head()
-        };
+        let first = queue.prune_head();
         queue.put_back(state);
         let channel = next_channel(&self.keys.lock, first.as_deref());
         let released = self.mutex.apply_on(state, now, channel.clone())?;

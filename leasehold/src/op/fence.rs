@@ -6,7 +6,6 @@ use super::reply::unexpected;
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now, Token, Ttl};
-use crate::planted::{Fault, planted};
 
 /// The clock floor rises by at least this much per millisecond.
 const TOKENS_PER_MS: u64 = 1_000;
@@ -89,16 +88,9 @@ pub(crate) fn token(
     let next = last.and_then(|last| last.checked_add(1));
     let next = u64::try_from(next.ok_or_else(damaged)?).unwrap_or(0);
     // The clock keeps tokens increasing after the store has lost the counter.
-    let floor = if planted(Fault::TokensBeginAnew) {
-        0
-    } else {
-        clock_floor(now)
-    };
-    let minted = next.max(floor);
-    if !planted(Fault::TokenIsNotKept) {
-        // `INCR` keeps a TTL.
-        counter.write(state, minted, minted == next, now);
-    }
+    let minted = next.max(clock_floor(now));
+    // `INCR` keeps a TTL.
+    counter.write(state, minted, minted == next, now);
     Ok(Some(Token::new(minted)))
 }
 

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{Expected, hold_count, wrong_type};
 use crate::error::Result;
-use crate::planted::{Fault, planted};
 
 /// How far ahead a scan of the keys looks for expiry times, in ms.
 const SCAN_INTERVAL_MS: u64 = 1_000;
@@ -289,7 +288,7 @@ impl Keyspace {
     pub(crate) fn extend_ttl(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
         let end = now_ms.saturating_add(ttl_ms);
         let before = self.keys.get(key).and_then(|entry| entry.expires);
-        if before.is_none_or(|at| at < end) || planted(Fault::LeaseIsCutShort) {
+        if before.is_none_or(|at| at < end) {
             self.set_expiry(key, end);
         }
     }

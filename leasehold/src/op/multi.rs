@@ -6,7 +6,6 @@ use super::reply::{Acquired, GONE, remaining};
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
-use crate::planted::{Fault, planted};
 
 /// Acquires every lock under its own hold ID, or reports the first one that is busy.
 #[derive(Clone, Debug)]
@@ -63,7 +62,7 @@ impl Operation for Acquire {
         if held > 0 && held < self.locks.len() {
             return Ok(Acquired::Gone);
         }
-        if let Some(index) = first.filter(|_| !planted(Fault::OneFreeIsAll)) {
+        if let Some(index) = first {
             let key = self.locks[index].0.as_str();
             if !is_mutex(state.hash(key)?) {
                 return Err(Expected::Mutex.at(key));

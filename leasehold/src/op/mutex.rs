@@ -9,7 +9,6 @@ use super::reply::{Acquired, GONE, Released, remaining};
 use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
-use crate::planted::{Fault, planted};
 
 /// The payload that is published when a lock is released.
 pub(super) const UNLOCKED: &str = Native::PAYLOAD;
@@ -74,15 +73,8 @@ impl Operation for Acquire {
         let is_new = self.count == 1 && state.value(key).is_none();
         if is_new || (stored > 0 && (stored == self.count || stored + 1 == self.count)) {
             let token = token(state, self.token_key.as_ref(), stored > 0, now)?;
-            let count = if planted(Fault::CopyCountsAgain) {
-                stored + 1
-            } else {
-                self.count
-            };
-            state.set_field(key, self.hold.as_str(), count)?;
-            if !planted(Fault::NoTtl) {
-                state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
-            }
+            state.set_field(key, self.hold.as_str(), self.count)?;
+            state.extend_ttl(key, self.ttl.as_millis(), now.mono_ms);
             return Ok(Acquired::Held(token));
         }
         if stored > 0 || self.count > 1 {
@@ -153,11 +145,6 @@ impl Release {
     ) -> Result<Released> {
         let key = self.name.as_str();
         let stored = state.count(key, self.hold.as_str())?;
-        let stored = if planted(Fault::ReleaseWithoutOwner) {
-            self.target + 1
-        } else {
-            stored
-        };
         if stored == 0 || (self.target > 0 && stored != self.target && stored != self.target + 1) {
             return Ok(Released::Gone);
         }

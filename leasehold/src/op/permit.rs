@@ -12,7 +12,6 @@ use super::reply::{Acquired, Released, held, remaining};
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
-use crate::planted::{Fault, planted};
 
 /// How many more expired permits one acquire removes than it acquires.
 const MAX_RECLAIMED: usize = 100;
@@ -254,11 +253,6 @@ impl Operation for Acquire {
             }
             return Ok(Acquired::Busy(left.map(Duration::from_millis)));
         }
-        let present = if planted(Fault::PermitCountsTwice) {
-            0
-        } else {
-            present
-        };
         pool.extend_ttl(&self.hold, end(self.ttl, now));
         let reclaimed = pool.reclaim(at, MAX_RECLAIMED + members(&self.hold).count());
         let new_count = available - (want - present) + reclaimed;
@@ -307,12 +301,7 @@ impl Operation for Release {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Released> {
         let want = count(members(&self.hold));
         let acquired = state.sorted(&self.keys.permits_key)?;
-        let present = count(members(&self.hold).filter(|id| acquired.contains_key(id)));
-        let returned = if planted(Fault::StruckPermitComesBack) {
-            want
-        } else {
-            present
-        };
+        let returned = count(members(&self.hold).filter(|id| acquired.contains_key(id)));
         if returned == 0 {
             return Ok(Released::Gone);
         }

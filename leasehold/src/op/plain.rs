@@ -10,7 +10,6 @@ use super::reply::{Acquired, Released, held, remaining};
 use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
-use crate::planted::{Fault, planted};
 
 /// A longer string is application data, not a lock.
 const MAX_VALUE_LEN: usize = 1024;
@@ -115,7 +114,7 @@ impl Operation for Release {
     fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<Released> {
         let key = self.name.as_str();
         let is_held = state.text(key)? == Some(self.hold.as_str());
-        if !is_held && !planted(Fault::PlainWithoutOwner) {
+        if !is_held {
             return Ok(Released::Gone);
         }
         state.remove(key);

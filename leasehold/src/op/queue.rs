@@ -15,7 +15,6 @@ use super::check::wrong_type;
 use super::keyspace::{Keyspace, Value};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
-use crate::planted::{Fault, planted};
 
 /// The wait time that a Redisson waiter adds to its predecessor's score by default, in ms.
 const REDISSON_WAIT: i64 = 300_000;
@@ -142,7 +141,7 @@ impl<'a> Queue<'a> {
                 .heartbeats
                 .get(&waiter)
                 .or_else(|| self.scores.get(&waiter));
-            if expiry.is_some_and(|&expiry| expiry > self.now) || planted(Fault::DeadWaiterStays) {
+            if expiry.is_some_and(|&expiry| expiry > self.now) {
                 return Some(waiter);
             }
             self.waiters.pop_front();

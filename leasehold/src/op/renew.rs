@@ -4,7 +4,6 @@ use super::reply::held;
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
-use crate::planted::{Fault, planted};
 
 /// One hold of a batch. Without a TTL, it is only checked.
 #[derive(Clone, Debug)]
@@ -66,15 +65,12 @@ impl Operation for Batch {
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Vec<bool>> {
         let renewed = |renewal: &Renewal| {
             let key = renewal.name.as_str();
-            if planted(Fault::RenewalMakesTheLock) && state.value(key).is_none() {
-                state.set_field(key, renewal.hold.as_str(), 1)?;
-            }
             let count = match state.count(key, renewal.hold.as_str()) {
                 Ok(count) => count,
                 Err(Error::Protocol(_)) => 0,
                 Err(other) => return Err(other),
             };
-            let held = count > 0 || planted(Fault::RenewalWithoutOwner);
+            let held = count > 0;
             if held {
                 renewal.extend_ttl(state, now);
             }

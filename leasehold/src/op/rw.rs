@@ -19,7 +19,6 @@ use super::reply::{Acquired, Released, held, remaining, unexpected};
 use super::{Args, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
-use crate::planted::{Fault, planted};
 
 /// How many fields a release scans for the longest lease.
 const MAX_FIELDS_SCANNED: usize = 1024;
@@ -321,7 +320,7 @@ impl Operation for Release {
         };
         let left = state.pttl(lock, now.mono_ms);
         let writing = fields.get(MODE).is_some_and(|mode| mode == WRITING);
-        let is_last = fields.len() <= 2 || planted(Fault::ReaderFreesAll);
+        let is_last = fields.len() <= 2;
         let keeps_ttl =
             is_reader && (writing || own_lease != UNKNOWN && left - own_lease > TOLERANCE);
         if !is_last && !keeps_ttl {
@@ -350,9 +349,6 @@ impl Operation for Release {
                 state.set_ttl(key, longest.unsigned_abs(), now.mono_ms);
             }
         } else if is_reader {
-            return Ok(reply(0));
-        }
-        if !is_reader && longest != EXPIRED && planted(Fault::SilentDowngrade) {
             return Ok(reply(0));
         }
         Ok(reply(state.publish(self.name.rw_channel(), self.payload())))
@@ -432,9 +428,6 @@ impl Operation for Batch {
             let may_extend = ttl.is_some() || state.pttl(lock, now.mono_ms) != -1;
             if let (true, Ok(longest)) = (may_extend, u64::try_from(longest)) {
                 state.extend_ttl(lock, longest, now.mono_ms);
-            }
-            if let (true, Some(ttl)) = (planted(Fault::ReaderCutsOthers), ttl) {
-                state.set_ttl(lock, ttl, now.mono_ms);
             }
             Ok(!keys.is_empty())
         };

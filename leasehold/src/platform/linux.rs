@@ -7,7 +7,6 @@ use std::{fs, io};
 use rustix::time::ClockId;
 
 use super::unix::read_clock;
-use crate::planted::{Fault, planted};
 
 /// The size of `sockaddr_un.sun_path`.
 pub(crate) const SOCKET_PATH_LEN: usize = 108;
@@ -36,9 +35,6 @@ const NETWORK_FILE_SYSTEMS: [(u32, &str); 18] = [
 
 /// Returns the time since boot, including time spent suspended.
 pub(crate) fn monotonic_time() -> Duration {
-    if planted(Fault::ClockSleeps) {
-        return read_clock(ClockId::Monotonic);
-    }
     read_clock(ClockId::Boottime)
 }
 

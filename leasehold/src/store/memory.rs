@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::BoxFuture;
 
 use super::clock::unix_time;
 use super::{Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, glob};
 use crate::model::Now;
 use crate::op::keyspace::Notification;
 use crate::op::{Keyspace, Operation};
-use crate::planted::{Fault, planted};
-use crate::sync::{self, Mutex, task};
+use crate::sync::{self, Mutex};
 
 /// The connection ID of every request: the keyspace's mutex orders them all.
 const CONNECTION: u64 = 1;
@@ -100,9 +99,7 @@ impl Memory {
                 handler.on_event(Event::Invalidated(&key));
             }
         }
-        if !planted(Fault::PublishBeforeDelete) {
-            self.deliver(&notifications);
-        }
+        self.deliver(&notifications);
         result
     }
 
@@ -113,18 +110,6 @@ impl Memory {
                 handler.on_event(Event::Message(channel));
             }
         }
-    }
-
-    /// Implements [`Fault::PublishBeforeDelete`]: lets the waiters run before `op` takes effect.
-    async fn publish_then_apply<O: Operation>(self, op: O) -> Outcome<O::Reply> {
-        let mut preview = self.with(|keyspace, _| keyspace.clone());
-        let _ = op.apply(&mut preview, self.now());
-        let notifications = preview.take_notifications();
-        self.deliver(&notifications);
-        for _ in 0..16 * notifications.len() {
-            task::yield_now().await;
-        }
-        self.with(|keyspace, now| op.apply(keyspace, now)).into()
     }
 }
 
@@ -170,9 +155,6 @@ impl MemoryStore {
         op: O,
         options: RequestOptions,
     ) -> BoxFuture<'static, Outcome<O::Reply>> {
-        if planted(Fault::PublishBeforeDelete) {
-            return self.memory.clone().publish_then_apply(op).boxed();
-        }
         options.in_flight.sent(CONNECTION);
         let result = self.memory.with(|keyspace, now| {
             if options.track {

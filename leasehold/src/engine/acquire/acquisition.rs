@@ -37,7 +37,6 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Backoff, HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::reply::Acquired;
-use crate::planted::{Fault, planted};
 use crate::store::Outcome;
 use crate::telemetry::WakeCause;
 
@@ -659,16 +658,6 @@ impl<'a> Acquisition<'a> {
     }
 }
 
-/// Exists only for a planted fault. Cancellation is handled by the fields.
-impl Drop for Acquisition<'_> {
-    fn drop(&mut self) {
-        if planted(Fault::TurnLeavesToo) {
-            let is_head = |waiter: &mut Waiter<'_>| waiter.is_head() && !waiter.has_busy_until();
-            std::mem::forget(self.waiter.take_if(is_head));
-        }
-    }
-}
-
 /// Why a waiter has stopped sleeping.
 #[derive(Clone, Copy, Default)]
 struct Wake {
@@ -687,16 +676,13 @@ async fn wait_for_release(
     (busy_until, next_poll): (Timestamp, Timestamp),
     deadline: Timestamp,
 ) -> Wake {
-    let (mut timer, timer_cause) = if next_poll < busy_until {
+    let (timer, timer_cause) = if next_poll < busy_until {
         (next_poll, WakeCause::Poll)
     } else {
         (busy_until, WakeCause::Timer)
     };
-    if planted(Fault::NoLookAtTheEnd) {
-        timer = Timestamp::NEVER;
-    }
     let mode = match kind {
-        _ if !subscription.was_active() && !planted(Fault::NoSecondLook) => PollMode::Unsubscribed,
+        _ if !subscription.was_active() => PollMode::Unsubscribed,
         Kind::Fair => PollMode::Heartbeat,
         _ => PollMode::Subscribed,
     };

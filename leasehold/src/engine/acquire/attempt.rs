@@ -17,7 +17,6 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::reply::Acquired;
-use crate::planted::{Fault, planted};
 use crate::store::Outcome;
 
 /// How long a waiter that gives up waits for the removal of its queue entry or intent.
@@ -142,12 +141,7 @@ impl<'a> Attempt<'a> {
         } else {
             dispatch::acquire_all(store, self.specs(), ttl, options)
         };
-        let outcome = match response.await {
-            Outcome::Unknown(_) if planted(Fault::SilenceIsHeld) => {
-                Outcome::Done(Acquired::Held(None))
-            }
-            outcome => outcome,
-        };
+        let outcome = response.await;
         match outcome {
             Outcome::Done(Acquired::Held(_) | Acquired::Gone) => {
                 (self.state, self.queue_entry) = (State::NeedsRollback, None);
@@ -175,13 +169,8 @@ impl<'a> Attempt<'a> {
     pub(crate) fn accept(mut self, sent_at: Timestamp, token: Option<Token>) -> Result<Grant> {
         debug_assert!(self.state == State::NeedsRollback, "there is no grant");
         let (engine, now) = (self.engine, self.engine.shared.clock.now());
-        let start = if planted(Fault::DeadlineFromReply) {
-            now
-        } else {
-            sent_at
-        };
-        let mut lease = Tracker::granted(self.spec.term, start);
-        if lease.end(now).is_some() && !planted(Fault::NoRecheck) {
+        let mut lease = Tracker::granted(self.spec.term, sent_at);
+        if lease.end(now).is_some() {
             let message = "the lease expired before the reply arrived; use a longer lease";
             return Err(Error::unavailable(message));
         }
@@ -243,7 +232,7 @@ impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let may_exist = self.is_in_flight() || self.is_recorded();
         let needs_rollback = match self.state {
-            State::Open => may_exist && !planted(Fault::DroppedClaimStays),
+            State::Open => may_exist,
             State::NeedsRollback => true,
             State::Accepted => return,
         };

@@ -16,7 +16,6 @@ use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::{LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Ttl};
-use crate::planted::{Fault, planted};
 use crate::store::Store;
 
 /// Takes over a hold that another client acquired.
@@ -62,7 +61,7 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
         LeaseTerm::Renewed { ttl, .. } => {
             let held =
                 shared.execute(|store, options| dispatch::renew(store, spec, Some(ttl), options));
-            (held.await? || planted(Fault::AdoptedUnseen)).then_some(spec.term)
+            held.await?.then_some(spec.term)
         }
         LeaseTerm::Fixed(requested) => {
             let stored = shared.execute(|store, mut options| {

@@ -10,7 +10,6 @@ use crate::engine::base::spec::HoldSpec;
 use crate::error::{Error, Result};
 use crate::model::lease::{End, LeaseState, LossReason, Tracker};
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Token, Ttl};
-use crate::planted::{Fault, planted};
 use crate::store::Clock;
 use crate::sync::Mutex;
 use crate::telemetry::Telemetry;
@@ -240,9 +239,6 @@ impl Hold {
     /// Records that a request sent at `sent_at` found the hold, and set `ttl` if there is one.
     pub(in crate::engine) fn confirm(&self, sent_at: Timestamp, ttl: Option<Ttl>) {
         self.update(|state, now| {
-            if planted(Fault::LossIsNotLatched) {
-                state.lease = Tracker::granted(state.lease.term(), sent_at);
-            }
             state.lease.confirm(sent_at, ttl, now);
             state.clear_failure_if_confirmed();
         });

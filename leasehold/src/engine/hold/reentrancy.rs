@@ -19,7 +19,6 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{HoldId, LeaseTerm, Name, Owner, Timestamp};
 use crate::op::reply::{Acquired, Released};
-use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome};
 use crate::sync::Mutex;
 
@@ -172,7 +171,7 @@ impl ReentrantHold {
         let mut entries = self.entries.lock();
         debug_assert!(*entries > 0, "each entry leaves once");
         *entries -= 1;
-        *entries == 0 || planted(Fault::FirstLeaverFrees)
+        *entries == 0
     }
 
     /// Returns the count in the store, reading it if it is unknown. 0 means that the hold is lost.

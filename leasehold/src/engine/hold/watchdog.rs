@@ -23,7 +23,6 @@ use crate::error::Error;
 use crate::model::lease::LossReason;
 use crate::model::{Name, Timestamp, Ttl};
 use crate::op::renew::Renewal;
-use crate::planted::{Fault, planted};
 use crate::store::{Outcome, Purpose};
 use crate::sync::task::JoinSet;
 use crate::sync::{Mutex, MutexGuard};
@@ -192,9 +191,6 @@ impl Watchdog {
     /// Makes every hold due, because the server may have lost its data.
     fn on_reconnect(&self) {
         self.record.on_reconnect();
-        if planted(Fault::NoDistrust) {
-            return;
-        }
         let now = self.shared.clock.now();
         self.schedule.lock().mark_all_uncertain(now);
     }
@@ -276,7 +272,7 @@ impl Watchdog {
         for hold in &holds {
             if hold.has_ended() {
                 schedule.remove(hold);
-            } else if errors.is_empty() || !planted(Fault::FailedRenewalIsTheLast) {
+            } else {
                 schedule.update(hold, now);
             }
         }
@@ -347,9 +343,6 @@ impl Watchdog {
     fn on_failure(&self, hold: &Hold, error: &Error) {
         let ttl = hold.term().ttl();
         hold.record_renewal_error(error);
-        if planted(Fault::SilenceRenews) {
-            hold.confirm(self.shared.clock.now(), Some(ttl));
-        }
         hold.mark_uncertain((ttl.period() / 8).min(MAX_RETRY_DELAY));
     }
 }

@@ -22,7 +22,6 @@ use crate::engine::base::request::{MIN_REQUEST_TIME, WaitLimit, WaitTimer};
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Answer, Error, Result};
 use crate::model::{Backoff, Tally, Timestamp, Token, majority, tally};
-use crate::planted::{Fault, planted};
 
 /// How long to wait at one server before starting a new round anyway: the holder may have released
 /// the lock on every server but that one.
@@ -189,11 +188,11 @@ impl QuorumAcquisition<'_> {
             .iter()
             .filter_map(|(_, held)| held.hold().token())
             .max();
-        if let Some(token) = token.filter(|_| !planted(Fault::TokenIsNotSpread)) {
+        if let Some(token) = token {
             self.propagate_token(token, &granted).await?;
         }
         let valid = granted.iter().filter(|(_, held)| !held.hold().has_ended());
-        if valid.count() < self.nodes.quorum() && !planted(Fault::ErrorIsVote) {
+        if valid.count() < self.nodes.quorum() {
             return Err(Error::unavailable(
                 "the lease expired before a quorum of servers replied; use a longer TTL",
             ));

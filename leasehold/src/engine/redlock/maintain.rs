@@ -16,7 +16,6 @@ use crate::engine::hold::lease_set::LeaseSet;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::Answer;
 use crate::model::{Backoff, LeaseTerm, Timestamp, Token};
-use crate::planted::{Fault, planted};
 use crate::sync::{Mutex, Runtime};
 
 /// The delay before the first retry. By then most locks have been released, and a client that lost
@@ -180,9 +179,7 @@ impl Maintainer {
             () = self.retry_until_lost() => {}
             () = poll_fn(|context| self.poll_votes(context)) => {}
         }
-        if !planted(Fault::RestStays) {
-            drop(self.lock.take_holds());
-        }
+        drop(self.lock.take_holds());
     }
 
     /// Applies the votes that have arrived. Never completes.

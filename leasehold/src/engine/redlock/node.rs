@@ -19,7 +19,6 @@ use crate::error::{Answer, Error, Result};
 use crate::model::{LeaseTerm, Timestamp, Token, Ttl, majority};
 use crate::op::fence::{Raise, TokenKey};
 use crate::op::reply::Acquired;
-use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome, RequestOptions};
 use crate::sync::Runtime;
 use crate::telemetry::VoteCounters;
@@ -98,11 +97,7 @@ impl RoundSlot {
 impl Vote {
     /// Returns `true` if the vote counts toward the quorum.
     pub(super) fn is_grant(&self) -> bool {
-        match self.answer {
-            Answer::Given => true,
-            Answer::Failed(_) => planted(Fault::ErrorIsVote),
-            Answer::Free | Answer::Busy | Answer::Forgetful(_) | Answer::Silent => false,
-        }
+        matches!(self.answer, Answer::Given)
     }
 }
 

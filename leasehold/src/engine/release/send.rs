@@ -27,7 +27,6 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Backoff, Timestamp, Ttl};
 use crate::op::reply::Released;
-use crate::planted::{Fault, planted};
 use crate::store::{Outcome, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
 
@@ -35,9 +34,7 @@ use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
 /// renewal that follows the request would report a loss.
 pub(crate) fn stop_renewal(engine: &Engine, hold: &Hold) {
     hold.mark_released();
-    if !planted(Fault::RenewalOutlivesRelease) {
-        engine.watchdog.unwatch(hold);
-    }
+    engine.watchdog.unwatch(hold);
 }
 
 /// Releases `hold`, retrying until the call timeout. Fails with [`Error::Lost`] if it was lost.

@@ -292,10 +292,6 @@ impl Waiter<'_> {
         }
     }
 
-    pub(crate) fn has_busy_until(&self) -> bool {
-        matches!(&self.role, Role::Head(state) if state.busy_until.is_some())
-    }
-
     /// Takes what the previous head left with [`set_busy_until`](Self::set_busy_until). It only
     /// applies if the subscription was already active then, or a release could have been missed.
     pub(crate) fn take_busy_until(&mut self, clock: Clock) -> Option<Timestamp> {

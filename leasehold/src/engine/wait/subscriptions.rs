@@ -9,9 +9,8 @@ use super::invalidations::Invalidations;
 use super::slow_poll::{PollGroup, PollResult, SlowPoll};
 use crate::engine::base::shared::Shared;
 use crate::model::Name;
-use crate::planted::{Fault, planted};
 use crate::store::{Event, EventHandler};
-use crate::sync::{Mutex, MutexGuard};
+use crate::sync::Mutex;
 use crate::telemetry::WakeCause;
 
 /// The channels that a client's waiters have subscribed to.
@@ -142,10 +141,6 @@ impl Subscriptions {
         }
     }
 
-    fn lock_store_calls(&self) -> Option<MutexGuard<'_, ()>> {
-        (!planted(Fault::NoTurnstile)).then(|| self.subscribe_lock.lock())
-    }
-
     fn update(&self, channel: &str, change: impl FnOnce(&mut ChannelState)) {
         if let Some(channel) = self.channels.lock().get(channel) {
             channel.state.send_modify(change);
@@ -208,7 +203,7 @@ impl Subscription {
         name: &Name,
         channel: String,
     ) -> Self {
-        let _ordered = subscriptions.lock_store_calls();
+        let _ordered = subscriptions.subscribe_lock.lock();
         let (state, slow_poll, is_first) = {
             let mut channels = subscriptions.channels.lock();
             let entry = channels.entry(channel.clone()).or_default();
@@ -294,7 +289,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let _ordered = self.subscriptions.lock_store_calls();
+        let _ordered = self.subscriptions.subscribe_lock.lock();
         let mut channels = self.subscriptions.channels.lock();
         let Some(channel) = channels.get_mut(&self.channel) else {
             return;
