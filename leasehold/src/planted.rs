@@ -126,29 +126,3 @@ faults! {
     /// A `RedLock` does not write the highest fencing token back to its servers.
     TokenIsNotSpread,
 }
-
-#[cfg(feature = "planted-faults")]
-mod switch {
-    use std::sync::LazyLock;
-
-    use super::Fault;
-
-    static PLANTED: LazyLock<Option<Fault>> = LazyLock::new(|| {
-        let name = std::env::var("LEASEHOLD_FAULT").ok()?;
-        let named = |fault: &&Fault| format!("{fault:?}") == name;
-        Fault::ALL.iter().find(named).copied()
-    });
-
-    pub(crate) fn planted(fault: Fault) -> bool {
-        cfg!(debug_assertions) && *PLANTED == Some(fault)
-    }
-}
-
-#[cfg(feature = "planted-faults")]
-pub(crate) use switch::planted;
-
-/// Whether the fault was planted.
-#[cfg(not(feature = "planted-faults"))]
-pub(crate) const fn planted(_fault: Fault) -> bool {
-    false
-}

@@ -14,6 +14,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("lock_file", local::fuzz::lock_file),
     ("lock_record", local::fuzz::lock_record),
     ("replies", redis::fuzz::replies),
+    ("resp", redis::fuzz::resp),
     ("url", url::fuzz::url),
     ("url_password", url::fuzz::url_password),
 ];

@@ -26,8 +26,6 @@ const OTHER_SPAWNERS: [&str; 4] = [
     "telemetry/relay.rs",
     "threads.rs",
 ];
-/// Files in which `redis::` refers to a module instead of the crate.
-const REDIS_IS_A_MODULE: [&str; 2] = ["store/fuzz.rs", "store/mod.rs"];
 
 #[test]
 fn layers_depend_only_on_lower_layers() {
@@ -71,12 +69,12 @@ fn every_module_belongs_to_a_layer() {
 }
 
 #[test]
-fn the_redis_crate_is_used_under_store_redis_only() {
+fn only_the_decoder_uses_the_resp_parser() {
     each("leasehold/src", "rs", |path, text| {
-        if path.starts_with("store/redis/") || REDIS_IS_A_MODULE.contains(&path) {
+        if path == "store/redis/resp/decoder.rs" {
             return vec![];
         }
-        roots(&clean(text), "redis")
+        roots(&clean(text), "resp_rs")
     });
 }
 
@@ -251,7 +249,7 @@ fn every_test_file_is_declared_as_a_module() {
 #[test]
 fn public_signatures_name_no_foreign_type() {
     let foreign = dependencies(&read("leasehold/Cargo.toml"));
-    assert!(foreign.contains("redis") && foreign.contains("tokio"));
+    assert!(foreign.contains("bytes") && foreign.contains("tokio"));
     each("leasehold/src", "rs", |_, text| {
         foreign_types(&clean(text), &foreign)
     });

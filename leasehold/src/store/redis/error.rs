@@ -1,13 +1,13 @@
 //! Classifies Redis errors: whether the command had an effect, and which error the caller gets.
 
+use std::io;
 use std::sync::Arc;
-
-use redis::{ErrorKind, RedisError, ServerError};
 
 use crate::error::{Error, Refusal};
 use crate::op;
 
 use super::address::Address;
+use super::resp::ServerError;
 
 /// The meaning of an error reply to one command.
 #[derive(Debug)]
@@ -192,19 +192,46 @@ fn error_code<'a>(code: &'a str, message: &'a str) -> &'a str {
 
 /// Returns the server's message without the echoed command arguments, which may contain secrets.
 pub(crate) fn server_message(error: &ServerError) -> String {
-    let details = error.details().unwrap_or_default();
-    let details = details
+    let details = error
+        .details()
         .split(", with args beginning with")
         .next()
         .unwrap_or_default();
     format!("{} {}", error.code(), details.trim_end())
 }
 
+/// Why a login failed.
+pub(crate) enum LoginError {
+    Rejected(ServerError),
+    /// A proxy rejected `AUTH` in its own words.
+    WrongPassword,
+    Io(Arc<io::Error>),
+}
+
+impl LoginError {
+    /// Returns `true` if the server closed the connection.
+    pub(crate) fn is_closed(&self) -> bool {
+        use io::ErrorKind::{
+            BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, UnexpectedEof,
+        };
+
+        let kinds = [
+            BrokenPipe,
+            ConnectionAborted,
+            ConnectionReset,
+            NotConnected,
+            UnexpectedEof,
+        ];
+        matches!(self, Self::Io(cause) if kinds.contains(&cause.kind()))
+    }
+}
+
 /// Converts a handshake failure. `server` is the address, and `is_plaintext` is `true` for TCP
 /// without TLS.
-pub(crate) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bool) -> Error {
-    if let Ok(error) = ServerError::try_from(error.clone()) {
-        return match classify(&error, "").error {
+pub(crate) fn handshake_failed(error: LoginError, server: &str, is_plaintext: bool) -> Error {
+    let is_closed = error.is_closed();
+    match error {
+        LoginError::Rejected(error) => match classify(&error, "").error {
             // The server's message describes `HELLO`, which would not help the user.
             Error::Refused(Refusal::Auth(message)) if message.starts_with("NOAUTH") => {
                 let message = format!("{server} requires a password, but none was given");
@@ -215,13 +242,11 @@ pub(crate) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bo
                 Error::protocol(format!("{server} replied {} to the login", error.code()))
             }
             other => other,
-        };
-    }
-    match error.kind() {
-        ErrorKind::AuthenticationFailed => Error::Refused(Refusal::Auth(format!(
+        },
+        LoginError::WrongPassword => Error::Refused(Refusal::Auth(format!(
             "{server} rejected the user name or password"
         ))),
-        _ if error.is_connection_dropped() => {
+        LoginError::Io(cause) if is_closed => {
             let tls = if is_plaintext {
                 "requires TLS (rediss://) or "
             } else {
@@ -232,11 +257,11 @@ pub(crate) fn handshake_failed(error: RedisError, server: &str, is_plaintext: bo
                     "cannot connect to {server}: the connection was closed during the handshake; \
                      check that it is a Redis server, and whether it {tls}has too many clients"
                 ),
-                source: Some(Arc::new(error)),
+                source: Some(cause),
                 outcome_unknown: false,
             }
         }
-        _ => unreachable(server, error),
+        LoginError::Io(cause) => unreachable(server, cause),
     }
 }
 
@@ -253,10 +278,10 @@ pub(crate) fn unreachable(
 }
 
 /// Builds the error for a connection that was lost while a command may have been executing.
-pub(crate) fn connection_lost(server: &str, cause: RedisError) -> Error {
+pub(crate) fn connection_lost(server: &str, cause: Arc<io::Error>) -> Error {
     Error::Unavailable {
         message: format!("the connection to {server} was lost: {cause}"),
-        source: Some(Arc::new(cause)),
+        source: Some(cause),
         outcome_unknown: true,
     }
 }
@@ -266,11 +291,7 @@ mod tests {
     use super::*;
 
     fn classify_reply(reply: &str) -> ErrorClass {
-        let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
-        let redis::Value::ServerError(error) = value else {
-            panic!("{reply} is not an error");
-        };
-        classify(&error, "a key")
+        classify(&ServerError::new(reply), "a key")
     }
 
     #[test]
@@ -330,8 +351,11 @@ mod tests {
     #[test]
     fn credentials_echoed_by_the_server_are_removed() {
         let quoting = "ERR unknown command 'HELLO', with args beginning with: 'AUTH' 'u' 'hunter2'";
-        let value = redis::parse_redis_value(format!("-{quoting}\r\n").as_bytes()).unwrap();
-        let error = handshake_failed(value.extract_error().unwrap_err(), "host:1", true);
+        let error = handshake_failed(
+            LoginError::Rejected(ServerError::new(quoting)),
+            "host:1",
+            true,
+        );
         assert!(matches!(error, Error::Protocol(_)), "{error:?}");
         assert!(!format!("{error} {error:?}").contains("hunter2"));
     }

@@ -1,13 +1,13 @@
 //! The fuzz targets for address maps and server replies.
 
+use std::task::{Context, Waker};
 use std::time::Duration;
-
-use redis::Value;
 
 use super::address::Address;
 use super::connect::address_map::AddressMap;
 use super::error::{self, Redirect};
 use super::reply::{info_fields, pairs, string};
+use super::resp::{self, Decoder, ServerError, Value, cmd};
 use super::session::epoch;
 use super::session::master;
 use super::slots::{SLOTS, Slots, preferred_endpoints};
@@ -83,6 +83,39 @@ pub(crate) fn replies(input: &[u8]) {
     assert!(epoch.uptime >= Duration::from_secs(1_000));
 }
 
+/// Decodes a stream whole and in pieces. Also encodes its lines as a command, and reads them back.
+pub(crate) fn resp(input: &[u8]) {
+    let lines: Vec<_> = input.split(|byte| *byte == b'\n').collect();
+    let stream = lines.join(&b"\r\n"[..]);
+    let whole = read(&stream, usize::MAX);
+    assert_eq!(read(&stream, 1 + input.len() % 7), whole);
+
+    let mut command = cmd(&[]);
+    command.args(&lines);
+    let words = lines.iter().map(|line| Value::Bytes(line.to_vec()));
+    assert_eq!(
+        read(command.as_bytes(), 64),
+        [Value::Array(words.collect())]
+    );
+    assert!(resp::split(command.as_bytes()).flatten().eq(lines));
+}
+
+/// Returns the values before the first error, when `stream` arrives in pieces of `size` bytes.
+fn read(stream: &[u8], size: usize) -> Vec<Value> {
+    let (mut decoder, mut values) = (Decoder::default(), vec![]);
+    let mut context = Context::from_waker(Waker::noop());
+    for mut piece in stream.chunks(size) {
+        let end = decoder.poll_read(&mut context, &mut piece, |value| {
+            values.push(value);
+            Ok(())
+        });
+        if end.map(|error| error.kind()) != std::io::ErrorKind::UnexpectedEof.into() {
+            break;
+        }
+    }
+    values
+}
+
 /// Decodes replies from tokens that are separated by `|`. Unlike RESP, this has no lengths, so
 /// every mutation is valid.
 ///
@@ -101,10 +134,11 @@ fn decode(input: &[u8]) -> Vec<Value> {
                 collection(inner, token == b"}")
             }
             b"_" => Value::Nil,
-            [b':' | b'-', ..] => {
-                redis::parse_redis_value(&[token, b"\r\n"].concat()).unwrap_or(Value::Nil)
-            }
-            _ => Value::BulkString(token.to_vec()),
+            [b':', digits @ ..] => String::from_utf8_lossy(digits)
+                .parse()
+                .map_or(Value::Nil, Value::Int),
+            [b'-', text @ ..] => Value::ServerError(ServerError::new(text)),
+            _ => Value::Bytes(token.to_vec()),
         };
         items.push(value);
     }

@@ -1,10 +1,10 @@
 //! The health check: can every master serve requests now?
 
 use futures_util::future::try_join_all;
-use redis::Value;
 
 use super::connect::capabilities::PROBE_KEY;
 use super::error;
+use super::resp::{Value, cmd};
 use super::session::master;
 use super::session::state::Session;
 use super::topology::discovery::Discovery;
@@ -28,14 +28,14 @@ pub(crate) async fn check(discovery: &Discovery, deadline: Timestamp) -> Result<
 
 async fn ping(session: &Session, deadline: Timestamp) -> Result<()> {
     let connection = &session.connection;
-    let mut command = redis::cmd("PING");
+    let mut command = cmd(&["PING"]);
     if connection.capabilities.may_misroute_keys() {
         // A proxy replies to `PING` itself, even if it can reach no shard.
-        command = redis::cmd("EXISTS");
+        command = cmd(&["EXISTS"]);
         command.arg(PROBE_KEY);
     }
     // Locks work without this command, and a redirect shows that a cluster node is up.
-    if let Value::ServerError(rejection) = connection.send(command, deadline).await?
+    if let Value::ServerError(rejection) = connection.send(&command, deadline).await?
         && !error::refuses_command(&rejection)
         && error::classify(&rejection, "").redirect.is_none()
     {

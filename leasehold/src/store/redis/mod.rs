@@ -1,11 +1,11 @@
-//! The Redis store, which is the only module that uses the `redis` crate.
+//! The Redis store.
 //!
 //! Each master has one pipelined connection for commands, one for pub/sub once a caller waits, and
-//! one for renewals once a hold needs it. This module opens and supervises them. The `redis` crate
-//! only encodes commands and matches replies to them. It never reconnects or resends, which would
-//! hide unknown outcomes.
+//! one for renewals once a hold needs it. A connection never resends a request, which would hide an
+//! unknown outcome.
 //!
-//! A request passes through `request`, `topology`, `connection` and `pipeline`.
+//! A `request` asks the `topology` for its master's `session`, and is encoded by `resp`. The
+//! session's `io` task writes it.
 
 mod address;
 mod connect;
@@ -19,6 +19,7 @@ mod pubsub;
 mod pubsub_mode;
 mod reply;
 mod request;
+mod resp;
 mod scan;
 mod script;
 mod session;

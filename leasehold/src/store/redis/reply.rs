@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use redis::Value;
+use super::resp::Value;
 
 /// Returns a string or integer reply as text, or an empty string for any other type.
 pub(crate) fn string(reply: &Value) -> String {
     match reply {
-        Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Value::SimpleString(text) | Value::VerbatimString { text, .. } => text.clone(),
+        Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::Int(number) => number.to_string(),
         _ => String::new(),
     }

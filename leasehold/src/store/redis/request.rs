@@ -9,11 +9,12 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use redis::{Cmd, Value};
 
 use super::error::{ErrorClass, Redirect};
-use super::io::pipeline::{Commands, PendingReply};
+use super::io::handle::PendingReply;
+use super::io::queue::{Priority, Reply};
 use super::pubsub_mode::PubSubMode;
+use super::resp::{Commands, Value};
 use super::script;
 use super::script::ScriptMode;
 use super::session::master;
@@ -24,7 +25,6 @@ use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
 use crate::error::{Error, Result};
 use crate::op::{Native, Operation, Raw, Script};
-use crate::planted::{Fault, planted};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions};
 
 const MAX_REDIRECTS: u32 = 5;
@@ -54,26 +54,18 @@ fn submit_to<O: Operation>(
     op: O,
     options: RequestOptions,
 ) -> BoxFuture<'static, Outcome<O::Reply>> {
-    let request = Request {
+    let mut request = Request {
         slot: topology.route(|| op.keys().first().copied()),
         topology: Arc::clone(topology),
         idempotent: O::IDEMPOTENT,
         replicas,
         options,
+        sent: None,
     };
     let mut call = TypedCall { op, reply: None };
-    let (purpose, optimistic) = (request.options.purpose, request.options.optimistic);
-    let sent = match purpose {
-        Purpose::Check(_) => None,
-        Purpose::Call | Purpose::Renewal => request.open_session(&call),
-    };
-    let sent = sent.and_then(|session| request.send(&call, session, optimistic).ok());
+    request.send_if_connected(&call);
     Box::pin(async move {
-        let outcome = match sent {
-            Some(sent) => request.receive(&mut call, sent).await,
-            None => request.send_when_connected(&mut call, optimistic).await,
-        };
-        outcome.and_then(|()| {
+        request.finish(&mut call).await.and_then(|()| {
             call.reply
                 .ok_or_else(|| Error::protocol("the reply was not parsed"))
         })
@@ -84,7 +76,7 @@ fn submit_to<O: Operation>(
 trait Call: Send + Sync {
     fn script(&self) -> Script;
     fn keys(&self) -> Vec<&str>;
-    fn command(&self, scripts: ScriptMode, mode: PubSubMode) -> Cmd;
+    fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands);
     fn native(&self) -> Option<Native<'_>>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks>;
@@ -104,8 +96,8 @@ impl<O: Operation> Call for TypedCall<O> {
         self.op.keys()
     }
 
-    fn command(&self, scripts: ScriptMode, mode: PubSubMode) -> Cmd {
-        script::call(&self.op, scripts, mode)
+    fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands) {
+        script::call(&self.op, scripts, mode, commands);
     }
 
     fn native(&self) -> Option<Native<'_>> {
@@ -135,6 +127,7 @@ struct Request {
     idempotent: bool,
     replicas: u32,
     options: RequestOptions,
+    sent: Option<Sent>,
 }
 
 /// The node that a script call goes to.
@@ -149,11 +142,78 @@ struct Target {
 /// A command that is queued on a connection.
 struct Sent {
     target: Target,
-    reply: PendingReply<Value>,
+    reply: PendingReply,
     is_native: bool,
 }
 
+/// What follows a reply.
+enum Step<'a> {
+    Return(Outcome<()>),
+    Await(BoxFuture<'a, Outcome<()>>),
+}
+
+impl Step<'_> {
+    async fn run(self) -> Outcome<()> {
+        match self {
+            Self::Return(outcome) => outcome,
+            Self::Await(rest) => rest.await,
+        }
+    }
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        self.stop_waiting();
+    }
+}
+
 impl Request {
+    /// Sends the request unless it is sent, and takes it to its outcome.
+    async fn finish(&mut self, call: &mut dyn Call) -> Outcome<()> {
+        let Some(sent) = &mut self.sent else {
+            return self.send_when_connected(call).await;
+        };
+        let rest = {
+            let connection = &sent.target.session.connection;
+            let reply = connection
+                .receive(&mut sent.reply, self.options.deadline)
+                .await;
+            match self.on_reply(call, reply) {
+                Step::Return(outcome) => return outcome,
+                Step::Await(rest) => rest,
+            }
+        };
+        rest.await
+    }
+
+    /// Cancels the request if it is still queued.
+    fn stop_waiting(&mut self) -> Option<Sent> {
+        let mut sent = self.sent.take()?;
+        // An acquire that was never written needs no rollback, which would add to the backlog.
+        if sent.reply.cancel() {
+            self.on_not_executed(&sent.target);
+        }
+        Some(sent)
+    }
+
+    /// This says nothing about an earlier request of the hold, which may have been executed.
+    fn on_not_executed(&self, target: &Target) {
+        if !target.follows_pending {
+            self.options
+                .in_flight
+                .completed(target.session.connection.id);
+        }
+    }
+
+    fn send_if_connected(&mut self, call: &dyn Call) {
+        // A check must wait for earlier ones.
+        if !matches!(self.options.purpose, Purpose::Check(_))
+            && let Some(session) = self.open_session(call)
+        {
+            self.sent = self.send(call, session).ok();
+        }
+    }
+
     fn open_session(&self, call: &dyn Call) -> Option<Arc<Session>> {
         let key = (self.options.purpose != Purpose::Call).then(|| call.keys().first().copied());
         let renewal = key
@@ -162,7 +222,7 @@ impl Request {
         renewal.or_else(|| self.topology.try_session(self.slot))
     }
 
-    fn send(&self, call: &dyn Call, session: Arc<Session>, try_native: bool) -> Result<Sent> {
+    fn send(&self, call: &dyn Call, session: Arc<Session>) -> Result<Sent> {
         let capabilities = session.connection.capabilities;
         if capabilities.may_misroute_keys() {
             self.check_one_hash_tag(call)?;
@@ -171,19 +231,21 @@ impl Request {
             script::check_runs_before_6_2(call.script())?;
         }
         let mode = self.topology.pubsub_mode();
-        let native = try_native.then(|| call.native()).flatten();
-        let native = native.and_then(|op| native::commands(&op, mode, &session.delete_if_equal));
-        let is_native = native.is_some();
-        let commands = native.unwrap_or_else(|| {
-            session.load_once(call.script());
-            Commands::One(self.command(call, &session))
-        });
-        let target = self.mark_in_flight(session, false)?;
-        let (connection, in_flight) = (&target.session.connection, &self.options.in_flight);
-        let mut reply = connection.submit(commands);
-        if !target.follows_pending {
-            reply.only_request_of = Some((Arc::clone(in_flight), connection.id));
+        let mut commands = Commands::default();
+        if let Some(native) = self.options.optimistic.then(|| call.native()).flatten() {
+            native::add(&native, mode, &session.delete_if_equal, &mut commands);
         }
+        let is_native = commands.count() > 0;
+        if !is_native {
+            session.load_once(call.script());
+            call.encode(capabilities.scripts, mode, &mut commands);
+        }
+        let target = self.mark_in_flight(session, false)?;
+        let reply = target
+            .session
+            .connection
+            .handle
+            .submit(&commands, Priority::Normal);
         self.track(call, &target.session);
         Ok(Sent {
             target,
@@ -192,9 +254,22 @@ impl Request {
         })
     }
 
-    fn command(&self, call: &dyn Call, session: &Session) -> Cmd {
-        let scripts = session.connection.capabilities.scripts;
-        call.command(scripts, self.topology.pubsub_mode())
+    /// Sends the script again after `commands`, and returns all replies.
+    async fn resend(
+        &self,
+        call: &dyn Call,
+        target: &Target,
+        mut commands: Commands,
+        scripts: ScriptMode,
+    ) -> Result<Vec<Value>> {
+        if target.is_asking {
+            commands.cmd(&["ASKING"]);
+        }
+        call.encode(scripts, self.topology.pubsub_mode(), &mut commands);
+        let connection = &target.session.connection;
+        connection
+            .send_pipeline(&commands, self.options.deadline)
+            .await
     }
 
     /// Rejects a request whose keys a proxy may keep on different shards. The engine then sends one
@@ -219,11 +294,7 @@ impl Request {
         }
     }
 
-    fn send_when_connected<'a>(
-        &'a self,
-        call: &'a mut dyn Call,
-        try_native: bool,
-    ) -> BoxFuture<'a, Outcome<()>> {
+    fn send_when_connected<'a>(&'a mut self, call: &'a mut dyn Call) -> BoxFuture<'a, Outcome<()>> {
         Box::pin(async move {
             let session = match self.open_session(call) {
                 Some(session) => Ok(session),
@@ -238,10 +309,11 @@ impl Request {
                 }
                 _ => None,
             };
-            match (session.clone()).and_then(|session| self.send(call, session, try_native)) {
-                Ok(sent) => self.receive(call, sent).await,
-                Err(error) => Outcome::NotExecuted(error),
+            match session.clone().and_then(|session| self.send(call, session)) {
+                Ok(sent) => self.sent = Some(sent),
+                Err(error) => return Outcome::NotExecuted(error),
             }
+            self.finish(call).await
         })
     }
 
@@ -260,27 +332,36 @@ impl Request {
         })
     }
 
-    async fn receive(&self, call: &mut dyn Call, sent: Sent) -> Outcome<()> {
-        let (target, deadline) = (sent.target, self.options.deadline);
-        let connection = &target.session.connection;
-        let failure = match connection.receive(sent.reply, deadline).await {
-            Ok(reply) if sent.is_native => match native::script_reply(reply) {
-                Ok(raw) => return self.accept(call, &target, Ok(raw)).await,
-                Err(Value::ServerError(error)) if native::is_final(&error) => {
-                    Ok(Value::ServerError(error))
-                }
-                // The script handles a busy lock, and reports why a request is rejected.
-                Err(_) => {
-                    if !target.follows_pending {
-                        self.options.in_flight.completed(connection.id);
-                    }
-                    return self.send_when_connected(call, false).await;
-                }
-            },
-            failure @ (Ok(Value::ServerError(_)) | Err(_)) => failure,
-            Ok(reply) => return self.accept(call, &target, script::raw(reply)).await,
+    fn on_reply<'a>(&'a mut self, call: &'a mut dyn Call, reply: Result<Reply>) -> Step<'a> {
+        let Some(Sent {
+            target, is_native, ..
+        }) = self.stop_waiting()
+        else {
+            unreachable!("only a request that was sent has a reply");
         };
-        Box::pin(self.recover(call, target, failure)).await
+        let failure = match reply {
+            Ok(reply) if is_native => match (native::script_reply(&reply.values), &reply.values[0])
+            {
+                (Some(raw), _) => return self.accept(call, target, Ok(raw)),
+                (None, first @ Value::ServerError(error)) if native::is_final(error) => {
+                    Ok(first.clone())
+                }
+                (None, _) => return self.send_own_script(call, &target),
+            },
+            reply => match reply.map(Reply::into_last) {
+                failure @ (Ok(Value::ServerError(_)) | Err(_)) => failure,
+                Ok(reply) => return self.accept(call, target, script::raw(reply)),
+            },
+        };
+        Step::Await(Box::pin(self.recover(call, target, failure)))
+    }
+
+    /// Follows a shortcut that had no effect. The operation's script handles a busy lock, and
+    /// reports why a request is rejected.
+    fn send_own_script<'a>(&'a mut self, call: &'a mut dyn Call, target: &Target) -> Step<'a> {
+        self.on_not_executed(target);
+        self.options.optimistic = false;
+        Step::Await(self.send_when_connected(call))
     }
 
     /// Handles a missing reply or an error reply. Loads the script and follows redirects.
@@ -294,7 +375,7 @@ impl Request {
             let rejection = match self.load_if_missing(call, &target, reply).await {
                 Ok(Ok(reply)) => {
                     self.track(call, &target.session);
-                    return self.accept(call, &target, script::raw(reply)).await;
+                    return self.accept(call, target, script::raw(reply)).run().await;
                 }
                 Ok(Err(rejection)) => rejection,
                 Err(error) => {
@@ -327,9 +408,8 @@ impl Request {
                 Err(error) => return Outcome::NotExecuted(error),
             };
             target.session.load_once(call.script());
-            let command = self.command(call, &target.session);
-            let commands = script::pipeline(None, is_asking, &command);
-            let replies = target.session.connection.send_pipeline(commands, deadline);
+            let scripts = target.session.connection.capabilities.scripts;
+            let replies = self.resend(call, &target, Commands::default(), scripts);
             reply = replies.await.map(|mut all| all.pop().unwrap_or_default());
         }
         Outcome::NotExecuted(Error::unavailable(
@@ -348,24 +428,15 @@ impl Request {
     ) -> Result<Result<Value, ErrorClass>> {
         let mut reply = reply?;
         if script::is_missing(&reply) {
-            if planted(Fault::NoscriptIsBusy) {
-                return Ok(Ok(Value::Int(30_000)));
-            }
-            let command = self.command(call, &target.session);
-            let commands = script::pipeline(Some(call.script()), target.is_asking, &command);
-            let connection = &target.session.connection;
-            let mut replies = connection
-                .send_pipeline(commands, self.options.deadline)
-                .await?;
+            let load = script::source(call.script()).load();
+            let mut replies = self.resend(call, target, load, ScriptMode::Hash).await?;
             reply = replies.pop().unwrap_or_default();
             if script::is_missing(&reply) {
                 if let Some(Value::ServerError(rejection)) = replies.first() {
                     return Ok(Err(script::load_failed(rejection)));
                 }
                 // A proxy has loaded it on another shard, or the server has flushed it again.
-                let command = call.command(ScriptMode::Text, self.topology.pubsub_mode());
-                let commands = script::pipeline(None, target.is_asking, &command);
-                let replies = connection.send_pipeline(commands, self.options.deadline);
+                let replies = self.resend(call, target, Commands::default(), ScriptMode::Text);
                 reply = replies.await?.pop().unwrap_or_default();
                 if let Some(rejection) = script::eval_refused(&reply) {
                     return Ok(Err(rejection));
@@ -389,36 +460,49 @@ impl Request {
         if rejection.cross_slot {
             self.topology.enforce_slots();
         }
-        // The rejection says nothing about an earlier request, which may have been executed.
-        if rejection.no_effect && !target.follows_pending {
-            self.options.in_flight.completed(connection.id);
+        if rejection.no_effect {
+            self.on_not_executed(target);
         }
     }
 
     /// Parses a script's reply, and makes sure that the caller can rely on it.
-    async fn accept(
-        &self,
-        call: &mut dyn Call,
-        target: &Target,
+    fn accept<'a>(
+        &'a self,
+        call: &'a mut dyn Call,
+        target: Target,
         reply: Result<Raw>,
-    ) -> Outcome<()> {
-        let (session, options) = (&target.session, &self.options);
-        let (connection, in_flight) = (&session.connection, &options.in_flight);
+    ) -> Step<'a> {
+        let (connection, in_flight) = (&target.session.connection, &self.options.in_flight);
         let checks = match reply.and_then(|raw| call.set_reply(raw)) {
             Ok(checks) => checks,
             // A retry would get the same reply. The request stays in flight, so it is rolled back.
-            Err(error) => return Outcome::NotExecuted(error),
+            Err(error) => return Step::Return(Outcome::NotExecuted(error)),
         };
         in_flight.completed(connection.id);
+        if checks.reports_loss
+            || in_flight.is_pending()
+            || self.replicas > 0
+            || !connection.is_open()
+        {
+            return Step::Await(Box::pin(self.verify(call, target, checks)));
+        }
+        Step::Return(Outcome::Done(()))
+    }
+
+    async fn verify(&self, call: &dyn Call, target: Target, checks: ReplyChecks) -> Outcome<()> {
+        let (session, options) = (&target.session, &self.options);
+        let (connection, in_flight) = (&session.connection, &options.in_flight);
         // A script that reports a loss has changed nothing, so the caller can retry on the master.
         if checks.reports_loss
-            && let Err(error) = Box::pin(master::verify(connection, options.deadline)).await
+            && let Err(error) = master::verify(connection, options.deadline).await
         {
             return Outcome::NotExecuted(error);
         }
         let mut killed = Ok(());
         if let Some(oldest) = in_flight.oldest() {
-            killed = Box::pin(session.kill_earlier_connections(oldest, options.deadline)).await;
+            killed = session
+                .kill_earlier_connections(oldest, options.deadline)
+                .await;
         }
         if !checks.needs_replication && !options.sets_deadline {
             return Outcome::Done(());
@@ -428,7 +512,7 @@ impl Request {
         if let Err(error) = killed {
             return Outcome::Unknown(error);
         }
-        if let Err(error) = self.confirm_grant(call, target).await {
+        if let Err(error) = self.confirm_grant(call, &target).await {
             return Outcome::Unknown(error.with_unknown_outcome());
         }
         in_flight.completed(connection.id);
@@ -438,10 +522,10 @@ impl Request {
     /// Waits for the replicas, and checks that the server has not restarted since its reply.
     async fn confirm_grant(&self, call: &dyn Call, target: &Target) -> Result<()> {
         let (session, deadline) = (&target.session, self.options.deadline);
-        if self.replicas > 0 && !planted(Fault::ReplicasAreNotAwaited) {
+        if self.replicas > 0 {
             let (keys, replication) = (call.keys(), session.replication());
             let waited = replication.wait(&keys, target.is_asking, self.replicas, deadline);
-            let waited = Box::pin(waited).await;
+            let waited = waited.await;
             // The write that precedes `WAIT` has ended the tracking of its key.
             self.track(call, session);
             waited?;

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join};
-use redis::Value;
 
 use super::connect::identity::Identity;
 use super::error;
 use super::reply;
+use super::resp::{Value, cmd};
 use super::session::state::Session;
 use super::topology::router::Topology;
 use crate::error::{Error, Refusal, Result};
@@ -97,10 +97,13 @@ async fn scan(
     let Some(cursor) = cursor else {
         return Ok((None, vec![]));
     };
-    let mut scan = redis::cmd("SCAN");
+    let mut scan = cmd(&["SCAN"]);
     scan.arg(cursor).arg("MATCH").arg(server_pattern(pattern));
-    scan.arg("TYPE").arg(key_type).arg("COUNT").arg(PAGE_SIZE);
-    let (next, keys) = parse_page(session.connection.send(scan, deadline).await?)?;
+    scan.arg("TYPE")
+        .arg(key_type)
+        .arg("COUNT")
+        .number(PAGE_SIZE);
+    let (next, keys) = parse_page(session.connection.send(&scan, deadline).await?)?;
     let (mut names, mut binary) = (vec![], vec![]);
     for key in keys {
         match String::from_utf8(key) {
@@ -120,10 +123,10 @@ async fn scan(
 
 /// Reports another library's lock whose key no `&str` can name.
 async fn warn_if_lock(session: &Session, key: &[u8], deadline: Timestamp) {
-    let mut scan = redis::cmd("HSCAN");
+    let mut scan = cmd(&["HSCAN"]);
     // The pattern keeps an application's values out of the reply.
     scan.arg(key).arg(START).arg("MATCH").arg("????????-*:*");
-    let page = session.connection.send(scan, deadline).await;
+    let page = session.connection.send(&scan, deadline).await;
     let (_, fields) = page.and_then(parse_page).unwrap_or_default();
     let field = fields.first().map(|field| String::from_utf8_lossy(field));
     if field.is_some_and(|field| HoldId::is_lock_hold(field.trim_end_matches(":write"))) {
@@ -162,7 +165,7 @@ fn parse_page(page: Value) -> Result<(String, Vec<Vec<u8>>)> {
         ));
     };
     let name = |key: &Value| match key {
-        Value::BulkString(bytes) => Some(bytes.clone()),
+        Value::Bytes(bytes) => Some(bytes.clone()),
         _ => None,
     };
     Ok((

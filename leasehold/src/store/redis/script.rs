@@ -1,23 +1,15 @@
 //! Calls scripts by their hash or their text, and loads them on servers that lack them.
 
-use std::borrow::Cow;
 use std::sync::OnceLock;
-
-use redis::{Cmd, Pipeline, ServerError, ServerErrorKind, Value};
 
 use super::error::{self, ErrorClass};
 use super::pubsub_mode::PubSubMode;
+use super::resp::{Commands, ServerError, Value, cmd};
 use crate::error::{Error, Refusal, Result};
 use crate::op::{Args, Operation, Raw, SCRIPTS, Script, check};
-use crate::planted::{Fault, planted};
 
-/// Enough capacity to build a typical call without reallocating.
-const ARGS_CAPACITY: usize = 7;
-const BYTES_CAPACITY: usize = 256;
-
-/// The text and hash of each script that this process has used.
-static SOURCES: [OnceLock<(Cow<'static, str>, String)>; SCRIPTS.len()] =
-    [const { OnceLock::new() }; SCRIPTS.len()];
+/// The hash of each script that this process has used.
+static HASHES: [OnceLock<String>; SCRIPTS.len()] = [const { OnceLock::new() }; SCRIPTS.len()];
 
 /// How a connection calls scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,99 +28,44 @@ pub(crate) struct Source<'a> {
 }
 
 impl Source<'_> {
-    pub(crate) fn load(self) -> Cmd {
-        let mut load = redis::cmd("SCRIPT");
-        load.arg("LOAD").arg(self.text);
-        load
+    pub(crate) fn load(self) -> Commands {
+        cmd(&["SCRIPT", "LOAD", self.text])
     }
 
-    /// Writes a call, up to and including its keys, to an empty command.
-    pub(crate) fn call(self, mode: ScriptMode, keys: &[&str], command: &mut Cmd) {
-        match mode {
-            ScriptMode::Hash => command.arg("EVALSHA").arg(self.hash),
-            ScriptMode::Text => command.arg("EVAL").arg(self.text),
+    /// Adds a call, up to and including its keys.
+    pub(crate) fn call(self, mode: ScriptMode, keys: &[&str], commands: &mut Commands) {
+        let start = match mode {
+            ScriptMode::Hash => ["EVALSHA", self.hash],
+            ScriptMode::Text => ["EVAL", self.text],
         };
-        command.arg(keys.len()).arg(keys);
+        commands.cmd(&start).number(keys.len()).args(keys);
     }
 }
 
-/// The planted faults that patch a script: the fault, the script, a pattern and its replacement.
-const PATCHES: [(Fault, &str, &str, &str); 5] = [
-    (
-        Fault::ScriptWithoutOwner,
-        "mutex_release",
-        "count < 1 or",
-        "",
-    ),
-    (
-        Fault::ScriptWithoutTtl,
-        "mutex_acquire",
-        "(is_new or lock_ttl < tonumber(ttl))",
-        "false",
-    ),
-    (
-        Fault::ScriptForgetsRequests,
-        "semaphore_add",
-        "if stored then",
-        "if false then",
-    ),
-    (
-        Fault::ScriptCountsDownAgain,
-        "latch_count_down",
-        "if stored then",
-        "if false then",
-    ),
-    (
-        Fault::ScriptKeepsDeadPermits,
-        "permit_acquire",
-        "'-inf', now",
-        "'-inf', 0",
-    ),
-];
+/// Returns the hash by which servers know a script.
+pub(crate) fn hash(text: &str) -> String {
+    sha1_smol::Sha1::from(text).digest().to_string()
+}
 
-/// Returns the source that servers receive.
-fn text(script: &Script) -> Cow<'static, str> {
-    for (fault, name, pattern, replacement) in PATCHES {
-        if name == script.name && planted(fault) {
-            return script.text.replace(pattern, replacement).into();
-        }
+pub(crate) fn source(script: Script) -> Source<'static> {
+    Source {
+        text: script.text,
+        hash: HASHES[script.index].get_or_init(|| hash(script.text)),
     }
-    script.text.into()
 }
 
-fn source(script: Script) -> Source<'static> {
-    let (text, hash) = SOURCES[script.index].get_or_init(|| {
-        let text = text(&script);
-        let hash = redis::Script::new(&text).get_hash().to_owned();
-        (text, hash)
-    });
-    Source { text, hash }
-}
-
-/// Builds the `SCRIPT LOAD` for a script.
-pub(crate) fn load(script: Script) -> Cmd {
-    source(script).load()
-}
-
-/// Builds the call for an operation, whose script publishes as `kind` requires.
-pub(crate) fn call<O: Operation>(op: &O, mode: ScriptMode, kind: PubSubMode) -> Cmd {
-    pack(O::SCRIPT, &op.keys(), &|args| op.args(args), mode, kind)
-}
-
-fn pack(
-    script: Script,
-    keys: &[&str],
-    add: &dyn Fn(&mut Args<'_>),
+/// Adds the call for an operation, whose script publishes as `kind` requires.
+pub(crate) fn call<O: Operation>(
+    op: &O,
     mode: ScriptMode,
     kind: PubSubMode,
-) -> Cmd {
-    let mut call = Cmd::with_capacity(ARGS_CAPACITY, BYTES_CAPACITY);
-    source(script).call(mode, keys, &mut call);
-    let mut take = |arg: &[u8]| {
-        call.arg(arg);
+    commands: &mut Commands,
+) {
+    source(O::SCRIPT).call(mode, &op.keys(), commands);
+    let mut add = |arg: &[u8]| {
+        commands.arg(arg);
     };
-    add(&mut Args::new(kind.publish(), &mut take));
-    call
+    op.args(&mut Args::new(kind.publish(), &mut add));
 }
 
 /// Classifies the error of a call. Many servers do not say which permission is missing, so this
@@ -161,26 +98,9 @@ fn commands(script: &str) -> Vec<&str> {
     commands
 }
 
-/// Prefixes a call with `SCRIPT LOAD` for a server that lacks the script, and with `ASKING` for a
-/// node that is importing the slot.
-pub(crate) fn pipeline(missing: Option<Script>, is_asking: bool, call: &Cmd) -> Pipeline {
-    let mut pipeline = redis::pipe();
-    if let Some(script) = missing {
-        pipeline.add_command(load(script));
-    }
-    if is_asking {
-        pipeline.cmd("ASKING");
-    }
-    pipeline.add_command(call.clone());
-    pipeline
-}
-
 /// Returns `true` for `NOSCRIPT`, which means that nothing was executed.
 pub(crate) fn is_missing(reply: &Value) -> bool {
-    let Value::ServerError(error) = reply else {
-        return false;
-    };
-    error.kind() == Some(ServerErrorKind::NoScript)
+    matches!(reply, Value::ServerError(error) if error.code() == "NOSCRIPT")
 }
 
 /// Classifies the rejection of a `SCRIPT LOAD` after which the script was still missing.
@@ -234,13 +154,9 @@ pub(crate) fn raw(reply: Value) -> Result<Raw> {
     Ok(match reply {
         Value::Nil => Raw::Nil,
         Value::Int(value) => Raw::Int(value),
-        Value::Boolean(value) => Raw::Int(value.into()),
-        Value::BulkString(bytes) => Raw::Bytes(bytes),
-        Value::SimpleString(text) => Raw::Bytes(text.into_bytes()),
+        Value::Bytes(bytes) => Raw::Bytes(bytes),
         Value::Okay => Raw::Bytes(b"OK".to_vec()),
-        Value::Array(items) | Value::Set(items) => {
-            Raw::List(items.into_iter().map(raw).collect::<Result<_>>()?)
-        }
+        Value::Array(items) => Raw::List(items.into_iter().map(raw).collect::<Result<_>>()?),
         other => return Err(Error::protocol(format!("a script returned {other:?}"))),
     })
 }
@@ -252,19 +168,16 @@ mod tests {
     use crate::op::mutex::Inspect;
 
     #[test]
-    fn every_planted_patch_matches_exactly_once() {
-        for (_, name, pattern, _) in PATCHES {
-            let script = SCRIPTS.iter().find(|script| script.name == name).unwrap();
-            assert_eq!(script.text.matches(pattern).count(), 1, "{name}");
-        }
-    }
-
-    #[test]
     fn a_call_names_hash_keys_and_arguments() {
         let name = Name::new("a b").unwrap();
-        let packed =
-            call(&Inspect { name }, ScriptMode::Hash, PubSubMode::Global).get_packed_command();
-        let packed = String::from_utf8(packed).unwrap();
+        let mut packed = Commands::default();
+        call(
+            &Inspect { name },
+            ScriptMode::Hash,
+            PubSubMode::Global,
+            &mut packed,
+        );
+        let packed = str::from_utf8(packed.as_bytes()).unwrap();
         let hash = source(Inspect::SCRIPT).hash;
         assert_eq!(hash.len(), 40);
         assert!(packed.contains(hash) && packed.ends_with("$1\r\n1\r\n$3\r\na b\r\n"));
@@ -279,10 +192,7 @@ mod tests {
                 "commands: hdel, hgetall, hlen, pttl",
             ),
         ] {
-            let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
-            let Value::ServerError(error) = value else {
-                panic!("{reply} is not an error");
-            };
+            let error = ServerError::new(reply);
             let error = refused(&error, Inspect::SCRIPT, &["n"]).error.to_string();
             assert!(error.ends_with(expected), "{error}");
         }
@@ -293,6 +203,6 @@ mod tests {
         let reply = Value::Array(vec![Value::Int(-2), Value::Nil, Value::Okay]);
         let want = vec![Raw::Int(-2), Raw::Nil, Raw::Bytes(b"OK".to_vec())];
         assert_eq!(raw(reply).unwrap(), Raw::List(want));
-        assert!(raw(Value::Array(vec![Value::Double(1.0)])).is_err());
+        assert!(raw(Value::Array(vec![Value::Map(vec![])])).is_err());
     }
 }

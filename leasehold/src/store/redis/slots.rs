@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crc::{CRC_16_XMODEM, Crc};
-use redis::Value;
 
 use super::address::Address;
 use super::reply::string;
+use super::resp::Value;
 
 /// The number of hash slots in a cluster.
 pub(crate) const SLOTS: u16 = 16_384;
@@ -234,7 +234,7 @@ e7d1 10.0.0.1:4@11004,,tls-port=0 myself,master - 0 0 1 connected 0-5460
 
     #[test]
     fn preferred_endpoints_override_node_addresses() {
-        let bulk = |text: &str| Value::BulkString(text.into());
+        let bulk = |text: &str| Value::Bytes(text.into());
         let server = |host, port, id| Value::Array(vec![host, Value::Int(port), bulk(id)]);
         let range = |server| Value::Array(vec![Value::Int(0), Value::Int(1), server]);
         let reply = Value::Array(vec![

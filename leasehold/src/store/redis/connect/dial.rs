@@ -8,14 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use redis::{PushInfo, RedisError};
 use tokio::net::TcpStream;
 use tokio::runtime;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use super::address_map::AddressMap;
-use super::capabilities::{Failure, Negotiation, Stream};
+use super::negotiation::{Failure, Negotiation, RawConnection};
 use super::reauth::Reauthentication;
 use super::settings::Settings;
 use crate::error::{Error, Refusal, Result};
@@ -23,9 +20,10 @@ use crate::model::Timestamp;
 use crate::platform::{self, Socket};
 use crate::store::credentials::{Credentials, Login};
 use crate::store::redis::address::Address;
-use crate::store::redis::error;
-use crate::store::redis::io::handle::{Dialect, Handle};
-use crate::store::redis::io::pipeline::{Commands, RequestQueue};
+use crate::store::redis::error::{self, LoginError};
+use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::io::handle::Handle;
+use crate::store::redis::io::task::{Pushes, Stream};
 use crate::store::redis::tls::{self, Tls};
 use crate::store::url::{Host, StoreUrl};
 use crate::store::{Clock, SharedClientInfo};
@@ -70,17 +68,6 @@ enum Transport {
         tls: Option<Tls>,
     },
     Unix(PathBuf),
-}
-
-/// An authenticated connection.
-#[derive(Debug)]
-pub(crate) struct RawConnection {
-    /// For handshakes and control connections, whose requests are written at once.
-    pub(crate) handle: Handle,
-    /// For the requests of concurrent callers.
-    pub(crate) queue: RequestQueue,
-    /// The connection's tasks. Dropping them and `queue` closes it.
-    pub(crate) tasks: JoinSet<()>,
 }
 
 impl Endpoint {
@@ -168,16 +155,16 @@ impl Endpoint {
     /// Connects and authenticates, then runs `handshake` within the same timeout.
     pub(crate) async fn dial<T>(
         &self,
-        pushes: Option<mpsc::UnboundedSender<PushInfo>>,
-        handshake: impl AsyncFnOnce(&Self, &mut Handle) -> Result<T>,
+        pushes: Option<Pushes>,
+        handshake: impl AsyncFnOnce(&Self, &Handle) -> Result<T>,
     ) -> Result<(RawConnection, T)> {
         let deadline = Clock::Boot.now().after(self.connect_timeout);
         let in_tls_handshake = AtomicBool::new(false);
         let credentials = self.credentials(deadline).await?;
         let setup = async {
             let opened = self.open(credentials, pushes, deadline, &in_tls_handshake);
-            let mut connection = opened.await?;
-            let reply = handshake(self, &mut connection.handle).await?;
+            let connection = opened.await?;
+            let reply = handshake(self, &connection.handle).await?;
             Ok((connection, reply))
         };
         Clock::Boot
@@ -226,12 +213,16 @@ impl Endpoint {
     }
 
     /// Converts the failure of a login.
-    pub(crate) fn login_failed(&self, cause: RedisError, used: Option<&Credentials>) -> Error {
+    pub(crate) fn login_failed(&self, cause: LoginError, used: Option<&Credentials>) -> Error {
         let server = self.to_string();
         let is_plaintext = matches!(self.transport, Transport::Tcp { tls: None, .. });
         // With TLS 1.3, the server rejects a client certificate after the TLS handshake.
-        let error = tls::classify(&cause, &server)
-            .unwrap_or_else(|| error::handshake_failed(cause, &server, is_plaintext));
+        let tls_error = match &cause {
+            LoginError::Io(cause) => tls::classify(&**cause, &server),
+            LoginError::Rejected(_) | LoginError::WrongPassword => None,
+        };
+        let error =
+            tls_error.unwrap_or_else(|| error::handshake_failed(cause, &server, is_plaintext));
         if let Error::Refused(Refusal::Auth(reason)) = &error {
             self.login.on_rejected(used);
             // A server that has accepted the provider's credentials is probably rotating them.
@@ -247,7 +238,7 @@ impl Endpoint {
     async fn open(
         &self,
         credentials: Option<Credentials>,
-        pushes: Option<mpsc::UnboundedSender<PushInfo>>,
+        pushes: Option<Pushes>,
         deadline: Timestamp,
         in_tls_handshake: &AtomicBool,
     ) -> Result<RawConnection> {
@@ -257,32 +248,27 @@ impl Endpoint {
             database: self.database,
             previous: self.dialect(),
         };
-        let (handle, io) = match negotiation.run(pushes).await {
+        let mut connection = match negotiation.run(pushes).await {
             Ok(negotiated) => negotiated,
             Err(Failure::Connect(error)) => return Err(error),
             Err(Failure::Login(cause)) => {
                 return Err(self.login_failed(cause, credentials.as_ref()));
             }
         };
-        let queue = RequestQueue::new(handle.clone(), io);
         self.login_succeeded(credentials.as_ref());
-        self.history.lock().dialect = Some(handle.dialect);
-        let mut tasks = JoinSet::new();
-        let current = runtime::Handle::current();
-        queue.driver.set_owner(&current, |task| tasks.spawn(task));
+        self.history.lock().dialect = Some(connection.handle.dialect);
         if self.login.provider.is_some() {
-            let queue = queue.clone();
+            let handle = connection.handle.clone();
             let task = self.reauthentication(credentials).run(move |auth| {
-                let mut reply = queue.submit(Commands::One(auth));
-                async move { reply.receive().await.ok() }
+                let handle = handle.clone();
+                async move { handle.send(&auth).await.ok() }
             });
-            tasks.spawn_on(task, self.renewal_runtime.as_ref().unwrap_or(&current));
+            let current = runtime::Handle::current();
+            connection
+                .tasks
+                .spawn_on(task, self.renewal_runtime.as_ref().unwrap_or(&current));
         }
-        Ok(RawConnection {
-            handle,
-            queue,
-            tasks,
-        })
+        Ok(connection)
     }
 
     async fn open_stream(
@@ -405,10 +391,7 @@ mod tests {
             dialect: Some(Dialect::Resp3),
             rejected_at: Some(Clock::Boot.now().before(ROTATION_GRACE)),
         };
-        let reject = || {
-            let cause = (redis::ErrorKind::AuthenticationFailed, "wrong password");
-            endpoint.login_failed(cause.into(), None)
-        };
+        let reject = || endpoint.login_failed(LoginError::WrongPassword, None);
         assert!(matches!(reject(), Error::Refused(Refusal::Auth(_))));
         endpoint.login_succeeded(None);
         assert!(reject().is_retryable());

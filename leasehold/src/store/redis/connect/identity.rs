@@ -4,12 +4,11 @@
 //! between clients, and stay connected while they restart. A feature that one proxy lacks proves
 //! nothing about the next, so both answers need evidence, and many connections give neither.
 
-use redis::{Pipeline, Value};
-
 use crate::error::Result;
 use crate::store::redis::error;
-use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::reply::{pairs, string};
+use crate::store::redis::resp::{Commands, Value};
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
@@ -33,14 +32,14 @@ pub(crate) struct Introduction {
 
 impl Introduction {
     /// Returns a pipeline that starts with the commands that identify the server.
-    pub(crate) fn request(dialect: Dialect) -> Pipeline {
-        let mut pipeline = redis::pipe();
-        pipeline.cmd("ROLE").cmd("CLIENT").arg("INFO");
+    pub(crate) fn request(dialect: Dialect) -> Commands {
+        let mut pipeline = Commands::default();
+        pipeline.cmd(&["ROLE"]).cmd(&["CLIENT", "INFO"]);
         // The `redis` crate discards the reply to the first `HELLO`.
         if dialect == Dialect::Resp3 {
-            pipeline.cmd("HELLO").arg(3);
+            pipeline.cmd(&["HELLO", "3"]);
         } else {
-            pipeline.cmd("HELLO").arg(2).cmd("TIME");
+            pipeline.cmd(&["HELLO", "2"]).cmd(&["TIME"]);
         }
         pipeline
     }
@@ -132,9 +131,8 @@ mod tests {
 
     #[test]
     fn either_role_or_time_identifies_envoy() {
-        let array = |items: [&str; 2]| {
-            Value::Array(items.map(|item| Value::BulkString(item.into())).into())
-        };
+        let array =
+            |items: [&str; 2]| Value::Array(items.map(|item| Value::Bytes(item.into())).into());
         let nested = |role| Value::Array(vec![array([role, "0"])]);
         assert!(is_envoy(Some(&nested("master")), None));
         assert!(is_envoy(None, Some(&array(["1", "1000000"]))));
@@ -148,8 +146,7 @@ mod tests {
     fn one_server_needs_three_consistent_replies() {
         let identity = |program: &str, role: &str, client_info: &str| {
             let hello = format!("%2\r\n+server\r\n+{program}\r\n+id\r\n:7");
-            let parse = |reply| redis::parse_redis_value(format!("{reply}\r\n").as_bytes());
-            let replies = [role, client_info, &hello].map(|reply| parse(reply).unwrap());
+            let replies = [role, client_info, &hello].map(crate::store::redis::resp::parse);
             Introduction::parse(Dialect::Resp3, &mut replies.into_iter()).map(|it| it.identity())
         };
         let (master, denied, unknown) = ("*1\r\n+master", "-NOPERM no", "-ERR unknown command");

@@ -5,5 +5,6 @@ pub(super) mod backoff;
 pub(super) mod capabilities;
 pub(super) mod dial;
 pub(super) mod identity;
+pub(super) mod negotiation;
 pub(super) mod reauth;
 pub(super) mod settings;

@@ -3,12 +3,11 @@
 use std::future::pending;
 use std::time::Duration;
 
-use redis::{Cmd, Value};
-
 use crate::error::{Error, Refusal, Result};
 use crate::model::Backoff;
 use crate::store::Clock;
 use crate::store::credentials::{Credentials, Login};
+use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::telemetry::log;
 
 /// Limits the rate of attempts while a provider keeps returning a token that is about to expire.
@@ -31,7 +30,7 @@ impl Reauthentication {
     ///
     /// A failure leaves the connection open: it stays authenticated until the server decides
     /// otherwise.
-    pub(crate) async fn run<F>(mut self, send: impl Fn(Cmd) -> F)
+    pub(crate) async fn run<F>(mut self, send: impl Fn(Commands) -> F)
     where
         F: Future<Output = Option<Value>>,
     {
@@ -68,7 +67,7 @@ impl Reauthentication {
         pending::<()>().await;
     }
 
-    async fn authenticate<F>(&self, send: &impl Fn(Cmd) -> F) -> Result<Credentials>
+    async fn authenticate<F>(&self, send: &impl Fn(Commands) -> F) -> Result<Credentials>
     where
         F: Future<Output = Option<Value>>,
     {
@@ -88,11 +87,11 @@ impl Reauthentication {
 }
 
 /// Builds the `AUTH` for `credentials`.
-pub(crate) fn auth(credentials: &Credentials) -> Cmd {
-    let mut auth = redis::cmd("AUTH");
-    auth.arg(credentials.named_user())
-        .arg(&credentials.password);
-    auth
+pub(crate) fn auth(credentials: &Credentials) -> Commands {
+    match credentials.named_user() {
+        Some(user) => cmd(&["AUTH", user, &credentials.password]),
+        None => cmd(&["AUTH", &credentials.password]),
+    }
 }
 
 #[cfg(test)]
@@ -127,10 +126,10 @@ mod tests {
         };
         let (sender, mut sent) = mpsc::unbounded_channel();
         tokio::spawn(reauthentication.run(move |command| {
-            let text = String::from_utf8(command.get_packed_command()).unwrap();
+            let text = String::from_utf8(command.as_bytes().to_vec()).unwrap();
             let words: Vec<_> = text.lines().skip(2).step_by(2).collect();
             sender.send(words.join(" ")).unwrap();
-            std::future::ready(redis::parse_redis_value(b"-WRONGPASS no\r\n").ok())
+            std::future::ready(Some(crate::store::redis::resp::parse("-WRONGPASS no")))
         }));
         assert_eq!(sent.recv().await.unwrap(), "AUTH app token1");
         assert_eq!(sent.recv().await.unwrap(), "AUTH app token2");

@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use redis::Value;
-
 use super::probe::{ProbeConnection, command, error_message};
 use super::scripts::try_call;
 use crate::error::{Error, Refusal, Result};
 use crate::model::hold::RECORD_PREFIX;
 use crate::model::{Finding, Name, Severity, Topic};
 use crate::store::redis::error;
-use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script::ScriptMode;
 
 /// The parameters for probing one server.
@@ -95,11 +94,11 @@ impl Access {
         probe: &AclProbe,
     ) -> Result<()> {
         let key = probe.name.as_str();
-        let mut pipeline = redis::pipe();
+        let mut pipeline = Commands::default();
         for (_, template) in PROBE_COMMANDS {
-            pipeline.add_command(command(template, key));
+            pipeline.append(&command(template, key));
         }
-        pipeline.add_command(command("DEL KEY", key));
+        pipeline.append(&command("DEL KEY", key));
         let replies = connection.send_pipeline(&pipeline).await?;
         for ((rule, _), reply) in PROBE_COMMANDS.iter().zip(&replies) {
             self.record_command(rule, reply);
@@ -127,7 +126,7 @@ impl Access {
         probe: &AclProbe,
     ) -> Result<()> {
         let publish = probe.kind.publish();
-        let (mut pipeline, mut rules) = (redis::pipe(), vec![]);
+        let (mut pipeline, mut rules) = (Commands::default(), vec![]);
         for requirement in &REQUIREMENTS {
             rules.extend(requirement.patterns(&probe.wildcard));
             for pattern in requirement.patterns(&probe.name) {
@@ -137,7 +136,7 @@ impl Access {
                     Some(_) => format!("{publish} KEY x"),
                     None => "DEL KEY".to_owned(),
                 };
-                pipeline.add_command(command(&template, &pattern[1..]));
+                pipeline.append(&command(&template, &pattern[1..]));
             }
         }
         let replies = connection.send_pipeline(&pipeline).await?;

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use redis::{Cmd, Pipeline, PushInfo, RedisError, Value};
-use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::task::JoinSet;
 
 use crate::error::{Error, Result};
@@ -14,8 +12,11 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::is_envoy;
 use crate::store::redis::error;
-use crate::store::redis::io::handle::{Dialect, Handle};
+use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::io::handle::Handle;
+use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::reply::{info_fields, pair_list, string};
+use crate::store::redis::resp::{Commands, Value, cmd};
 
 /// The parameters to read with `CONFIG GET`.
 const SETTINGS: [&str; 7] = [
@@ -79,12 +80,12 @@ impl ServerInfo {
         connection: &mut ProbeConnection,
         server: Endpoint,
     ) -> Result<Self> {
-        let mut pipeline = redis::pipe();
+        let mut pipeline = Commands::default();
         // An Active-Active database of Redis Enterprise has this additional section.
-        pipeline.cmd("INFO").cmd("INFO").arg("crdt");
-        pipeline.cmd("ROLE").cmd("TIME");
+        pipeline.cmd(&["INFO"]).cmd(&["INFO", "crdt"]);
+        pipeline.cmd(&["ROLE"]).cmd(&["TIME"]);
         for setting in SETTINGS {
-            pipeline.cmd("CONFIG").arg("GET").arg(setting);
+            pipeline.cmd(&["CONFIG", "GET", setting]);
         }
         let replies = connection.send_pipeline(&pipeline).await?;
         let sections = replies.iter().take(2);
@@ -294,20 +295,17 @@ pub(super) struct ProbeConnection {
     handle: Handle,
     server: String,
     timeout: Duration,
-    _pushes: UnboundedReceiver<PushInfo>,
     _tasks: JoinSet<()>,
 }
 
 impl ProbeConnection {
     /// Connects and authenticates. `timeout` applies to each later request.
     pub(super) async fn connect(server: &Endpoint, timeout: Duration) -> Result<Self> {
-        let (sender, pushes) = mpsc::unbounded_channel();
-        let (connection, ()) = server.dial(Some(sender), async |_, _| Ok(())).await?;
+        let (connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
         Ok(Self {
             handle: connection.handle,
             server: server.to_string(),
             timeout,
-            _pushes: pushes,
             _tasks: connection.tasks,
         })
     }
@@ -316,21 +314,16 @@ impl ProbeConnection {
         self.handle.dialect
     }
 
-    pub(super) async fn send(&mut self, command: &Cmd) -> Result<Value> {
-        let mut handle = self.handle.clone();
-        self.await_reply(handle.send(command)).await
+    pub(super) async fn send(&mut self, command: &Commands) -> Result<Value> {
+        self.await_reply(self.handle.send(command)).await
     }
 
-    pub(super) async fn send_pipeline(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>> {
-        let mut handle = self.handle.clone();
-        let request = handle.send_pipeline(pipeline);
+    pub(super) async fn send_pipeline(&mut self, pipeline: &Commands) -> Result<Vec<Value>> {
+        let request = self.handle.send_pipeline(pipeline);
         self.await_reply(request).await
     }
 
-    async fn await_reply<T>(
-        &self,
-        request: impl Future<Output = Result<T, RedisError>>,
-    ) -> Result<T> {
+    async fn await_reply<T>(&self, request: impl Future<Output = IoResult<T>>) -> Result<T> {
         let deadline = Clock::Boot.now().after(self.timeout);
         match Clock::Boot.timeout_at(deadline, request).await {
             Some(reply) => reply.map_err(|cause| error::connection_lost(&self.server, cause)),
@@ -340,12 +333,9 @@ impl ProbeConnection {
 }
 
 /// Builds a command from a space-separated template, substituting `key` for `KEY`.
-pub(super) fn command(template: &str, key: &str) -> Cmd {
-    let mut command = Cmd::new();
-    for word in template.split(' ') {
-        command.arg(if word == "KEY" { key } else { word });
-    }
-    command
+pub(super) fn command(template: &str, key: &str) -> Commands {
+    let substitute = |word| if word == "KEY" { key } else { word };
+    cmd(&template.split(' ').map(substitute).collect::<Vec<_>>())
 }
 
 /// Returns the message of an error reply.
@@ -368,7 +358,7 @@ mod tests {
 
     #[test]
     fn parses_the_role_and_replication_peers() {
-        let bulk = |text: &str| Value::BulkString(text.into());
+        let bulk = |text: &str| Value::Bytes(text.into());
         let fields = Value::Array(vec![bulk("10.0.0.2"), bulk("7"), bulk("99")]);
         let replicas = Value::Array(vec![fields]);
         let at = |host: &str| Address {

@@ -1,11 +1,11 @@
 //! Probes how a server accepts Lua scripts, and whether it runs them atomically.
 
 use futures_util::future::try_join_all;
-use redis::{Cmd, Pipeline, Value};
 
 use super::probe::{ProbeConnection, error_message};
 use crate::error::Result;
-use crate::store::redis::script::{ScriptMode, Source};
+use crate::store::redis::resp::{Commands, Value};
+use crate::store::redis::script::{self, ScriptMode, Source};
 
 const EMPTY_SCRIPT: &str = "return 1";
 const RACE_SCRIPT: &str = include_str!("race.lua");
@@ -14,17 +14,20 @@ const RACE_CONNECTIONS: usize = 3;
 const RACE_CALLS: usize = 5;
 
 /// Builds a pipeline that calls the script `text` on `key` `count` times.
-fn calls(mode: ScriptMode, text: &str, key: &str, arg: usize, count: usize) -> Pipeline {
-    let script = redis::Script::new(text);
-    let hash = script.get_hash();
-    let (source, mut pipeline, mut call) = (Source { text, hash }, redis::pipe(), Cmd::new());
+fn calls(mode: ScriptMode, text: &str, key: &str, arg: usize, count: usize) -> Commands {
+    let hash = &script::hash(text);
+    let (source, mut pipeline, mut call) = (
+        Source { text, hash },
+        Commands::default(),
+        Commands::default(),
+    );
     if mode == ScriptMode::Hash {
-        pipeline.add_command(source.load());
+        pipeline.append(&source.load());
     }
     source.call(mode, &[key], &mut call);
-    call.arg(arg);
+    call.number(arg);
     for _ in 0..count {
-        pipeline.add_command(call.clone());
+        pipeline.append(&call);
     }
     pipeline
 }

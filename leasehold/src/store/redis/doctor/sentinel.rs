@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use redis::Value;
 use tokio::task::JoinSet;
 
 use super::format::unseen;
@@ -13,6 +12,7 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::error;
 use crate::store::redis::reply::pairs;
+use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::topology::sentinel::{Group, parse_address};
 
 /// With fewer sentinels, one host failure may leave no majority.
@@ -97,9 +97,9 @@ async fn query(
     sentinel: String,
     service: &str,
 ) -> Result<SentinelReport> {
-    let mut pipeline = redis::pipe();
+    let mut pipeline = Commands::default();
     for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM"] {
-        pipeline.add_command(command(&format!("SENTINEL {subcommand} KEY"), service));
+        pipeline.append(&command(&format!("SENTINEL {subcommand} KEY"), service));
     }
     let replies = connection.send_pipeline(&pipeline).await?;
     let [state, master, quorum] = replies.as_slice() else {

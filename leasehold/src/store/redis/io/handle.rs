@@ -1,104 +1,267 @@
-//! Writes commands to a connection, except those that would make the server close it.
+//! Submits requests to one connection, and waits for their replies.
 
-use redis::aio::MultiplexedConnection;
-use redis::{Arg, Cmd, Pipeline, RedisResult, Value};
+use std::fmt;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
-/// The commands that a [`Dialect::Minimal`] server receives. Locks need nothing else.
-const MINIMAL_COMMANDS: [&str; 8] = [
-    "AUTH", "DEL", "EVAL", "EVALSHA", "EXISTS", "HDEL", "PING", "SET",
-];
+use super::dialect::{self, Dialect, Withheld};
+use super::driver::{Driver, Standby};
+use super::queue::{IoResult, Priority, Queue, Reply, Ticket};
+use super::task::{Pushes, Stream, Task};
+use crate::model::Timestamp;
+use crate::store::redis::resp::{Commands, Value};
+use crate::threads::is_renewal_thread;
 
-/// The protocol that a server speaks.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Dialect {
-    Resp3,
-    /// The server rejects `HELLO 3`.
-    Resp2,
-    /// RESP2 through a proxy that closes the connection on an unknown command, as twemproxy does.
-    Minimal,
-}
-
-/// A handle to a connection's I/O task. A server error is an ordinary reply.
-#[derive(Clone, Debug)]
+/// A handle to a connection's task. A server error is an ordinary reply.
+#[derive(Clone)]
 pub(crate) struct Handle {
-    connection: MultiplexedConnection,
+    queue: Arc<Queue>,
+    pub(crate) driver: Arc<Driver>,
     pub(crate) dialect: Dialect,
 }
 
 impl Handle {
-    pub(crate) fn new(connection: MultiplexedConnection, dialect: Dialect) -> Self {
+    /// Creates the task for `stream`, which runs once its driver has an owner.
+    pub(crate) fn new(stream: Box<dyn Stream>, dialect: Dialect, pushes: Option<Pushes>) -> Self {
+        let queue = Arc::default();
         Self {
-            connection,
+            driver: Driver::new(Task::new(stream, Arc::clone(&queue), pushes).run()),
+            queue,
             dialect,
         }
     }
 
-    pub(crate) async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
-        if self.is_unsupported(command) {
-            return unsupported(command);
+    /// Queues commands that no other request may separate. Needs no runtime.
+    pub(crate) fn submit(&self, commands: &Commands, priority: Priority) -> PendingReply {
+        let priority = on_this_thread(priority);
+        let (ticket, withheld) = self.push(commands, priority, true);
+        let standby = is_renewal_thread().then(|| self.driver.stand_by());
+        PendingReply {
+            queue: Arc::clone(&self.queue),
+            ticket,
+            priority,
+            withheld,
+            _standby: standby.flatten(),
         }
-        self.connection.send_packed_command(command).await
     }
 
-    /// Sends the commands together, and returns one reply for each.
-    pub(crate) async fn send_pipeline(&mut self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
-        if pipeline
-            .cmd_iter()
-            .any(|command| self.is_unsupported(command))
-        {
-            return Box::pin(self.send_supported(pipeline)).await;
-        }
-        (self
-            .connection
-            .send_packed_commands(pipeline, 0, pipeline.len()))
-        .await
+    /// Queues a request that cannot be canceled, and whose reply is discarded.
+    pub(crate) fn submit_detached(&self, commands: &Commands, priority: Priority) {
+        self.push(commands, on_this_thread(priority), false);
     }
 
-    /// Sends the supported commands, and rejects the others in the server's place.
-    async fn send_supported(&mut self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
-        let mut supported = redis::pipe();
-        for command in pipeline.cmd_iter() {
-            if !self.is_unsupported(command) {
-                supported.add_command(command.clone());
-            }
-        }
-        let replies = match supported.len() {
-            0 => vec![],
-            count => (self.connection.send_packed_commands(&supported, 0, count)).await?,
-        };
-        let mut replies = replies.into_iter();
-        let reply = |command| {
-            if self.is_unsupported(command) {
-                unsupported(command)
-            } else {
-                Ok(replies.next().unwrap_or_default())
-            }
-        };
-        pipeline.cmd_iter().map(reply).collect()
+    /// Sends commands, and returns the reply to the last one.
+    pub(crate) async fn send(&self, commands: &Commands) -> IoResult<Value> {
+        Ok(self
+            .submit(commands, Priority::Normal)
+            .receive()
+            .await?
+            .into_last())
     }
 
-    fn is_unsupported(&self, command: &Cmd) -> bool {
+    /// Sends commands, and returns one reply for each.
+    pub(crate) async fn send_pipeline(&self, commands: &Commands) -> IoResult<Vec<Value>> {
+        let reply = self.submit(commands, Priority::Normal).receive().await?;
+        Ok(reply.values.into_vec())
+    }
+
+    /// Returns when a reply last arrived while requests had to wait in the queue.
+    pub(crate) fn backlog_moved_at(&self) -> Option<Timestamp> {
+        self.queue.backlog_moved_at()
+    }
+
+    fn push(
+        &self,
+        commands: &Commands,
+        priority: Priority,
+        is_awaited: bool,
+    ) -> (Option<Ticket>, Withheld) {
+        let push = |commands| self.queue.push(commands, priority, is_awaited);
         if self.dialect != Dialect::Minimal {
-            return false;
+            return (push(commands), Withheld::default());
         }
-        match argument(command, 0) {
-            // The proxy routes a script by its first key.
-            "EVAL" | "EVALSHA" => argument(command, 2) == "0",
-            name => !MINIMAL_COMMANDS.contains(&name),
-        }
+        let (supported, withheld) = dialect::keep_minimal(commands);
+        (push(&supported), withheld)
     }
 }
 
-fn argument(command: &Cmd, index: usize) -> &str {
-    match command.args_iter().nth(index) {
-        Some(Arg::Simple(bytes)) => str::from_utf8(bytes).unwrap_or_default(),
-        _ => "",
+/// Everything that the renewal thread sends, such as `WAIT` or `AUTH`, keeps holds alive.
+fn on_this_thread(priority: Priority) -> Priority {
+    if is_renewal_thread() {
+        Priority::Urgent
+    } else {
+        priority
     }
 }
 
-/// Builds the error reply that Redis sends for an unknown command.
-fn unsupported(command: &Cmd) -> RedisResult<Value> {
-    let name = argument(command, 0);
-    let reply = format!("-ERR unknown command '{name}': the proxy does not forward it\r\n");
-    redis::parse_redis_value(reply.as_bytes())
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle").finish_non_exhaustive()
+    }
+}
+
+/// The reply to a queued request. Dropping it cancels the request if that is not written yet.
+pub(crate) struct PendingReply {
+    queue: Arc<Queue>,
+    /// `None` once the reply is received or canceled.
+    ticket: Option<Ticket>,
+    pub(crate) priority: Priority,
+    withheld: Withheld,
+    _standby: Option<Standby>,
+}
+
+impl PendingReply {
+    pub(crate) async fn receive(&mut self) -> IoResult<Reply> {
+        let reply = poll_fn(|context| self.poll(context, false)).await?;
+        Ok(reply.unwrap_or_default())
+    }
+
+    /// Returns `None` if the next [tick](super::tick) precedes the reply.
+    pub(crate) fn receive_until_tick(&mut self) -> impl Future<Output = IoResult<Option<Reply>>> {
+        poll_fn(|context| self.poll(context, true))
+    }
+
+    /// Gives up on the reply. Returns `true` if the request will never be written.
+    pub(crate) fn cancel(&mut self) -> bool {
+        let ticket = self.ticket.take();
+        ticket.is_some_and(|ticket| self.queue.cancel(ticket))
+    }
+
+    fn poll(&mut self, context: &Context<'_>, until_tick: bool) -> Poll<IoResult<Option<Reply>>> {
+        let Some(ticket) = self.ticket else {
+            unreachable!("a reply is received only once");
+        };
+        let mut reply = ready!(self.queue.poll_reply(ticket, context, until_tick))?;
+        if let Some(reply) = &mut reply {
+            self.ticket = None;
+            for (position, error) in std::mem::take(&mut self.withheld) {
+                reply.values.insert(position, Value::ServerError(error));
+            }
+        }
+        Poll::Ready(Ok(reply))
+    }
+}
+
+impl Drop for PendingReply {
+    fn drop(&mut self) {
+        self.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::{BoxFuture, FutureExt};
+    use futures_util::poll;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+    use super::*;
+    use crate::store::redis::io::task::MAX_BATCH;
+    use crate::store::redis::resp::{cmd, split};
+
+    struct Link {
+        handle: Handle,
+        task: BoxFuture<'static, ()>,
+        server: DuplexStream,
+    }
+
+    impl Link {
+        fn new() -> Self {
+            let (client, server) = tokio::io::duplex(1 << 16);
+            let handle = Handle::new(Box::new(client), Dialect::Resp3, None);
+            let mut owner = None;
+            let runtime = tokio::runtime::Handle::current();
+            handle.driver.set_owner(&runtime, |task| {
+                owner = Some(task);
+                tokio::spawn(std::future::pending::<()>()).abort_handle()
+            });
+            let task = owner.unwrap();
+            Self {
+                handle,
+                task,
+                server,
+            }
+        }
+
+        fn submit(&self, name: &str) -> PendingReply {
+            self.handle.submit(&cmd(&[name]), Priority::Normal)
+        }
+
+        /// Polls the task once, and returns the commands that it wrote.
+        async fn written(&mut self) -> Vec<String> {
+            assert!(poll!(&mut self.task).is_pending());
+            let mut bytes = Vec::with_capacity(1 << 16);
+            self.server.read_buf(&mut bytes).now_or_never();
+            let commands = split(&bytes).map(|words| words.join(&b' '));
+            commands
+                .map(|bytes| String::from_utf8(bytes).unwrap())
+                .collect()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lone_request_is_written_at_once_and_concurrent_ones_together() {
+        let mut link = Link::new();
+        let _first = link.submit("A");
+        assert_eq!(link.written().await, ["A"]);
+
+        let _second = link.submit("B");
+        assert_eq!(link.written().await, [""; 0]);
+        let _third = link.submit("C");
+        assert_eq!(link.written().await, [""; 0]);
+        assert_eq!(link.written().await, ["B", "C"]);
+    }
+
+    #[tokio::test]
+    async fn a_full_batch_is_written_without_yielding() {
+        let mut link = Link::new();
+        let _first = link.submit("A");
+        link.written().await;
+        let _batch = [(); MAX_BATCH].map(|()| link.submit("B"));
+        assert_eq!(link.written().await, ["B"; MAX_BATCH]);
+    }
+
+    #[tokio::test]
+    async fn a_canceled_request_is_not_written() {
+        let mut link = Link::new();
+        assert!(link.submit("A").cancel());
+        let mut second = link.submit("B");
+        assert_eq!(link.written().await, ["B"]);
+        assert!(!second.cancel());
+    }
+
+    #[tokio::test]
+    async fn each_caller_gets_its_own_reply_until_the_connection_fails() {
+        let mut link = Link::new();
+        let [first, mut second, mut third] = ["A", "B", "C"].map(|name| link.submit(name));
+        link.written().await;
+        drop(first);
+        let replies = b":1\r\n>1\r\n+invalidate\r\n:2\r\n?";
+        link.server.write_all(replies).await.unwrap();
+        link.task.await;
+        assert_eq!(second.receive().await.unwrap().into_last(), Value::Int(2));
+        assert!(third.receive().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_reply_without_a_request_closes_the_connection() {
+        let mut link = Link::new();
+        link.server.write_all(b"+OK\r\n").await.unwrap();
+        (&mut link.task).await;
+        assert!(link.submit("A").receive().await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ticks_come_although_the_task_never_runs() {
+        let link = Link::new();
+        for name in ["A", "B"] {
+            assert!(
+                link.submit(name)
+                    .receive_until_tick()
+                    .await
+                    .unwrap()
+                    .is_none()
+            );
+        }
+    }
 }

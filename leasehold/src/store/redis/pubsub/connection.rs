@@ -1,11 +1,13 @@
 //! The I/O of a pub/sub connection.
 //!
-//! The `redis` crate's multiplexer recognizes a message only as a RESP3 push. RESP2 servers send
-//! arrays, and so does Kvrocks in RESP3, so this connection matches replies to requests itself.
+//! RESP2 servers send a message as an array, and so does Kvrocks in RESP3. Only its content tells
+//! it from a reply, so this connection passes on every frame, and the session matches them.
 
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Cmd, Value};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -14,9 +16,12 @@ use crate::error::{Error, Result};
 use crate::store::Clock;
 use crate::store::credentials::Credentials;
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::connect::negotiation::hello;
 use crate::store::redis::connect::reauth;
-use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::error::LoginError;
+use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Commands, Decoder, Value, cmd};
 
 /// A frame from the server.
 #[derive(PartialEq, Debug)]
@@ -32,8 +37,9 @@ pub(super) enum Frame {
 impl Frame {
     fn parse(value: Value) -> Option<Self> {
         let (kind, subject) = match &value {
-            Value::Push { kind, data } => (kind.to_string(), data.first()),
-            Value::Array(items) => (items.first().map(string).unwrap_or_default(), items.get(1)),
+            Value::Push(items) | Value::Array(items) => {
+                (items.first().map(string).unwrap_or_default(), items.get(1))
+            }
             _ => return Some(Self::Reply(value)),
         };
         let subject = subject.map(string).unwrap_or_default();
@@ -41,14 +47,14 @@ impl Frame {
             "message" | "smessage" => Self::Message(subject),
             "subscribe" | "ssubscribe" => Self::Subscribed(subject),
             "unsubscribe" | "sunsubscribe" => Self::Unsubscribed(subject),
-            _ if matches!(value, Value::Push { .. }) => return None,
+            _ if matches!(value, Value::Push(_)) => return None,
             _ => Self::Reply(value),
         })
     }
 }
 
 /// An `AUTH` that the connection's owner must send, and the channel for its reply.
-pub(super) type AuthRequest = (Cmd, oneshot::Sender<Value>);
+pub(super) type AuthRequest = (Commands, oneshot::Sender<Value>);
 
 /// An authenticated connection. Dropping it closes the socket.
 pub(super) struct PubSubConnection {
@@ -92,14 +98,15 @@ impl PubSubConnection {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (outgoing, mut to_write) = mpsc::unbounded_channel::<Vec<u8>>();
         let (sender, frames) = mpsc::unbounded_channel();
-        let read = async move {
-            let mut decoder = Default::default();
-            while let Ok(value) = redis::parse_redis_value_async(&mut decoder, &mut reader).await {
+        let mut decoder = Decoder::default();
+        let read = poll_fn(move |context| {
+            decoder.poll_read(context, &mut reader, |value| {
                 if let Some(frame) = Frame::parse(value) {
                     let _ = sender.send(frame);
                 }
-            }
-        };
+                Ok(())
+            })
+        });
         let write = async move {
             let mut batch = vec![];
             while to_write.recv_many(&mut batch, usize::MAX).await > 0 {
@@ -107,12 +114,12 @@ impl PubSubConnection {
                 writer.flush().await?;
                 batch.clear();
             }
-            std::io::Result::Ok(())
+            io::Result::Ok(())
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             tokio::select! {
-                () = read => {}
+                _ = read => {}
                 _ = write => {}
             }
         });
@@ -125,8 +132,8 @@ impl PubSubConnection {
     }
 
     /// Queues a command. If the socket has failed, `frames` reports that.
-    pub(super) fn send(&self, command: &Cmd) {
-        let _ = self.outgoing.send(command.get_packed_command());
+    pub(super) fn send(&self, command: &Commands) {
+        let _ = self.outgoing.send(command.as_bytes().to_vec());
     }
 
     /// Authenticates, and names the connection for `CLIENT LIST` if the server allows it.
@@ -141,13 +148,13 @@ impl PubSubConnection {
             Dialect::Resp2 | Dialect::Minimal => credentials.map(reauth::auth),
         };
         login.iter().for_each(|login| self.send(login));
-        self.send(redis::cmd("CLIENT").arg("SETNAME").arg(&server.name));
+        self.send(&cmd(&["CLIENT", "SETNAME", &server.name]));
         let failed = |cause| server.login_failed(cause, credentials);
-        let closed = || failed(std::io::Error::from(std::io::ErrorKind::BrokenPipe).into());
+        let closed = || failed(LoginError::Io(Arc::new(io::ErrorKind::BrokenPipe.into())));
         if login.is_some() {
             match self.frames.recv().await {
                 Some(Frame::Reply(Value::ServerError(rejection))) => {
-                    return Err(failed(rejection.into()));
+                    return Err(failed(LoginError::Rejected(rejection)));
                 }
                 Some(_) => {}
                 None => return Err(closed()),
@@ -158,16 +165,6 @@ impl PubSubConnection {
         server.login_succeeded(credentials);
         Ok(())
     }
-}
-
-fn hello(credentials: Option<&Credentials>) -> Cmd {
-    let mut hello = redis::cmd("HELLO");
-    hello.arg(3);
-    if let Some(credentials) = credentials {
-        let user = credentials.named_user().unwrap_or("default");
-        hello.arg("AUTH").arg(user).arg(&credentials.password);
-    }
-    hello
 }
 
 fn timed_out(server: &Endpoint, timeout: Duration) -> Error {
@@ -182,11 +179,8 @@ mod tests {
     fn pushes_and_arrays_are_the_same_frames() {
         for marker in ['>', '*'] {
             let parse = |kind: &str| {
-                let text = format!(
-                    "{marker}3\r\n${}\r\n{kind}\r\n$1\r\nc\r\n:1\r\n",
-                    kind.len()
-                );
-                Frame::parse(redis::parse_redis_value(text.as_bytes()).unwrap())
+                let text = format!("{marker}3\r\n${}\r\n{kind}\r\n$1\r\nc\r\n:1", kind.len());
+                Frame::parse(crate::store::redis::resp::parse(&text))
             };
             for prefix in ["", "s"] {
                 let parse = |kind: &str| parse(&format!("{prefix}{kind}")).unwrap();

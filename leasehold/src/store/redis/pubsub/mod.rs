@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::connect::backoff::ReconnectBackoff;
 use super::connect::dial::Endpoint;
-use super::io::handle::Dialect;
+use super::io::dialect::Dialect;
 use super::pubsub_mode::PubSubMode;
 use crate::model::Timestamp;
 use crate::store::{Clock, EventHandler};

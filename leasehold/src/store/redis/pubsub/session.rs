@@ -4,7 +4,6 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Cmd, Value};
 use tokio::sync::{Notify, oneshot};
 
 use super::connection::{AuthRequest, Frame, PubSubConnection};
@@ -14,6 +13,7 @@ use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::error;
 use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::resp::{Commands, ServerError, Value, cmd};
 use crate::telemetry::log;
 
 /// The number of commands to pipeline, so that many channels take few round trips.
@@ -70,7 +70,7 @@ impl Session {
         }
     }
 
-    fn send(&mut self, command: &Cmd, request: Request) {
+    fn send(&mut self, command: &Commands, request: Request) {
         self.connection.send(command);
         let deadline = Clock::Boot.now().after(self.timeout);
         self.in_flight.push_back((request, deadline));
@@ -88,9 +88,9 @@ impl Session {
             };
             let [on, off] = self.kind.for_channel(&name).commands();
             if subscribe {
-                self.send(redis::cmd(on).arg(&name), Request::Subscribe(name));
+                self.send(&cmd(&[on, &name]), Request::Subscribe(name));
             } else {
-                self.send(redis::cmd(off).arg(&name), Request::Unsubscribe(name));
+                self.send(&cmd(&[off, &name]), Request::Unsubscribe(name));
             }
         }
     }
@@ -115,7 +115,7 @@ impl Session {
                 return Err("the server did not reply in time".to_owned());
             }
             None if now >= self.last_received.after(PING_INTERVAL) => {
-                self.send(&redis::cmd("PING"), Request::Ping);
+                self.send(&cmd(&["PING"]), Request::Ping);
             }
             _ => {}
         }
@@ -159,7 +159,7 @@ impl Session {
         Ok(())
     }
 
-    fn on_rejected(&mut self, name: &str, rejected: &redis::ServerError) {
+    fn on_rejected(&mut self, name: &str, rejected: &ServerError) {
         if ["MOVED", "CLUSTERDOWN"].contains(&rejected.code()) {
             // The cluster moves the subscription after a refresh. Retry here in case it does not.
             self.slots_stale.notify_one();

@@ -1,10 +1,9 @@
 //! One command connection: sends requests, enforces their timeouts and detects a stalled server.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use redis::{Cmd, Pipeline, Value};
 use tokio::sync::Notify;
 
 use crate::error::{Error, Result};
@@ -13,10 +12,12 @@ use crate::store::Clock;
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::error;
 use crate::store::redis::io::driver::Standby;
-use crate::store::redis::io::pipeline::{Commands, PendingReply, RequestQueue};
+use crate::store::redis::io::handle::{Handle, PendingReply};
+use crate::store::redis::io::queue::{IoResult, Priority, Reply};
+use crate::store::redis::io::tick::TICK;
+use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
 use crate::telemetry;
-use crate::threads::is_renewal_thread;
 
 /// A connection is closed after this many response timeouts without any reply.
 const MAX_TIMEOUTS: u32 = 2;
@@ -34,7 +35,9 @@ pub(crate) struct Connection {
     pub(crate) opened_at: Timestamp,
     pub(crate) capabilities: Capabilities,
     response_timeout: Duration,
-    queue: RequestQueue,
+    pub(crate) handle: Handle,
+    /// A caller has received a reply since the last timeout.
+    has_replied: AtomicBool,
     stall: Mutex<StallTracker>,
     /// Notified periodically while a reply is slow, so that a cluster client looks for a failover.
     on_slow_reply: Arc<Notify>,
@@ -53,7 +56,7 @@ impl Connection {
         server: &str,
         capabilities: Capabilities,
         response_timeout: Duration,
-        queue: RequestQueue,
+        handle: Handle,
         on_slow_reply: Arc<Notify>,
     ) -> Self {
         let now = Clock::Boot.now();
@@ -63,7 +66,8 @@ impl Connection {
             opened_at: now,
             capabilities,
             response_timeout,
-            queue,
+            handle,
+            has_replied: AtomicBool::new(false),
             stall: Mutex::new(StallTracker {
                 total: Duration::ZERO,
                 counted_until: now,
@@ -77,101 +81,114 @@ impl Connection {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.queue.driver.is_running()
+        self.handle.driver.is_running()
     }
 
     pub(crate) async fn closed(&self) {
-        self.queue.driver.stopped().await;
+        self.handle.driver.stopped().await;
     }
 
     /// Closes the connection. Pending requests fail, and the node's supervisor reconnects.
     pub(crate) fn close(&self) {
-        self.queue.driver.stop();
+        self.handle.driver.stop();
     }
 
     /// Makes the current runtime take over the I/O if the client's runtime is blocked.
     pub(crate) fn stand_by(&self) -> Option<Standby> {
-        self.queue.driver.stand_by()
+        self.handle.driver.stand_by()
     }
 
-    /// Queues a request before returning. Pass the result to [`Connection::receive`].
-    pub(crate) fn submit(&self, commands: Commands) -> PendingReply<Value> {
-        self.queue.submit(commands)
-    }
-
-    /// Queues a request whose reply is discarded.
-    pub(crate) fn submit_detached(&self, commands: Commands) {
-        self.queue.submit_detached(commands);
-    }
-
-    /// Sends a command and waits for its reply, which may be a server error.
-    pub(crate) async fn send(&self, command: Cmd, deadline: Timestamp) -> Result<Value> {
-        self.receive(self.submit(Commands::One(command)), deadline)
-            .await
+    /// Sends commands and waits for the reply to the last one, which may be a server error.
+    pub(crate) async fn send(&self, commands: &Commands, deadline: Timestamp) -> Result<Value> {
+        let mut replies = self.send_pipeline(commands, deadline).await?;
+        Ok(replies.pop().unwrap_or_default())
     }
 
     /// Sends commands that no other request may separate, and waits for their replies.
     pub(crate) async fn send_pipeline(
         &self,
-        commands: Pipeline,
+        commands: &Commands,
         deadline: Timestamp,
     ) -> Result<Vec<Value>> {
         // The reply that this follows may have been late, and a renewal must not outlast its lease.
         if !Clock::Boot.is_before(deadline) {
             return Err(Error::Timeout(Duration::ZERO));
         }
-        let replies = self.queue.submit_pipeline(commands);
-        self.receive(replies, deadline).await
+        let mut pending = self.handle.submit(commands, Priority::Normal);
+        Ok(self
+            .receive(&mut pending, deadline)
+            .await?
+            .values
+            .into_vec())
     }
 
     /// Waits for a reply until `deadline`, but no longer than the response timeout. After an error,
     /// the server may have executed the request.
     ///
-    /// The response timeout does not run while a backlog moves. Otherwise a queued request, such as
-    /// a release, would lose its place each time, and might never be sent. On the renewal thread,
-    /// a backlog also postpones `deadline`.
-    ///
-    /// The timer runs on the caller's runtime, so a call times out even if the client's is blocked.
-    pub(crate) async fn receive<T>(
+    /// The timers run on the caller's runtime, so a call times out even if the client's is blocked.
+    pub(crate) async fn receive(
         &self,
-        mut reply: PendingReply<T>,
+        pending: &mut PendingReply,
         deadline: Timestamp,
-    ) -> Result<T> {
+    ) -> Result<Reply> {
         let started = Clock::Boot.now();
-        // A renewal has passed the queue, and its retry would follow as many written requests.
-        let (timeout, deadline) = if is_renewal_thread() {
-            (
-                self.response_timeout.min(deadline.since(started)),
-                Timestamp::NEVER,
-            )
-        } else {
-            (self.response_timeout, deadline)
-        };
+        if self.response_timeout >= TICK
+            && deadline >= started.after(TICK)
+            && let Some(reply) = pending.receive_until_tick().await.transpose()
+        {
+            return self.on_reply(reply);
+        }
+        Box::pin(self.receive_with_timer(pending, started, deadline)).await
+    }
+
+    /// The response timeout does not run while a backlog moves. Otherwise a queued request would
+    /// lose its place each time, and might never be sent.
+    async fn receive_with_timer(
+        &self,
+        pending: &mut PendingReply,
+        started: Timestamp,
+        mut deadline: Timestamp,
+    ) -> Result<Reply> {
+        let mut timeout = self.response_timeout;
+        // An urgent request has passed the queue, and its retry would follow as many written
+        // requests. A backlog therefore postpones its deadline too.
+        if pending.priority == Priority::Urgent {
+            timeout = timeout.min(deadline.since(started));
+            deadline = Timestamp::NEVER;
+        }
         let limit = |since: Timestamp| deadline.min(since.after(timeout));
         let (mut silent_since, mut next_check) = (started, started);
-        let reply = loop {
+        loop {
             next_check = next_check.after(SLOW_REPLY).min(limit(silent_since));
-            if let Some(reply) = Clock::Boot.timeout_at(next_check, reply.receive()).await {
-                break reply;
+            if let Some(reply) = Clock::Boot.timeout_at(next_check, pending.receive()).await {
+                return self.on_reply(reply);
             }
-            silent_since = started.max(self.queue.backlog_moved_at());
+            silent_since = started.max(self.handle.backlog_moved_at().unwrap_or(started));
             if next_check >= limit(silent_since) {
                 self.record_timeout(silent_since);
                 return Err(Error::Timeout(next_check.since(started)));
             }
             self.on_slow_reply.notify_one();
-        };
-        let reply = reply.map_err(|cause| {
+        }
+    }
+
+    fn on_reply(&self, reply: IoResult<Reply>) -> Result<Reply> {
+        // Reading first keeps concurrent callers from contending for the flag.
+        if !self.has_replied.load(Ordering::Relaxed) {
+            self.has_replied.store(true, Ordering::Relaxed);
+        }
+        reply.map_err(|cause| {
             self.close();
             error::connection_lost(&self.server, cause)
-        })?;
-        self.stall.lock().total = Duration::ZERO;
-        Ok(reply)
+        })
     }
 
     fn record_timeout(&self, started: Timestamp) {
         let now = Clock::Boot.now();
         let mut stall = self.stall.lock();
+        if self.has_replied.swap(false, Ordering::Relaxed) {
+            stall.total = Duration::ZERO;
+        }
         // If this process was paused, the wait exceeds the timeout through no fault of the server.
         let waited = now.since(started.max(stall.counted_until));
         stall.total += waited.min(self.response_timeout);

@@ -4,8 +4,6 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use redis::Value;
-
 use super::connection::Connection;
 use crate::error::Result;
 use crate::model::{ServerEpoch, Timestamp};
@@ -13,8 +11,9 @@ use crate::store::Clock;
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::identity::Identity;
 use crate::store::redis::error;
-use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::io::dialect::Dialect;
 use crate::store::redis::reply::{info_fields, pairs};
+use crate::store::redis::resp::{Commands, Value};
 
 /// The settings with which a server keeps every write across a restart.
 const DURABLE_SETTINGS: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "always")];
@@ -43,12 +42,12 @@ pub(crate) async fn query(
     let Capabilities {
         identity, dialect, ..
     } = connection.capabilities;
-    let mut pipeline = redis::pipe();
-    pipeline.cmd("INFO").arg("server");
+    let mut pipeline = Commands::default();
+    pipeline.cmd(&["INFO", "server"]);
     for (setting, _) in DURABLE_SETTINGS {
-        pipeline.cmd("CONFIG").arg("GET").arg(setting);
+        pipeline.cmd(&["CONFIG", "GET", setting]);
     }
-    let replies = connection.send_pipeline(pipeline, deadline).await?;
+    let replies = connection.send_pipeline(&pipeline, deadline).await?;
     if let Some(Value::ServerError(rejection)) = replies.first()
         && !error::refuses_command(rejection)
     {
@@ -104,7 +103,7 @@ mod tests {
     #[test]
     fn a_server_can_be_older_than_the_clock_of_this_host() {
         let seconds = Duration::from_secs;
-        let info = [Value::BulkString("uptime_in_seconds:12".into())];
+        let info = [Value::Bytes("uptime_in_seconds:12".into())];
         let now = Timestamp::from_origin(seconds(2));
         let epoch = parse(&info, now, now);
         assert_eq!(epoch.quarantine_remaining(now, seconds(10)), Duration::ZERO);

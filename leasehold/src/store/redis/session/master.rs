@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use redis::{Cmd, Pipeline, PushInfo, Value};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -16,12 +15,14 @@ use crate::model::{ClientId, Timestamp};
 use crate::op::Operation;
 use crate::op::record::WriteRecord;
 use crate::store::redis::connect::capabilities::Capabilities;
-use crate::store::redis::connect::dial::{Endpoint, RawConnection};
+use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::Identity;
+use crate::store::redis::connect::negotiation::RawConnection;
 use crate::store::redis::error;
 use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::{info_fields, string};
+use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::store::{Clock, SharedClientInfo};
@@ -38,7 +39,7 @@ pub(crate) struct Dialled {
     pub(crate) connection: RawConnection,
     pub(crate) capabilities: Capabilities,
     pub(crate) peer: Option<Peer>,
-    pub(crate) pushes: mpsc::UnboundedReceiver<PushInfo>,
+    pub(crate) pushes: mpsc::UnboundedReceiver<Vec<Value>>,
 }
 
 /// Connects to the master among `masters`.
@@ -119,7 +120,7 @@ async fn dial_after(
 pub(crate) async fn wait_for_demotion(connection: &Connection) {
     loop {
         Clock::Boot.sleep(ROLE_POLL_INTERVAL).await;
-        let role = connection.send(redis::cmd("ROLE"), Timestamp::NEVER).await;
+        let role = connection.send(&cmd(&["ROLE"]), Timestamp::NEVER).await;
         if role.is_ok_and(|role| is_replica(&role)) {
             return;
         }
@@ -129,7 +130,7 @@ pub(crate) async fn wait_for_demotion(connection: &Connection) {
 /// Checks that the server is still a master, and closes the connection if it is not. A writable
 /// replica executes scripts too, but a key that it lacks may exist on the master.
 pub(crate) async fn verify(connection: &Connection, deadline: Timestamp) -> Result<()> {
-    if is_replica(&connection.send(redis::cmd("ROLE"), deadline).await?) {
+    if is_replica(&connection.send(&cmd(&["ROLE"]), deadline).await?) {
         connection.close();
         return Err(Error::unavailable(format!(
             "{} was demoted to a replica during the request",
@@ -140,21 +141,18 @@ pub(crate) async fn verify(connection: &Connection, deadline: Timestamp) -> Resu
 }
 
 /// Runs the handshake of a command connection. On Redis, it is one pipeline.
-async fn handshake(
-    endpoint: &Endpoint,
-    handle: &mut Handle,
-) -> Result<(Capabilities, Option<Peer>)> {
+async fn handshake(endpoint: &Endpoint, handle: &Handle) -> Result<(Capabilities, Option<Peer>)> {
     let lost = |cause| {
         Error::unavailable(format!(
             "the connection to {endpoint} was lost during the handshake: {cause}"
         ))
     };
-    let mut pipeline = redis::pipe();
-    pipeline.cmd("CLIENT").arg("SETNAME").arg(&endpoint.name);
+    let mut pipeline = Commands::default();
+    pipeline.cmd(&["CLIENT", "SETNAME", &endpoint.name]);
     let record = endpoint.client_info.record();
     if let Some(record) = &record {
-        pipeline.add_command(script::load(WriteRecord::SCRIPT));
-        pipeline.add_command(script::call(record, ScriptMode::Hash, PubSubMode::Global));
+        pipeline.append(&script::source(WriteRecord::SCRIPT).load());
+        script::call(record, ScriptMode::Hash, PubSubMode::Global, &mut pipeline);
     }
     let (capabilities, server, mut replies) = Capabilities::probe(handle, &pipeline, lost).await?;
     // A proxy has no role to report while one of its shards is down.
@@ -165,7 +163,8 @@ async fn handshake(
         let reply = match capabilities.scripts {
             ScriptMode::Hash => replies.pop().unwrap_or_default(),
             mode => {
-                let call = script::call(record, mode, PubSubMode::Global);
+                let mut call = Commands::default();
+                script::call(record, mode, PubSubMode::Global, &mut call);
                 handle.send(&call).await.map_err(lost)?
             }
         };
@@ -240,18 +239,15 @@ pub(crate) fn parse_peer(reply: &Value) -> Option<Peer> {
 }
 
 /// The lifetime of the temporary key in seconds, in case the client cannot delete it.
-const PROBE_KEY_TTL_SECS: u32 = 60;
+const PROBE_KEY_TTL_SECS: &str = "60";
 
 /// Returns the commands that create and delete a new key, optionally with a hash tag.
-pub(crate) fn temporary_key(tag: Option<&str>) -> (Cmd, Cmd) {
+pub(crate) fn temporary_key(tag: Option<&str>) -> (Commands, Commands) {
     // The documented ACL allows this prefix, for client records.
     let tag = tag.map(|tag| format!("{{{tag}}}:")).unwrap_or_default();
     let key = format!("leasehold:client:{tag}{}", ClientId::random());
-    let (mut create, mut delete) = (redis::cmd("SET"), redis::cmd("DEL"));
-    create.arg(&key).arg(1).arg("NX");
-    create.arg("EX").arg(PROBE_KEY_TTL_SECS);
-    delete.arg(key);
-    (create, delete)
+    let create = cmd(&["SET", &key, "1", "NX", "EX", PROBE_KEY_TTL_SECS]);
+    (create, cmd(&["DEL", &key]))
 }
 
 /// A host that accepts writes, or reports that it is a master.
@@ -273,12 +269,11 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
     if candidates.len() == 1 {
         return Ok(candidates.remove(0));
     }
-    let ((create, delete), mut probe) = (temporary_key(None), redis::pipe());
-    probe.add_command(create);
-    probe.cmd("ROLE").cmd("INFO").arg("replication");
+    let (mut probe, delete) = temporary_key(None);
+    probe.cmd(&["ROLE"]).cmd(&["INFO", "replication"]);
     let (mut masters, mut undetermined) = (Vec::<Master>::new(), None);
-    for mut dialled in candidates {
-        let replies = send_probe(&mut dialled, &probe).await;
+    for dialled in candidates {
+        let replies = send_probe(&dialled, &probe).await;
         let Some([set, role, info]) = replies.as_deref() else {
             continue;
         };
@@ -305,12 +300,8 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
             undetermined.get_or_insert(dialled);
         }
     }
-    for master in &mut masters {
-        send_probe(
-            &mut master.dialled,
-            redis::pipe().add_command(delete.clone()),
-        )
-        .await;
+    for master in &masters {
+        send_probe(&master.dialled, &delete).await;
     }
     if masters.len() > 1 {
         return Err(several_masters(&masters));
@@ -320,9 +311,9 @@ async fn select_unique(mut candidates: Vec<Dialled>) -> Result<Dialled> {
 }
 
 /// Returns `None` if the connection fails or times out.
-async fn send_probe(dialled: &mut Dialled, pipeline: &Pipeline) -> Option<Vec<Value>> {
+async fn send_probe(dialled: &Dialled, pipeline: &Commands) -> Option<Vec<Value>> {
     let deadline = Clock::Boot.now().after(dialled.endpoint.connect_timeout);
-    let handle = &mut dialled.connection.handle;
+    let handle = &dialled.connection.handle;
     let replies = handle.send_pipeline(pipeline);
     Clock::Boot.timeout_at(deadline, replies).await?.ok()
 }
@@ -357,10 +348,7 @@ mod tests {
 
     #[test]
     fn parses_the_peer_from_client_info() {
-        let info = Value::VerbatimString {
-            format: redis::VerbatimFormat::Text,
-            text: "id=7 addr=127.0.0.1:5001 laddr=127.0.0.1:6379 fd=8 name=\n".to_owned(),
-        };
+        let info = Value::Bytes("id=7 addr=127.0.0.1:5001 laddr=127.0.0.1:6379 fd=8\n".into());
         let peer = parse_peer(&info).unwrap();
         assert_eq!(
             (peer.id.as_str(), peer.address.as_str()),
@@ -372,13 +360,13 @@ mod tests {
     #[test]
     fn the_role_check_accepts_only_a_master() {
         let check_role = |reply: Option<&Value>| check_role(reply, "host:1", false);
-        let role = |name: &str| Value::Array(vec![Value::BulkString(name.into()), Value::Int(0)]);
+        let role = |name: &str| Value::Array(vec![Value::Bytes(name.into()), Value::Int(0)]);
         assert!(check_role(Some(&role("master"))).is_ok());
         let replica = check_role(Some(&role("slave"))).unwrap_err();
         assert!(matches!(replica, Error::Refused(Refusal::ReadOnly(_))));
         assert!(check_role(Some(&role("sentinel"))).is_err());
         assert!(check_role(None).is_err());
-        let error = |text: &str| redis::parse_redis_value(format!("-{text}\r\n").as_bytes()).ok();
+        let error = |text: &str| Some(crate::store::redis::resp::parse(&format!("-{text}")));
         assert!(check_role(error("ERR Command is not available: 'ROLE'").as_ref()).is_ok());
         assert!(check_role(error("LOADING the dataset").as_ref()).is_err());
     }

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use redis::{Cmd, ServerError, Value};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -10,60 +9,57 @@ use super::connection::Connection;
 use crate::model::{ClientId, Timestamp};
 use crate::op::reply::Released;
 use crate::op::{Native, Raw};
-use crate::planted::{Fault, planted};
 use crate::store::redis::error;
-use crate::store::redis::io::pipeline::Commands;
 use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::resp::{Commands, ServerError, Value};
 
-/// Builds the commands for `native`, unless the server lacks them.
-pub(crate) fn commands(
+/// Adds the commands for `native`, unless the server lacks them.
+pub(crate) fn add(
     native: &Native<'_>,
     mode: PubSubMode,
     server: &DeleteIfEqualProbe,
-) -> Option<Commands> {
-    let and_publish = |delete, channel: &str| {
-        let publish = command(&[mode.publish(), channel, Native::PAYLOAD]);
-        Commands::Two(delete, publish)
-    };
-    Some(match native {
+    commands: &mut Commands,
+) {
+    match native {
         Native::SetIfAbsent { key, value, ttl } => {
-            let mut buffer = itoa::Buffer::new();
-            let ttl = buffer.format(ttl.as_millis());
-            Commands::One(command(&["SET", key, value, "NX", "PX", ttl]))
-        }
-        Native::DeleteField { key, channel, .. } if planted(Fault::ScriptWithoutOwner) => {
-            and_publish(command(&["DEL", key]), channel)
+            commands.cmd(&["SET", key, value, "NX", "PX"]);
+            commands.number(ttl.as_millis());
         }
         Native::DeleteField {
             key,
             field,
             channel,
-        } => and_publish(command(&["HDEL", key, field]), channel),
+        } => {
+            commands.cmd(&["HDEL", key, field]);
+            commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
+        }
         Native::DeleteIfEqual {
             key,
             value,
             channel,
-        } => and_publish(server.supported()?.command(key, value), channel),
-    })
+        } => {
+            if let Some(delete) = server.supported() {
+                delete.add(key, value, commands);
+                commands.cmd(&[mode.publish(), channel, Native::PAYLOAD]);
+            }
+        }
+    }
 }
 
-/// Converts the reply to [`commands`] into the script's reply. Otherwise returns the reply to the
-/// first command, which was rejected or found the lock busy.
-pub(crate) fn script_reply(reply: Value) -> Result<Raw, Value> {
-    match reply {
-        Value::Okay => Ok(Raw::Nil),
-        Value::Array(mut replies) => match replies.as_mut_slice() {
-            [Value::Int(0), _] => Ok(Released::Gone.to_raw()),
-            [Value::Int(_), published] => {
-                let subscribers = match published {
-                    Value::Int(count) => u32::try_from(*count).ok(),
-                    _ => None,
-                };
-                Ok(Released::Freed { subscribers }.to_raw())
-            }
-            _ => Err(replies.into_iter().next().unwrap_or_default()),
-        },
-        other => Err(other),
+/// Converts the replies to native commands into the script's reply. Returns `None` if the first
+/// command was rejected or found the lock busy.
+pub(crate) fn script_reply(replies: &[Value]) -> Option<Raw> {
+    match replies {
+        [Value::Okay] => Some(Raw::Nil),
+        [Value::Int(0), _] => Some(Released::Gone.to_raw()),
+        [Value::Int(_), published] => {
+            let subscribers = match published {
+                Value::Int(count) => u32::try_from(*count).ok(),
+                _ => None,
+            };
+            Some(Released::Freed { subscribers }.to_raw())
+        }
+        _ => None,
     }
 }
 
@@ -72,14 +68,6 @@ pub(crate) fn script_reply(reply: Value) -> Result<Raw, Value> {
 pub(crate) fn is_final(error: &ServerError) -> bool {
     let class = error::classify(error, "");
     class.redirect.is_some() || !class.no_effect
-}
-
-fn command(args: &[&str]) -> Cmd {
-    let mut command = Cmd::with_capacity(args.len(), args.iter().map(|arg| arg.len()).sum());
-    for arg in args {
-        command.arg(*arg);
-    }
-    command
 }
 
 /// A command that deletes a string if it has a given value.
@@ -92,11 +80,11 @@ enum DeleteIfEqual {
 }
 
 impl DeleteIfEqual {
-    fn command(self, key: &str, value: &str) -> Cmd {
+    fn add(self, key: &str, value: &str, commands: &mut Commands) {
         match self {
-            Self::Delifeq => command(&["DELIFEQ", key, value]),
-            Self::Delex => command(&["DELEX", key, "IFEQ", value]),
-        }
+            Self::Delifeq => commands.cmd(&["DELIFEQ", key, value]),
+            Self::Delex => commands.cmd(&["DELEX", key, "IFEQ", value]),
+        };
     }
 }
 
@@ -134,8 +122,9 @@ impl DeleteIfEqualProbe {
         // The documented ACL allows this prefix, for client records. The key does not exist.
         let key = format!("leasehold:client:{}", ClientId::random());
         for candidate in [DeleteIfEqual::Delifeq, DeleteIfEqual::Delex] {
-            let reply = connection.send(candidate.command(&key, ""), Timestamp::NEVER);
-            match reply.await.ok()? {
+            let mut delete = Commands::default();
+            candidate.add(&key, "", &mut delete);
+            match connection.send(&delete, Timestamp::NEVER).await.ok()? {
                 Value::Int(_) => return Some(candidate),
                 // A cluster node redirects only commands that it knows and permits.
                 Value::ServerError(error) if error::classify(&error, "").redirect.is_some() => {

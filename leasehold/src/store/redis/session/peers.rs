@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use redis::Value;
-
 use super::connection::Connection;
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
 
 /// The maximum number of connections to track. The oldest is evicted first.
@@ -46,21 +45,21 @@ impl Peers {
         connection: &Connection,
         deadline: Timestamp,
     ) -> Result<()> {
-        let (mut kills, mut ids) = (redis::pipe(), vec![]);
+        let (mut kills, mut ids) = (Commands::default(), vec![]);
         for (id, peer) in self
             .0
             .lock()
             .range(oldest.min(connection.id)..connection.id)
         {
             // A restarted server reuses client ids, so match the address too.
-            let kill = kills.cmd("CLIENT").arg("KILL");
+            let kill = kills.cmd(&["CLIENT", "KILL"]);
             kill.arg("ID").arg(&peer.id).arg("ADDR").arg(&peer.address);
             ids.push(*id);
         }
         if ids.is_empty() {
             return Ok(());
         }
-        let replies = connection.send_pipeline(kills, deadline).await?;
+        let replies = connection.send_pipeline(&kills, deadline).await?;
         for (id, reply) in ids.iter().zip(replies) {
             if matches!(reply, Value::Int(_)) {
                 self.0.lock().remove(id);

@@ -8,7 +8,6 @@
 
 use std::sync::{Arc, LazyLock};
 
-use redis::{Cmd, Value};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -18,11 +17,12 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
 use crate::store::redis::error;
+use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::script;
 use crate::store::redis::script::{ScriptMode, Source};
 
 const SCRIPT: &str = include_str!("replicas.lua");
-static HASH: LazyLock<String> = LazyLock::new(|| redis::Script::new(SCRIPT).get_hash().to_owned());
+static HASH: LazyLock<String> = LazyLock::new(|| script::hash(SCRIPT));
 
 fn source() -> Source<'static> {
     Source {
@@ -39,9 +39,8 @@ pub(crate) struct Replication {
 }
 
 /// A caller that waits for replicas.
-#[derive(Debug)]
 struct Waiter {
-    write: Cmd,
+    write: Commands,
     /// The node is importing the slot, so the write must follow `ASKING`.
     is_asking: bool,
     is_written: bool,
@@ -75,7 +74,7 @@ impl Replication {
         replicas: u32,
         deadline: Timestamp,
     ) -> Result<()> {
-        let mut write = Cmd::new();
+        let mut write = Commands::default();
         source().call(self.connection.capabilities.scripts, keys, &mut write);
         let (acknowledged, mut progress) = watch::channel(Ok(None));
         // If the connection has ended, this drops the sender, which ends the loop below.
@@ -146,26 +145,28 @@ async fn write_and_wait(
     let Some(latest) = waiters.iter().max_by_key(|waiter| waiter.deadline) else {
         return Ok(());
     };
-    let mut pipeline = redis::pipe();
+    let mut pipeline = Commands::default();
     let was_loaded = std::mem::replace(is_loaded, true);
     if !was_loaded && connection.capabilities.scripts == ScriptMode::Hash {
-        pipeline.add_command(source().load());
+        pipeline.append(&source().load());
     }
     let mut positions = vec![];
     for waiter in waiters.iter().filter(|waiter| !waiter.is_written) {
         if waiter.is_asking {
-            pipeline.cmd("ASKING");
+            pipeline.cmd(&["ASKING"]);
         }
-        positions.push(pipeline.len());
-        pipeline.add_command(waiter.write.clone());
+        positions.push(pipeline.count());
+        pipeline.append(&waiter.write);
     }
     // Other commands advance the offset that the next `WAIT` requires, so a single one must cover
     // the replicas' lag. The remaining quarter is for the requests that are queued behind it.
     let max_timeout = connection.response_timeout() / 4 * 3;
     let timeout = latest.deadline.since(Clock::Boot.now()).min(max_timeout);
     // A timeout of 0 would block forever.
-    pipeline.add_command(wait_command(latest.replicas, timeout.as_millis() + 1));
-    let mut replies = connection.send_pipeline(pipeline, Timestamp::NEVER).await?;
+    pipeline.append(&wait_command(latest.replicas, timeout.as_millis() + 1));
+    let mut replies = connection
+        .send_pipeline(&pipeline, Timestamp::NEVER)
+        .await?;
     let count = parse_count(replies.pop().unwrap_or_default())?;
     let unwritten = waiters.iter_mut().filter(|waiter| !waiter.is_written);
     for (waiter, position) in unwritten.zip(positions) {
@@ -196,7 +197,7 @@ fn write_failed(connection: &Connection, reply: &Value) -> Error {
 pub(crate) async fn probe(connection: &Connection) -> Result<()> {
     match parse_count(
         connection
-            .send(wait_command(0, 0), Timestamp::NEVER)
+            .send(&wait_command(0, 0), Timestamp::NEVER)
             .await?,
     ) {
         Ok(_) => Ok(()),
@@ -209,10 +210,8 @@ pub(crate) async fn probe(connection: &Connection) -> Result<()> {
     }
 }
 
-fn wait_command(replicas: u32, timeout_ms: u128) -> Cmd {
-    let mut wait = redis::cmd("WAIT");
-    wait.arg(replicas).arg(timeout_ms.to_string());
-    wait
+fn wait_command(replicas: u32, timeout_ms: u128) -> Commands {
+    cmd(&["WAIT", &replicas.to_string(), &timeout_ms.to_string()])
 }
 
 fn parse_count(reply: Value) -> Result<u64> {

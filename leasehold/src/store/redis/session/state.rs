@@ -17,7 +17,7 @@ use crate::model::{ServerEpoch, Timestamp};
 use crate::op::{SCRIPTS, Script};
 use crate::store::EventHandler;
 use crate::store::redis::connect::settings::Runtimes;
-use crate::store::redis::io::pipeline::Commands;
+use crate::store::redis::io::queue::Priority;
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::threads::is_renewal_thread;
@@ -88,12 +88,14 @@ impl Session {
     pub(crate) fn start(dialled: Dialled, context: &SessionContext) -> ActiveSession {
         let (endpoint, raw) = (dialled.endpoint, dialled.connection);
         let (Runtimes { client, supervisor }, mut tasks) = (&context.runtimes, raw.tasks);
-        (raw.queue.driver).set_owner(client, |task| client.spawn(task).abort_handle());
+        raw.handle
+            .driver
+            .set_owner(client, |task| client.spawn(task).abort_handle());
         let connection = Arc::new(Connection::new(
             &endpoint.to_string(),
             dialled.capabilities,
             endpoint.response_timeout,
-            raw.queue,
+            raw.handle,
             Arc::clone(&context.on_trouble),
         ));
         if let Some(peer) = dialled.peer {
@@ -157,8 +159,13 @@ impl Session {
         if self.connection.capabilities.scripts == ScriptMode::Text {
             return;
         }
-        let load = || (self.connection).submit_detached(Commands::One(script::load(script)));
-        self.loaded_scripts[script.index].call_once(load);
+        self.loaded_scripts[script.index].call_once(|| {
+            // Calls of every priority rely on it.
+            let load = script::source(script).load();
+            self.connection
+                .handle
+                .submit_detached(&load, Priority::Urgent);
+        });
     }
 
     /// Keeps the server from executing requests that are delayed on connections from `oldest` on.

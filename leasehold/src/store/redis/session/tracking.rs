@@ -6,15 +6,16 @@
 
 use std::sync::Arc;
 
-use redis::{PushInfo, PushKind, Value};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use crate::store::redis::error;
-use crate::store::redis::io::handle::Dialect;
-use crate::store::redis::io::pipeline::{Commands, PendingReply};
+use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::io::handle::PendingReply;
+use crate::store::redis::io::queue::{Priority, Reply};
 use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Value, cmd};
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -24,7 +25,7 @@ use crate::telemetry::log;
 pub(crate) struct Tracking {
     state: Arc<Mutex<State>>,
     /// Passes the replies to `CLIENT TRACKING` to the task.
-    reply: UnboundedSender<PendingReply<Value>>,
+    reply: UnboundedSender<PendingReply>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,11 +39,11 @@ impl Tracking {
     /// Starts the task that reports the invalidations among `pushes`.
     pub(crate) fn start(
         dialect: Dialect,
-        mut pushes: UnboundedReceiver<PushInfo>,
+        mut pushes: UnboundedReceiver<Vec<Value>>,
         events: Arc<dyn EventHandler>,
         tasks: &mut JoinSet<()>,
     ) -> Self {
-        let (reply, mut replies) = mpsc::unbounded_channel::<PendingReply<Value>>();
+        let (reply, mut replies) = mpsc::unbounded_channel::<PendingReply>();
         let state = Arc::new(Mutex::new(match dialect {
             Dialect::Resp3 => State::Off,
             Dialect::Resp2 | Dialect::Minimal => State::Unsupported,
@@ -50,14 +51,14 @@ impl Tracking {
         let shared = Arc::clone(&state);
         tasks.spawn(async move {
             while let Some(mut reply) = replies.recv().await
-                && let Ok(Value::ServerError(error)) = reply.receive().await
+                && let Ok(Value::ServerError(error)) = reply.receive().await.map(Reply::into_last)
             {
                 if error::refuses_command(&error) {
                     *shared.lock() = State::Unsupported;
                     return log!(
                         debug,
                         "CLIENT TRACKING rejected; only renewals detect a loss",
-                        error
+                        error = error::server_message(&error)
                     );
                 }
                 // The server is busy for now, so the next request tries again.
@@ -84,27 +85,29 @@ impl Tracking {
             return;
         }
         if std::mem::replace(&mut *state, State::On) == State::Off {
-            let mut enable = redis::cmd("CLIENT");
-            enable.arg(&["TRACKING", "ON", "OPTIN"]);
-            enable.arg(is_renewal.then_some("NOLOOP"));
-            let _ = self.reply.send(connection.submit(Commands::One(enable)));
+            let mut enable = cmd(&["CLIENT", "TRACKING", "ON", "OPTIN"]);
+            if is_renewal {
+                enable.arg("NOLOOP");
+            }
+            let _ = self
+                .reply
+                .send(connection.handle.submit(&enable, Priority::Urgent));
         }
-        let (mut opt_in, mut read) = (redis::cmd("CLIENT"), redis::cmd("EXISTS"));
-        opt_in.arg(&["CACHING", "YES"]);
-        read.arg(keys);
-        connection.submit_detached(Commands::Two(opt_in, read));
+        let mut read = cmd(&["CLIENT", "CACHING", "YES"]);
+        read.cmd(&["EXISTS"]).args(keys);
+        connection.handle.submit_detached(&read, Priority::Normal);
     }
 }
 
-fn report(push: &PushInfo, events: &dyn EventHandler) {
-    match (&push.kind, push.data.first()) {
-        (PushKind::Invalidate, Some(Value::Array(keys))) => {
+fn report(push: &[Value], events: &dyn EventHandler) {
+    match push {
+        [kind, ..] if string(kind) != "invalidate" => {}
+        [_, Value::Array(keys)] => {
             for key in keys {
                 events.on_event(Event::Invalidated(&string(key)));
             }
         }
         // The server has flushed a database.
-        (PushKind::Invalidate, _) => events.on_event(Event::InvalidatedAll),
-        _ => {}
+        _ => events.on_event(Event::InvalidatedAll),
     }
 }

@@ -58,10 +58,8 @@ fn find_tls_error<'a>(cause: &'a (dyn StdError + 'static)) -> Option<&'a TlsErro
         if let Some(found) = error.downcast_ref() {
             return Some(found);
         }
-        // For `Arc` and `io::Error`, `source()` skips the wrapped error, so unwrap them directly.
-        next = if let Some(shared) = error.downcast_ref::<Arc<dyn StdError + Send + Sync>>() {
-            Some(&**shared)
-        } else if let Some(inner) = error.downcast_ref().and_then(io::Error::get_ref) {
+        // For `io::Error`, `source()` skips the wrapped error, so unwrap it directly.
+        next = if let Some(inner) = error.downcast_ref().and_then(io::Error::get_ref) {
             Some(inner)
         } else {
             error.source()

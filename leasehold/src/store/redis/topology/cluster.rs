@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Pipeline, Value};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -22,6 +21,7 @@ use crate::store::redis::io::handle::Handle;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
 use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::session::state::{Session, SessionContext};
 use crate::store::redis::slots::{Slots, preferred_endpoints, slot_of};
 use crate::store::{Clock, Event, EventHandler};
@@ -396,7 +396,7 @@ impl Shared {
                     let deadline = Clock::Boot.now().after(timeout);
                     let replies = session
                         .connection
-                        .send_pipeline(slot_map_request(), deadline)
+                        .send_pipeline(&slot_map_request(), deadline)
                         .await
                         .ok()?;
                     Some((Source::Connected, parse_slot_map(&replies, &address).ok()?))
@@ -525,10 +525,10 @@ async fn merge_replies(requests: &mut SlotRequests) -> Option<Slots> {
 }
 
 /// Builds the request for slot ownership with epochs (`NODES`) and preferred endpoints (`SLOTS`).
-fn slot_map_request() -> Pipeline {
-    let mut pipeline = redis::pipe();
-    pipeline.cmd("CLUSTER").arg("NODES");
-    pipeline.cmd("CLUSTER").arg("SLOTS");
+fn slot_map_request() -> Commands {
+    let mut pipeline = Commands::default();
+    pipeline.cmd(&["CLUSTER", "NODES"]);
+    pipeline.cmd(&["CLUSTER", "SLOTS"]);
     pipeline
 }
 
@@ -562,9 +562,9 @@ pub(crate) async fn discover(
     let mut requests = JoinSet::new();
     for server in servers {
         requests.spawn(async move {
-            let (mut connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
+            let (connection, ()) = server.dial(None, async |_, _| Ok(())).await?;
             let deadline = Clock::Boot.now().after(timeout);
-            let reply = Clock::Boot.timeout_at(deadline, query_node(&mut connection.handle));
+            let reply = Clock::Boot.timeout_at(deadline, query_node(&connection.handle));
             let timed_out =
                 || Error::unavailable(format!("{server} did not reply within {timeout:?}"));
             let replies = reply.await.ok_or_else(timed_out)??;
@@ -594,10 +594,10 @@ pub(crate) async fn discover(
     Err(last_error)
 }
 
-async fn query_node(handle: &mut Handle) -> Result<Vec<Value>> {
+async fn query_node(handle: &Handle) -> Result<Vec<Value>> {
     let mut pipeline = slot_map_request();
     // This command succeeds only on servers that support sharded pub/sub.
-    pipeline.cmd("PUBSUB").arg("SHARDNUMSUB").arg("0");
+    pipeline.cmd(&["PUBSUB", "SHARDNUMSUB", "0"]);
     let replies = handle.send_pipeline(&pipeline);
     let replies = replies.await;
     replies.map_err(|cause| Error::unavailable(cause.to_string()))

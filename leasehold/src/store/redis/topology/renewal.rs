@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use redis::Value;
 use tokio::sync::Notify;
 
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Timestamp};
 use crate::store::redis::connect::dial::Endpoint;
+use crate::store::redis::resp::{Value, cmd};
 use crate::store::redis::session::connection::Connection;
 use crate::store::redis::session::master;
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
@@ -133,7 +133,7 @@ impl RenewalConnection {
         let active = Session::start(dialled, context);
         let (own, key) = (&active.session.connection, self.key.lock().clone());
         let (create, delete) = master::temporary_key(Some(hash_tag(&key)));
-        let created = own.send(create, Timestamp::NEVER).await?;
+        let created = own.send(&create, Timestamp::NEVER).await?;
         let expected = Clock::Boot.now().since(started).max(MIN_PROOF_TIME);
         let is_stalled = async {
             Clock::Boot.sleep(expected).await;
@@ -142,7 +142,7 @@ impl RenewalConnection {
             }
         };
         let deleted = tokio::select! {
-            deleted = main.connection.send(delete.clone(), Timestamp::NEVER) => deleted?,
+            deleted = main.connection.send(&delete, Timestamp::NEVER) => deleted?,
             () = is_stalled => {
                 // A whole handshake was faster, so the fault is not the server's.
                 main.connection.close();
@@ -160,7 +160,7 @@ impl RenewalConnection {
         if deleted == Value::Int(1) {
             return Ok(active);
         }
-        own.send(delete, Timestamp::NEVER).await?;
+        own.send(&delete, Timestamp::NEVER).await?;
         Err(Error::config(
             "a new connection to this address reaches another master; after a failover, stop the \
              old master or make it a replica",
@@ -173,7 +173,7 @@ impl RenewalConnection {
         loop {
             Clock::Boot.sleep(PING_INTERVAL).await;
             self.used.notified().await;
-            let _ = main.send(redis::cmd("PING"), Timestamp::NEVER).await;
+            let _ = main.send(&cmd(&["PING"]), Timestamp::NEVER).await;
         }
     }
 }

@@ -9,7 +9,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{PushKind, RedisError, Value};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -21,8 +20,10 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::ReconnectBackoff;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::error;
-use crate::store::redis::io::handle::Dialect;
+use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::io::queue::IoResult;
 use crate::store::redis::reply::{pairs, string};
+use crate::store::redis::resp::{Commands, Value};
 use crate::sync::Mutex;
 use crate::telemetry;
 
@@ -140,14 +141,14 @@ impl SentinelState {
         backoff: &mut ReconnectBackoff,
     ) -> Result<Infallible> {
         let (sender, mut pushes) = mpsc::unbounded_channel();
-        let (mut connection, ()) = sentinel.dial(Some(sender), async |_, _| Ok(())).await?;
+        let (connection, ()) = sentinel.dial(Some(sender), async |_, _| Ok(())).await?;
         backoff.connected();
         // A RESP2 subscriber could not poll.
         let is_subscribed = connection.handle.dialect == Dialect::Resp3;
         if is_subscribed {
-            let mut subscribe = redis::pipe();
+            let mut subscribe = Commands::default();
             for channel in FAILOVER_CHANNELS {
-                subscribe.cmd("SUBSCRIBE").arg(channel);
+                subscribe.cmd(&["SUBSCRIBE", channel]);
             }
             // Subscriptions only speed up detection, so a rejection is ignored.
             let subscribed = connection.handle.send_pipeline(&subscribe);
@@ -157,9 +158,9 @@ impl SentinelState {
             // Pipeline both commands so that they see the same state. During a failover, the
             // leader's `SENTINEL MASTER` pairs the new epoch with the old address, so take the
             // address from `GET-MASTER-ADDR-BY-NAME`.
-            let mut pipeline = redis::pipe();
+            let mut pipeline = Commands::default();
             for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME"] {
-                pipeline.cmd("SENTINEL").arg(subcommand).arg(&self.service);
+                pipeline.cmd(&["SENTINEL", subcommand, &self.service]);
             }
             let request = connection.handle.send_pipeline(&pipeline);
             let replies = self.await_reply(sentinel, request).await?;
@@ -183,9 +184,13 @@ impl SentinelState {
             }
             loop {
                 match Clock::Boot.timeout_at(next, pushes.recv()).await {
-                    Some(Some(push)) if push.kind == PushKind::Message => break,
-                    Some(Some(push)) if push.kind != PushKind::Disconnection => {}
-                    Some(_) => {
+                    Some(Some(push))
+                        if push.first().is_some_and(|kind| string(kind) == "message") =>
+                    {
+                        break;
+                    }
+                    Some(Some(_)) => {}
+                    Some(None) => {
                         return Err(Error::unavailable(format!(
                             "sentinel {sentinel} closed the connection"
                         )));
@@ -199,7 +204,7 @@ impl SentinelState {
     async fn await_reply<T>(
         &self,
         sentinel: &Endpoint,
-        request: impl Future<Output = Result<T, RedisError>>,
+        request: impl Future<Output = IoResult<T>>,
     ) -> Result<T> {
         let deadline = Clock::Boot.now().after(self.timeout);
         match Clock::Boot.timeout_at(deadline, request).await {
@@ -285,7 +290,7 @@ mod tests {
     use super::*;
 
     fn bulk_strings(all: &[&str]) -> Vec<Value> {
-        let bulk = |text: &&str| Value::BulkString(text.as_bytes().to_vec());
+        let bulk = |text: &&str| Value::Bytes(text.as_bytes().to_vec());
         all.iter().map(bulk).collect()
     }
 

@@ -1,0 +1,169 @@
+//! Authenticates with the best protocol that a server accepts.
+
+use futures_util::future::BoxFuture;
+use tokio::runtime;
+use tokio::task::JoinSet;
+
+use super::identity::{Identity, Introduction};
+use super::reauth::auth;
+use crate::error::{Error, Refusal, Result};
+use crate::store::credentials::Credentials;
+use crate::store::redis::error::{self, LoginError};
+use crate::store::redis::io::dialect::Dialect;
+use crate::store::redis::io::handle::Handle;
+use crate::store::redis::io::queue::Priority;
+use crate::store::redis::io::task::{Pushes, Stream};
+use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Commands, Value, cmd};
+
+/// An authenticated connection. Dropping it closes the socket.
+#[derive(Debug)]
+pub(crate) struct RawConnection {
+    pub(crate) handle: Handle,
+    pub(crate) tasks: JoinSet<()>,
+}
+
+/// Why a negotiation failed.
+pub(super) enum Failure {
+    Connect(Error),
+    Login(LoginError),
+}
+
+impl From<LoginError> for Failure {
+    fn from(cause: LoginError) -> Self {
+        Self::Login(cause)
+    }
+}
+
+pub(super) struct Negotiation<'a> {
+    /// Opens another stream to the server.
+    pub(super) connect: &'a (dyn Fn() -> BoxFuture<'a, Result<Box<dyn Stream>>> + Sync),
+    pub(super) credentials: Option<&'a Credentials>,
+    pub(super) database: i64,
+    /// The dialect of the previous connection to this server.
+    pub(super) previous: Option<Dialect>,
+}
+
+impl Negotiation<'_> {
+    /// Opens a connection. Only a RESP3 connection sends to `pushes`.
+    pub(super) async fn run(&self, pushes: Option<Pushes>) -> Result<RawConnection, Failure> {
+        let connection = self.negotiate(pushes).await?;
+        if self.database != 0 {
+            self.select_database(&connection.handle).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn negotiate(&self, pushes: Option<Pushes>) -> Result<RawConnection, Failure> {
+        let cause = match self.login(Dialect::Resp3, pushes).await {
+            Err(Failure::Login(cause)) => cause,
+            decided => return decided,
+        };
+        if self.refuses_hello(&cause) {
+            return self.login(Dialect::Resp2, None).await;
+        }
+        // A server that has replied to `HELLO` before is merely failing.
+        let may_be_minimal = self.previous.is_none_or(|known| known == Dialect::Minimal);
+        if !(cause.is_closed() && may_be_minimal && self.closes_on_hello().await?) {
+            return Err(Failure::Login(cause));
+        }
+        self.login(Dialect::Minimal, None).await
+    }
+
+    /// Sends `SELECT`, unless the server is a proxy. That could forward it on a connection which it
+    /// shares, and so move all of its clients to the database.
+    async fn select_database(&self, handle: &Handle) -> Result<(), Failure> {
+        let dialect = handle.dialect;
+        let answers = handle.send_pipeline(&Introduction::request(dialect)).await;
+        let mut answers = answers.map_err(LoginError::Io)?.into_iter();
+        let server = Introduction::parse(dialect, &mut answers).map_err(Failure::Connect)?;
+        if server.identity() == Identity::Proxy {
+            return Err(Failure::Connect(Error::config(
+                "the server is a proxy, which supports only database 0; remove the database number",
+            )));
+        }
+        let selected = handle.send(cmd(&["SELECT"]).number(self.database)).await;
+        let Value::ServerError(rejection) = selected.map_err(LoginError::Io)? else {
+            return Ok(());
+        };
+        Err(Failure::Connect(
+            match error::classify(&rejection, "").error {
+                error if error.is_retryable() => error,
+                error @ Error::Refused(Refusal::Auth(_) | Refusal::Permission(_)) => error,
+                _ => Error::config(format!(
+                    "the server rejected the database number: {}",
+                    error::server_message(&rejection)
+                )),
+            },
+        ))
+    }
+
+    /// Returns `true` if `cause` is a rejection of `HELLO 3` itself, rather than of this client.
+    fn refuses_hello(&self, cause: &LoginError) -> bool {
+        let LoginError::Rejected(rejection) = cause else {
+            return false;
+        };
+        match rejection.code() {
+            // A proxy may require `AUTH` before any other command.
+            "NOAUTH" => self.credentials.is_some(),
+            "DENIED" => false,
+            _ => error::refuses_command(rejection),
+        }
+    }
+
+    /// Returns `true` if the server replies to `PING`, and then closes the connection on `HELLO`.
+    async fn closes_on_hello(&self) -> Result<bool, Failure> {
+        let connection = match self.login(Dialect::Resp2, None).await {
+            Ok(connection) => connection,
+            Err(Failure::Connect(_) | Failure::Login(LoginError::Io(_))) => return Ok(false),
+            Err(rejected) => return Err(rejected),
+        };
+        let pong = connection.handle.send(&cmd(&["PING"])).await;
+        Ok(pong.is_ok_and(|pong| string(&pong) == "PONG")
+            && connection.handle.send(&hello(None)).await.is_err())
+    }
+
+    /// Connects and authenticates, or checks that no password is needed.
+    async fn login(
+        &self,
+        dialect: Dialect,
+        pushes: Option<Pushes>,
+    ) -> Result<RawConnection, Failure> {
+        let stream = (self.connect)().await.map_err(Failure::Connect)?;
+        let handle = Handle::new(stream, dialect, pushes);
+        let is_resp3 = dialect == Dialect::Resp3;
+        let login = match self.credentials {
+            credentials if is_resp3 => hello(credentials),
+            Some(credentials) => auth(credentials),
+            None => cmd(&["PING"]),
+        };
+        // Queued before the task starts: a server with too many clients sends its error unasked.
+        let mut pending = handle.submit(&login, Priority::Normal);
+        if is_resp3 {
+            let mut library = cmd(&["CLIENT", "SETINFO", "LIB-NAME", "leasehold"]);
+            library.cmd(&["CLIENT", "SETINFO", "LIB-VER", env!("CARGO_PKG_VERSION")]);
+            handle.submit_detached(&library, Priority::Normal);
+        }
+        let (current, mut tasks) = (runtime::Handle::current(), JoinSet::new());
+        handle.driver.set_owner(&current, |task| tasks.spawn(task));
+        let reply = pending.receive().await.map_err(LoginError::Io)?;
+        if let Value::ServerError(rejection) = reply.into_last() {
+            if is_resp3 || !error::refuses_command(&rejection) || rejection.code() == "DENIED" {
+                return Err(LoginError::Rejected(rejection).into());
+            } else if self.credentials.is_some() {
+                return Err(LoginError::WrongPassword.into());
+            }
+        }
+        Ok(RawConnection { handle, tasks })
+    }
+}
+
+/// Builds the command that switches to RESP3 and authenticates.
+pub(crate) fn hello(credentials: Option<&Credentials>) -> Commands {
+    let mut hello = cmd(&["HELLO", "3"]);
+    if let Some(credentials) = credentials {
+        let user = credentials.named_user().unwrap_or("default");
+        hello.args(&["AUTH", user, &credentials.password]);
+    }
+    hello
+}

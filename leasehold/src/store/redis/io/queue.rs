@@ -1,0 +1,275 @@
+//! Passes requests from the callers to a connection's task, and replies back.
+//!
+//! The buffers and slots are reused, so a request allocates nothing here.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::{Buf, BytesMut};
+use slab::Slab;
+use smallvec::SmallVec;
+use tokio::runtime;
+
+use super::tick::Tick;
+use crate::model::Timestamp;
+use crate::store::redis::resp::{Commands, Value};
+use crate::sync::{Mutex, MutexGuard};
+
+/// After a backlog of more requests than this, an idle queue frees its memory.
+const MAX_IDLE_SLOTS: usize = 1024;
+
+/// Requests of one priority are written in order, and before those of any lower one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Priority {
+    /// Written even if the limit of requests in flight is reached.
+    Urgent,
+    Normal,
+}
+
+/// The error is the reason why the connection has ended.
+pub(crate) type IoResult<T> = Result<T, Arc<io::Error>>;
+
+/// The reply to one request.
+#[derive(Default)]
+pub(crate) struct Reply {
+    /// One for each command.
+    pub(crate) values: SmallVec<[Value; 2]>,
+}
+
+impl Reply {
+    pub(crate) fn into_last(mut self) -> Value {
+        self.values.pop().unwrap_or_default()
+    }
+}
+
+/// Identifies the slot of a request whose reply a caller waits for.
+pub(super) type Ticket = usize;
+
+#[derive(Clone, Copy)]
+pub(super) struct Request {
+    /// Without one, the request cannot be canceled, and its reply is discarded.
+    pub(super) ticket: Option<Ticket>,
+    pub(super) bytes: usize,
+    pub(super) commands: usize,
+}
+
+/// Requests, and their encoded commands in the same order.
+#[derive(Default)]
+pub(super) struct Requests {
+    pub(super) list: VecDeque<Request>,
+    pub(super) bytes: BytesMut,
+}
+
+#[derive(Default)]
+pub(super) struct Queue(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// By priority.
+    lanes: [Requests; 2],
+    slots: Slab<Slot>,
+    task: Option<Waker>,
+    ticks: Vec<(runtime::Id, Tick)>,
+    backlog_moved_at: Option<Timestamp>,
+    closed: Option<Arc<io::Error>>,
+}
+
+enum Slot {
+    Waiting(Waiting),
+    Replied(Reply),
+    /// The caller is gone, so the task frees the slot.
+    Abandoned,
+}
+
+#[derive(Default)]
+struct Waiting {
+    caller: Option<Waker>,
+    is_written: bool,
+    has_ticked: bool,
+}
+
+/// The callers' side.
+impl Queue {
+    /// Adds a request. Returns a ticket if it `is_awaited`.
+    pub(super) fn push(
+        &self,
+        commands: &Commands,
+        priority: Priority,
+        is_awaited: bool,
+    ) -> Option<Ticket> {
+        let mut state = self.0.lock();
+        let slot = || match commands.count() {
+            0 => Slot::Replied(Reply::default()),
+            _ => Slot::Waiting(Waiting::default()),
+        };
+        let ticket = is_awaited.then(|| state.slots.insert(slot()));
+        if commands.count() > 0 && state.closed.is_none() {
+            let lane = &mut state.lanes[priority as usize];
+            lane.bytes.extend_from_slice(commands.as_bytes());
+            lane.list.push_back(Request {
+                ticket,
+                bytes: commands.as_bytes().len(),
+                commands: commands.count(),
+            });
+            let task = state.task.take();
+            drop(state);
+            task.into_iter().for_each(Waker::wake);
+        }
+        ticket
+    }
+
+    /// Waits for a reply, which uses up the ticket. With `until_tick`, returns `None` at a tick.
+    pub(super) fn poll_reply(
+        self: &Arc<Self>,
+        ticket: Ticket,
+        context: &Context<'_>,
+        until_tick: bool,
+    ) -> Poll<IoResult<Option<Reply>>> {
+        let state = &mut *self.0.lock();
+        let Slot::Waiting(waiting) = &mut state.slots[ticket] else {
+            let Slot::Replied(reply) = state.free(ticket) else {
+                unreachable!("an abandoned request has no caller");
+            };
+            return Poll::Ready(Ok(Some(reply)));
+        };
+        if let Some(cause) = &state.closed {
+            return Poll::Ready(Err(Arc::clone(cause)));
+        }
+        register(&mut waiting.caller, context);
+        if until_tick && (waiting.has_ticked || !self.expect_tick(state)) {
+            return Poll::Ready(Ok(None));
+        }
+        Poll::Pending
+    }
+
+    /// Gives up on a reply. Returns `true` if the request will never be written.
+    pub(super) fn cancel(&self, ticket: Ticket) -> bool {
+        let mut state = self.0.lock();
+        match std::mem::replace(&mut state.slots[ticket], Slot::Abandoned) {
+            Slot::Waiting(waiting) => !waiting.is_written,
+            Slot::Replied(_) | Slot::Abandoned => {
+                state.free(ticket);
+                false
+            }
+        }
+    }
+
+    /// Returns when a reply last arrived while requests had to wait in the queue.
+    pub(super) fn backlog_moved_at(&self) -> Option<Timestamp> {
+        self.0.lock().backlog_moved_at
+    }
+
+    /// Starts a tick on the current runtime unless it has one. Returns `true` if one is to come.
+    fn expect_tick(self: &Arc<Self>, state: &mut State) -> bool {
+        let current = runtime::Handle::current().id();
+        if state.ticks.iter().any(|(runtime, _)| *runtime == current) {
+            return true;
+        }
+        let queue = Arc::downgrade(self);
+        let tick = Tick::start(move || {
+            if let Some(queue) = queue.upgrade() {
+                let mut state = queue.0.lock();
+                state.ticks.retain(|(runtime, _)| *runtime != current);
+                wake_callers(state);
+            }
+        });
+        tick.map(|tick| state.ticks.push((current, tick))).is_some()
+    }
+}
+
+/// The task's side.
+impl Queue {
+    /// Returns how many requests [`Queue::take`] can find. The next request wakes the task.
+    pub(super) fn ready(&self, room: usize, context: &Context<'_>) -> usize {
+        let mut state = self.0.lock();
+        register(&mut state.task, context);
+        let [urgent, others @ ..] = state.lanes.each_ref().map(|lane| lane.list.len());
+        urgent + room.min(others.iter().sum())
+    }
+
+    /// Moves the urgent requests to `batch`, and then others until it has `room` of them. They can
+    /// no longer be canceled.
+    pub(super) fn take(&self, room: usize, batch: &mut Requests) {
+        let state = &mut *self.0.lock();
+        for (priority, lane) in state.lanes.iter_mut().enumerate() {
+            while (priority == Priority::Urgent as usize || batch.list.len() < room)
+                && let Some(request) = lane.list.pop_front()
+            {
+                let start = |ticket| start_writing(&mut state.slots, ticket);
+                if request.ticket.is_none_or(start) {
+                    batch.list.push_back(request);
+                    batch.bytes.extend_from_slice(&lane.bytes[..request.bytes]);
+                }
+                lane.bytes.advance(request.bytes);
+            }
+        }
+    }
+
+    /// Stores replies, and adds the callers to wake to `callers`.
+    pub(super) fn deliver(
+        &self,
+        replies: impl Iterator<Item = (Ticket, Reply)>,
+        backlog_moved_at: Option<Timestamp>,
+        callers: &mut Vec<Waker>,
+    ) {
+        let mut state = self.0.lock();
+        state.backlog_moved_at = backlog_moved_at.or(state.backlog_moved_at);
+        for (ticket, reply) in replies {
+            match std::mem::replace(&mut state.slots[ticket], Slot::Replied(reply)) {
+                Slot::Waiting(waiting) => callers.extend(waiting.caller),
+                Slot::Replied(_) | Slot::Abandoned => drop(state.free(ticket)),
+            }
+        }
+    }
+
+    /// Fails the requests that have no reply yet, and all later ones. The first cause is kept.
+    pub(super) fn close(&self, cause: io::Error) {
+        let mut state = self.0.lock();
+        state.closed.get_or_insert_with(|| Arc::new(cause));
+        state.lanes = Default::default();
+        wake_callers(state);
+    }
+}
+
+impl State {
+    fn free(&mut self, ticket: Ticket) -> Slot {
+        let slot = self.slots.remove(ticket);
+        let is_idle = self.slots.is_empty() && self.lanes.iter().all(|lane| lane.list.is_empty());
+        if is_idle && self.slots.capacity() > MAX_IDLE_SLOTS {
+            self.slots = Slab::new();
+            self.lanes = Default::default();
+        }
+        slot
+    }
+}
+
+/// Marks a request as written. Frees its slot and returns `false` if it was canceled.
+fn start_writing(slots: &mut Slab<Slot>, ticket: Ticket) -> bool {
+    if let Slot::Waiting(waiting) = &mut slots[ticket] {
+        waiting.is_written = true;
+        return true;
+    }
+    slots.remove(ticket);
+    false
+}
+
+fn wake_callers(mut state: MutexGuard<'_, State>) {
+    let mut callers = vec![];
+    for (_, slot) in &mut state.slots {
+        if let Slot::Waiting(waiting) = slot {
+            waiting.has_ticked = true;
+            callers.extend(waiting.caller.take());
+        }
+    }
+    drop(state);
+    callers.into_iter().for_each(Waker::wake);
+}
+
+fn register(slot: &mut Option<Waker>, context: &Context<'_>) {
+    match slot {
+        Some(waker) => waker.clone_from(context.waker()),
+        None => *slot = Some(context.waker().clone()),
+    }
+}

@@ -1,0 +1,222 @@
+//! The task that writes a connection's requests and reads their replies.
+//!
+//! Requests that are submitted at about the same time share one write, which costs one system call
+//! here and one in the server. Tokio usually runs this task right after each submission, so while
+//! the connection has concurrent callers, the task lets them run until the batch is full or stops
+//! growing. A lone request is written at once.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::{Buf, BytesMut};
+use futures_util::pending;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc;
+use tokio::task::yield_now;
+
+use super::queue::{Queue, Reply, Request, Requests, Ticket};
+use super::window::{Window, Write};
+use crate::store::Clock;
+use crate::store::redis::resp::{Decoder, Value};
+
+/// The size of a full batch. With larger ones, the callers and the server would wait for each other
+/// instead of working in parallel.
+pub(super) const MAX_BATCH: usize = 32;
+
+/// A byte stream to a server.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// Receives the items of each RESP3 push. It is closed with the connection.
+pub(crate) type Pushes = mpsc::UnboundedSender<Vec<Value>>;
+
+/// Dropping it closes the connection, and fails the pending requests.
+pub(super) struct Task {
+    stream: Box<dyn Stream>,
+    queue: Arc<Queue>,
+    window: Window,
+    /// The number of requests in each batch that lacks a reply, oldest first.
+    batches: VecDeque<(usize, Write)>,
+    taken: Requests,
+    unwritten: BytesMut,
+    decoder: Decoder,
+    replies: Replies,
+    callers: Vec<Waker>,
+}
+
+impl Task {
+    pub(super) fn new(stream: Box<dyn Stream>, queue: Arc<Queue>, pushes: Option<Pushes>) -> Self {
+        Self {
+            stream,
+            queue,
+            window: Window::new(),
+            batches: VecDeque::new(),
+            taken: Requests::default(),
+            unwritten: BytesMut::new(),
+            decoder: Decoder::default(),
+            replies: Replies {
+                pushes,
+                ..Replies::default()
+            },
+            callers: vec![],
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let Err(cause) = self.serve().await;
+        self.queue.close(cause);
+    }
+
+    async fn serve(&mut self) -> io::Result<Infallible> {
+        let (mut before, mut last_write) = (0, 0);
+        loop {
+            let room = self.window.room();
+            let ready = with_context(|context| self.queue.ready(room, context)).await;
+            let has_other_callers = last_write > 1 || !self.batches.is_empty();
+            if has_other_callers && (before + 1..MAX_BATCH).contains(&ready) {
+                before = ready;
+                // Resumes at the next submission, or after the other ready tasks have run.
+                yield_now().await;
+                continue;
+            }
+            before = 0;
+            if ready > 0 {
+                last_write = self.take_requests();
+            }
+            let is_full = self.window.room() == 0;
+            with_context(|context| self.transfer(context)).await?;
+            // Requests that had no room do not wake this task again.
+            if !is_full || self.window.room() == 0 {
+                pending!();
+            }
+        }
+    }
+
+    /// Moves as many requests as may be in flight to the write buffer, and returns their number.
+    fn take_requests(&mut self) -> usize {
+        let now = Clock::Boot.now();
+        self.window.advance(now);
+        self.queue.take(self.window.room(), &mut self.taken);
+        let count = self.taken.list.len();
+        let write = self.window.write(count, now);
+        self.window.on_sent(count);
+        let mut bytes = &self.taken.bytes[..];
+        for batch in self.taken.list.make_contiguous().chunks(MAX_BATCH) {
+            self.batches.push_back((batch.len(), write));
+            let encoded;
+            (encoded, bytes) = bytes.split_at(batch.iter().map(|request| request.bytes).sum());
+            self.unwritten.extend_from_slice(encoded);
+            self.replies.expected.extend(batch);
+        }
+        self.taken.list.clear();
+        self.taken.bytes.clear();
+        count
+    }
+
+    /// Writes and reads as much as the stream allows.
+    fn transfer(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        // Read even after a failed write: the server may have said why it closed the connection.
+        let written = self.poll_write(context);
+        let before = self.replies.expected.len();
+        let receive = |value| self.replies.receive(value);
+        let read = self.decoder.poll_read(context, &mut self.stream, receive);
+        if self.replies.expected.len() < before {
+            self.deliver_replies();
+        }
+        match (read, written) {
+            (Poll::Ready(error), _) | (_, Poll::Ready(Err(error))) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut stream = Pin::new(&mut self.stream);
+        while !self.unwritten.is_empty() {
+            match ready!(stream.as_mut().poll_write(context, &self.unwritten))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.unwritten.advance(written),
+            }
+        }
+        stream.poll_flush(context)
+    }
+
+    fn deliver_replies(&mut self) {
+        let now = Clock::Boot.now();
+        self.window.advance(now);
+        let moved_at = (self.window.room() == 0).then_some(now);
+        while let Some(&(requests, write)) = self.batches.front()
+            && requests <= self.replies.uncounted
+        {
+            self.batches.pop_front();
+            self.replies.uncounted -= requests;
+            self.window.on_replies(requests, write, now);
+        }
+        let replies = self.replies.complete.drain(..);
+        self.queue.deliver(replies, moved_at, &mut self.callers);
+        self.callers.drain(..).for_each(Waker::wake);
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.queue.close(io::ErrorKind::BrokenPipe.into());
+    }
+}
+
+/// Matches the values that arrive to the requests in flight.
+#[derive(Default)]
+struct Replies {
+    expected: VecDeque<Request>,
+    /// What has arrived for the first of those.
+    partial: Reply,
+    complete: Vec<(Ticket, Reply)>,
+    /// The number of answered requests that the window still counts as in flight.
+    uncounted: usize,
+    pushes: Option<Pushes>,
+}
+
+impl Replies {
+    fn receive(&mut self, value: Value) -> io::Result<()> {
+        let value = match value {
+            Value::Push(items) if !confirms_subscription(&items) => {
+                if let Some(pushes) = &self.pushes {
+                    let _ = pushes.send(items);
+                }
+                return Ok(());
+            }
+            value => value,
+        };
+        let Some(request) = self.expected.front() else {
+            let message = "the server sent a reply without a request";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        };
+        self.partial.values.push(value);
+        if self.partial.values.len() == request.commands {
+            let reply = std::mem::take(&mut self.partial);
+            self.finish(reply);
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, reply: Reply) {
+        let ticket = self.expected.pop_front().and_then(|request| request.ticket);
+        self.complete.extend(ticket.zip(Some(reply)));
+        self.uncounted += 1;
+    }
+}
+
+/// Returns `true` for the push that is the only reply to `SUBSCRIBE` and its relatives.
+fn confirms_subscription(push: &[Value]) -> bool {
+    matches!(push.first(), Some(Value::Bytes(kind)) if kind.ends_with(b"subscribe"))
+}
+
+/// Calls `call` once with the current task's context.
+fn with_context<T>(mut call: impl FnMut(&mut Context<'_>) -> T) -> impl Future<Output = T> {
+    poll_fn(move |context| Poll::Ready(call(context)))
+}

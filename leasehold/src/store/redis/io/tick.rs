@@ -1,0 +1,39 @@
+//! One timer for all requests that wait on the same runtime.
+//!
+//! Almost every reply arrives before the next tick. Only the other requests need timers of their
+//! own. The tick comes from the callers' runtime, so it needs no other thread and no task.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::task::coop;
+use tokio::time::{Sleep, sleep};
+
+/// The longest time until a tick.
+pub(crate) const TICK: Duration = Duration::from_millis(250);
+
+/// Dropping it cancels the tick.
+pub(super) struct Tick {
+    _timer: Pin<Box<Sleep>>,
+}
+
+impl Tick {
+    /// Makes the current runtime call `on_tick`. Returns `None` if the time has already passed.
+    pub(super) fn start(on_tick: impl Fn() + Send + Sync + 'static) -> Option<Self> {
+        let waker = Waker::from(Arc::new(Callback(on_tick)));
+        let mut timer = Box::pin(sleep(TICK));
+        let poll = coop::unconstrained(&mut timer).poll_unpin(&mut Context::from_waker(&waker));
+        poll.is_pending().then_some(Self { _timer: timer })
+    }
+}
+
+struct Callback<F>(F);
+
+impl<F: Fn()> Wake for Callback<F> {
+    fn wake(self: Arc<Self>) {
+        self.0();
+    }
+}

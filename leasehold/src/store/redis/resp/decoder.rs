@@ -1,0 +1,155 @@
+//! Decodes a stream of replies with `resp-rs`, which limits their depth to 128.
+
+use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll};
+
+use bytes::{Buf, BytesMut};
+use resp_rs::ParseError;
+use resp_rs::resp3::{Frame, parse_frame};
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+use super::value::{ServerError, Value};
+
+/// A larger reply fails the connection.
+const MAX_REPLY_BYTES: usize = 64 << 20;
+const READ_BYTES: usize = 8 << 10;
+/// A larger buffer is freed once it is empty.
+const MAX_IDLE_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+pub(crate) struct Decoder {
+    buffer: BytesMut,
+}
+
+impl Decoder {
+    /// Passes each value that has arrived to `receive`. Is ready only once the stream has failed.
+    pub(crate) fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut (impl AsyncRead + Unpin),
+        mut receive: impl FnMut(Value) -> io::Result<()>,
+    ) -> Poll<io::Error> {
+        loop {
+            let before = self.buffer.len();
+            // The parser starts an incomplete reply over, so read as much as possible first.
+            let filled = self.poll_fill(context, stream);
+            if self.buffer.len() > before
+                && let Err(error) = self.decode(&mut receive)
+            {
+                return Poll::Ready(error);
+            }
+            if let Err(error) = std::task::ready!(filled) {
+                return Poll::Ready(error);
+            }
+        }
+    }
+
+    /// Reads until the buffer has reached its limit.
+    fn poll_fill(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut (impl AsyncRead + Unpin),
+    ) -> Poll<io::Result<()>> {
+        while let room @ 1.. = MAX_REPLY_BYTES - self.buffer.len() {
+            self.buffer.reserve(READ_BYTES.min(room));
+            let mut limited = stream.take(room as u64);
+            if std::task::ready!(pin!(limited.read_buf(&mut self.buffer)).poll(context))? == 0 {
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn decode(&mut self, receive: &mut impl FnMut(Value) -> io::Result<()>) -> io::Result<()> {
+        let is_large = self.buffer.capacity() > MAX_IDLE_BYTES;
+        let mut input = std::mem::take(&mut self.buffer).freeze();
+        while !input.is_empty() {
+            let (frame, rest) = match parse_frame(input.clone()) {
+                Ok(parsed) => parsed,
+                Err(ParseError::Incomplete) if input.len() < MAX_REPLY_BYTES => break,
+                Err(ParseError::Incomplete) => return Err(invalid("it is larger than 64 MiB")),
+                Err(error) => return Err(invalid(error)),
+            };
+            input.advance(input.len() - rest.len());
+            // An attribute only describes the value that follows it.
+            if !matches!(frame, Frame::Attribute(_)) {
+                receive(value(frame)?)?;
+            }
+        }
+        if !(is_large && input.is_empty()) {
+            // No value refers to the buffer, so this copies nothing.
+            self.buffer = input.into();
+        }
+        Ok(())
+    }
+}
+
+fn value(frame: Frame) -> io::Result<Value> {
+    let values = |frames: Vec<Frame>| frames.into_iter().map(value).collect::<io::Result<_>>();
+    Ok(match frame {
+        Frame::Null | Frame::BulkString(None) | Frame::Array(None) => Value::Nil,
+        Frame::Integer(number) => Value::Int(number),
+        Frame::Boolean(flag) => Value::Int(flag.into()),
+        Frame::SimpleString(text) if text == "OK" => Value::Okay,
+        Frame::SimpleString(text)
+        | Frame::BulkString(Some(text))
+        | Frame::BigNumber(text)
+        | Frame::SpecialFloat(text) => Value::Bytes(text.to_vec()),
+        Frame::Double(number) => Value::Bytes(number.to_string().into()),
+        Frame::Error(text) | Frame::BlobError(text) => Value::ServerError(ServerError::new(text)),
+        Frame::Array(Some(items)) | Frame::Set(items) => Value::Array(values(items)?),
+        Frame::Push(items) => Value::Push(values(items)?),
+        Frame::Map(pairs) => {
+            let pair = |(name, item)| Ok((value(name)?, value(item)?));
+            Value::Map(pairs.into_iter().map(pair).collect::<io::Result<_>>()?)
+        }
+        other => match other.as_verbatim_string() {
+            Some((_, text)) => Value::Bytes(text.to_vec()),
+            None => return Err(invalid("streamed types are not supported")),
+        },
+    })
+}
+
+fn invalid(reason: impl std::fmt::Display) -> io::Error {
+    let message = format!("cannot parse the server's reply: {reason}");
+    io::Error::new(io::ErrorKind::InvalidData, message)
+}
+
+/// Decodes one reply, given without its last line ending.
+#[cfg(test)]
+pub(crate) fn parse(reply: &str) -> Value {
+    value(parse_frame(format!("{reply}\r\n").into()).unwrap().0).unwrap()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+
+    async fn read(mut stream: impl AsyncRead + Unpin) -> (Vec<Value>, io::Error) {
+        let (mut decoder, mut values) = (Decoder::default(), vec![]);
+        let mut receive = |value| {
+            values.push(value);
+            Ok(())
+        };
+        let error = poll_fn(|context| decoder.poll_read(context, &mut stream, &mut receive)).await;
+        (values, error)
+    }
+
+    #[tokio::test]
+    async fn the_replies_before_the_end_of_the_stream_are_delivered() {
+        let (values, error) = read(&b"|1\r\n+a\r\n+b\r\n+OK\r\n=5\r\ntxt:x\r\n$-1\r\n:1"[..]).await;
+        assert_eq!(values, [Value::Okay, Value::Bytes("x".into()), Value::Nil]);
+        assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[tokio::test]
+    async fn a_reply_that_is_too_large_or_too_deep_is_rejected() {
+        let large = [&b"$500000000\r\n"[..], &vec![0; MAX_REPLY_BYTES]].concat();
+        for reply in [large, b"*1\r\n".repeat(100_000)] {
+            assert_eq!(read(&reply[..]).await.1.kind(), io::ErrorKind::InvalidData);
+        }
+    }
+}

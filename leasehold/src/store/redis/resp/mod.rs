@@ -1,0 +1,11 @@
+//! The Redis protocol: encodes commands, and decodes replies.
+
+mod commands;
+mod decoder;
+mod value;
+
+pub(crate) use commands::{Commands, cmd, split};
+pub(crate) use decoder::Decoder;
+#[cfg(test)]
+pub(crate) use decoder::parse;
+pub(crate) use value::{ServerError, Value};
