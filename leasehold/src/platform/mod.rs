@@ -6,7 +6,7 @@
 //! | `unix_time` | The time since the Unix epoch. |
 //! | `configure_tcp` | Sets the socket options that the system supports. |
 //! | `Socket` | Moves a socket between runtimes. |
-//! | `HAS_UNIX_SOCKETS`, `connect_unix` | For `unix:` URLs. |
+//! | `socket_path`, `connect_unix` | For `unix:` URLs. |
 //! | `THREADS_OUTLIVE_MAIN` | Whether other threads still run while the main thread's destructors do. |
 //! | `boot_id`, `network_file_system`, `SOCKET_PATH_LEN` | For the local store, on Unix only. |
 

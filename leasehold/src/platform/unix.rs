@@ -1,7 +1,9 @@
 //! Code shared by Linux and macOS.
 
+use std::ffi::OsString;
 use std::io;
-use std::path::Path;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
@@ -9,7 +11,9 @@ use tokio::net::UnixStream;
 
 use super::socket::Registered;
 
-pub(crate) const HAS_UNIX_SOCKETS: bool = true;
+pub(crate) fn socket_path(bytes: Vec<u8>) -> Option<PathBuf> {
+    Some(OsString::from_vec(bytes).into())
+}
 
 pub(crate) fn unix_time() -> Duration {
     read_clock(ClockId::Realtime)

@@ -5,14 +5,16 @@
 )]
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::net::TcpStream;
 
 /// Tokio does not support Unix sockets on Windows.
-pub(crate) const HAS_UNIX_SOCKETS: bool = false;
+pub(crate) fn socket_path(_bytes: Vec<u8>) -> Option<PathBuf> {
+    None
+}
 
 /// Returns the time since an origin that is specific to this process.
 ///

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use form_urlencoded::byte_serialize;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
-use url::form_urlencoded::byte_serialize;
 
 use super::component::{self, absolute, decode, invalid};
 use super::host::{SERVER_PORT, host, hosts};

@@ -243,14 +243,23 @@ fn two_services() -> Error {
     invalid("it names two different masters; keep only the name in the path")
 }
 
+/// Decodes the path of a socket. As in any URL, `..` removes the segment before it.
 fn socket(host: &str, path: &str) -> Result<PathBuf> {
-    if !platform::HAS_UNIX_SOCKETS {
+    let mut segments = vec![];
+    for segment in path.trim_end_matches(|c| c <= ' ').split('/').skip(1) {
+        match &*Vec::from_iter(percent_encoding::percent_decode_str(segment)) {
+            b"." => {}
+            b".." => drop(segments.pop()),
+            name => segments.push([b"/", name].concat()),
+        }
+    }
+    let path = platform::socket_path(segments.concat()).ok_or_else(|| {
+        invalid("Unix sockets are not supported on Windows; use redis://HOST:PORT")
+    })?;
+    if !matches!(host, "" | "localhost") || segments.is_empty() {
         return Err(invalid(
-            "Unix sockets are not supported on Windows; use redis://HOST:PORT",
+            "a socket needs an absolute path, as in unix:///run/redis.sock",
         ));
     }
-    url::Url::parse(&format!("unix://{host}{path}"))
-        .ok()
-        .and_then(|parsed| parsed.to_file_path().ok())
-        .ok_or_else(|| invalid("a socket needs an absolute path, as in unix:///run/redis.sock"))
+    Ok(path)
 }

@@ -421,6 +421,17 @@ mod tests {
         assert!(!format!("{endpoint:?}").contains("cret"));
     }
 
+    #[test]
+    fn a_socket_path_is_normalized_as_in_any_url() {
+        for url in [
+            "unix://localhost/a/s",
+            "unix:///a/./b/%2E./s",
+            "unix:///../a%2Fs",
+        ] {
+            assert_eq!(parse(url).unwrap().to_string(), "/a/s");
+        }
+    }
+
     /// Returns a listener with a full backlog, which neither accepts nor refuses connections.
     fn unresponsive() -> (socket2::Socket, Vec<std::net::TcpStream>) {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
