@@ -7,9 +7,14 @@ use leasehold_test::{LONG, Proxy, Server, TTL, eventually, long_timeouts};
 
 #[tokio::test]
 async fn a_backlog_on_the_only_connection_does_not_delay_a_renewal() {
+    tokio::join!(renew_behind_a_backlog(true), renew_behind_a_backlog(false));
+}
+
+async fn renew_behind_a_backlog(renewal_thread: bool) {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
-    let client = long_timeouts().connect(&proxy.url()).await.unwrap();
+    let builder = long_timeouts().renewal_thread(renewal_thread);
+    let client = builder.connect(&proxy.url()).await.unwrap();
     let guard = client.mutex("x").ttl(TTL * 3).lock().await.unwrap();
     proxy.set_upstream(0);
     proxy.set_flow(Direction::Requests, Flow::Throttled(20_000));
@@ -21,21 +26,27 @@ async fn a_backlog_on_the_only_connection_does_not_delay_a_renewal() {
 }
 
 #[tokio::test]
-async fn a_release_keeps_its_place_in_a_backlog_that_outlasts_the_response_timeout() {
+async fn a_release_passes_a_backlog_in_which_other_calls_keep_their_place() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.port()).await;
     let builder = Client::builder().call_timeout(LONG).ttl(LONG);
     let client = builder.connect(&proxy.url()).await.unwrap();
-    let guard = client.mutex("x").lock().await.unwrap();
+    let awaited = client.mutex("x").lock().await.unwrap();
+    let dropped = client.mutex("y").lock().await.unwrap();
     proxy.set_flow(Direction::Requests, Flow::Throttled(50_000));
     // A counter update is not retried, so it would fail if it lost its place.
     let counter = client.counter("calls");
     let backlog = join_all((0..2_500).map(|_| counter.fetch_add(1)));
     let backlog = tokio::task::coop::unconstrained(backlog);
-    let (updates, released) = tokio::join!(biased; backlog, guard.release());
-    released.unwrap();
+    let release = async {
+        drop(dropped);
+        awaited.release().await.unwrap();
+        assert_eq!(server.query::<u32>(&["EXISTS", "x", "y"]).await, 0);
+        server.query::<Option<u32>>(&["GET", "calls"]).await
+    };
+    let (updates, updates_before) = tokio::join!(biased; backlog, release);
+    assert!(updates_before < Some(2_000), "{updates_before:?}");
     assert_eq!(updates.iter().filter(|result| result.is_err()).count(), 0);
-    assert!(!server.query::<bool>(&["EXISTS", "x"]).await);
 }
 
 #[tokio::test]

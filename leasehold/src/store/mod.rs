@@ -56,8 +56,8 @@ impl Store {
     /// Submits a request. Never blocks, and needs no runtime.
     ///
     /// A connected Redis store and the memory store accept the request before this returns, so they
-    /// execute requests in the order of submission. Otherwise the request waits for a connection or
-    /// a file lock, which requires polling the response.
+    /// execute requests in the order that their [`Purpose`] states. Otherwise the request waits for
+    /// a connection or a file lock, which requires polling the response.
     pub(crate) fn submit<O: Operation>(
         &self,
         op: O,

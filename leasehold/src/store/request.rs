@@ -69,6 +69,8 @@ pub(crate) struct RequestOptions {
 pub(crate) enum Purpose {
     /// Executes in the order of submission.
     Call,
+    /// Ends a granted hold. It may pass calls, unless one of the same hold is pending.
+    Release,
     /// Keeps a hold alive. It is not ordered with other requests.
     Renewal,
     /// Checks this many holds. It is optional, so it waits for earlier checks.

@@ -84,7 +84,7 @@ impl Recorder {
             true => within_lease,
             false => within_lease.min(shared.call_timeout),
         };
-        let options = RequestOptions::new(shared.clock.now().after(wait));
+        let options = before_release(shared.clock.now().after(wait));
         self.write(shared, options).await
     }
 
@@ -99,7 +99,7 @@ impl Recorder {
             started_at: now,
             pending: Some((engine.reaper.pending_outcome(), sender)),
         };
-        let options = RequestOptions::new(now.after(wait));
+        let options = before_release(now.after(wait));
         let write = self.write(shared, options.clone());
         if self.may_be_repeated {
             self.repeat_on_renewal_thread(shared, options.deadline);
@@ -201,6 +201,14 @@ impl Recorder {
             ..self.run.clone()
         };
         Update::end_of(self.hold.name(), self.hold.id(), &run)
+    }
+}
+
+/// Returns the options of a write that the release of the mutex does not pass.
+fn before_release(deadline: Timestamp) -> RequestOptions {
+    RequestOptions {
+        purpose: Purpose::Release,
+        ..RequestOptions::new(deadline)
     }
 }
 

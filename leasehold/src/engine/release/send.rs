@@ -27,7 +27,7 @@ use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
 use crate::model::{Backoff, Timestamp, Ttl};
 use crate::op::reply::Released;
-use crate::store::{Outcome, Response};
+use crate::store::{Outcome, Purpose, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
 
 /// Marks `hold` as released and stops renewing it. This must precede the release request, or a
@@ -77,6 +77,7 @@ fn submit_granted(
 ) -> Response<Released> {
     let mut options = spec.options(deadline);
     options.optimistic = true;
+    options.purpose = Purpose::Release;
     let response = dispatch::release(&shared.store, spec, options);
     if let Some(hand_off) = hand_off {
         hand_off.on_submitted();

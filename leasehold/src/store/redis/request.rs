@@ -214,8 +214,16 @@ impl Request {
         }
     }
 
+    fn priority(&self) -> Priority {
+        match self.options.purpose {
+            Purpose::Renewal | Purpose::Check(_) => Priority::Urgent,
+            Purpose::Release if !self.options.in_flight.is_pending() => Priority::High,
+            Purpose::Release | Purpose::Call => Priority::Normal,
+        }
+    }
+
     fn open_session(&self, call: &dyn Call) -> Option<Arc<Session>> {
-        let key = (self.options.purpose != Purpose::Call).then(|| call.keys().first().copied());
+        let key = (self.priority() == Priority::Urgent).then(|| call.keys().first().copied());
         let renewal = key
             .flatten()
             .and_then(|key| self.topology.renewal_session(self.slot, key));
@@ -240,12 +248,9 @@ impl Request {
             session.load_once(call.script());
             call.encode(capabilities.scripts, mode, &mut commands);
         }
+        let priority = self.priority();
         let target = self.mark_in_flight(session, false)?;
-        let reply = target
-            .session
-            .connection
-            .handle
-            .submit(&commands, Priority::Normal);
+        let reply = target.session.connection.handle.submit(&commands, priority);
         self.track(call, &target.session);
         Ok(Sent {
             target,
@@ -290,7 +295,7 @@ impl Request {
 
     fn track(&self, call: &dyn Call, session: &Session) {
         if self.options.track {
-            session.track(&call.keys());
+            session.track(&call.keys(), self.priority());
         }
     }
 

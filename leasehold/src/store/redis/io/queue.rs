@@ -25,6 +25,7 @@ const MAX_IDLE_SLOTS: usize = 1024;
 pub(crate) enum Priority {
     /// Written even if the limit of requests in flight is reached.
     Urgent,
+    High,
     Normal,
 }
 
@@ -68,7 +69,7 @@ pub(super) struct Queue(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// By priority.
-    lanes: [Requests; 2],
+    lanes: [Requests; 3],
     slots: Slab<Slot>,
     task: Option<Waker>,
     ticks: Vec<(runtime::Id, Tick)>,

@@ -131,9 +131,9 @@ impl Session {
         &self.replication[usize::from(is_renewal_thread())]
     }
 
-    pub(crate) fn track(&self, keys: &[&str]) {
+    pub(crate) fn track(&self, keys: &[&str], priority: Priority) {
         self.tracking
-            .track(&self.connection, keys, self.main.is_some());
+            .track(&self.connection, keys, priority, self.main.is_some());
     }
 
     /// Waits until a check of this many holds may be sent.

@@ -79,7 +79,13 @@ impl Tracking {
     ///
     /// The renewal connection needs no report of its own writes, because each of its requests
     /// tracks its keys again. On the main connection, any request can end the tracking of a key.
-    pub(crate) fn track(&self, connection: &Connection, keys: &[&str], is_renewal: bool) {
+    pub(crate) fn track(
+        &self,
+        connection: &Connection,
+        keys: &[&str],
+        priority: Priority,
+        is_renewal: bool,
+    ) {
         let mut state = self.state.lock();
         if *state == State::Unsupported {
             return;
@@ -95,7 +101,7 @@ impl Tracking {
         }
         let mut read = cmd(&["CLIENT", "CACHING", "YES"]);
         read.cmd(&["EXISTS"]).args(keys);
-        connection.handle.submit_detached(&read, Priority::Normal);
+        connection.handle.submit_detached(&read, priority);
     }
 }
 
