@@ -56,12 +56,12 @@ impl Subscriber {
 
     /// Waits until the store delivers every notification.
     pub async fn active(&mut self) {
-        self.0.active().await;
+        engine::introspect::wait(&mut self.0).await;
         self.0.mark_seen();
     }
 
     /// Waits for a notification.
     pub async fn notified(&mut self) {
-        self.0.notified().await;
+        engine::introspect::wait(&mut self.0).await;
     }
 }

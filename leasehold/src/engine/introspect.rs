@@ -4,8 +4,10 @@ use std::sync::atomic::Ordering;
 
 use super::base::kind::Kind;
 use super::state::Engine;
+use super::wait::slow_poll::Observation;
+use super::wait::subscriptions::Poller;
 pub(crate) use super::wait::subscriptions::Subscription;
-use crate::model::Name;
+use crate::model::{Name, Timestamp};
 use crate::op::Operation;
 use crate::store::{RequestOptions, Response, Store};
 use crate::telemetry::WakeCause;
@@ -23,7 +25,21 @@ pub(crate) fn submit<O: Operation>(engine: &Engine, op: O) -> Response<O::Reply>
 #[allow(dead_code, reason = "only `leasehold-shuttle` calls it")]
 pub(crate) fn subscribe(engine: &Engine, name: &Name) -> Subscription {
     let channel = name.mutex_channel();
-    Subscription::new(&engine.shared, &engine.subscriptions, name, channel)
+    Subscription::new(
+        &engine.shared,
+        &engine.subscriptions,
+        name,
+        channel,
+        Poller::Itself,
+    )
+}
+
+/// Waits until `subscription` becomes active, or else for a notification.
+#[allow(dead_code, reason = "only `leasehold-shuttle` calls it")]
+pub(crate) async fn wait(subscription: &mut Subscription) {
+    subscription
+        .wait((Timestamp::NEVER, None), Observation::BUSY)
+        .await;
 }
 
 /// Sets the defaults of new mutex handles, unless they are already set.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
-use super::acquire::acquisition::acquire as acquire_one;
+use super::acquire::acquisition::{AcquireError, acquire as acquire_one};
 use super::acquire::existing_hold::extend;
 use super::base::dispatch;
 use super::base::kind::Kind;
@@ -71,7 +71,11 @@ impl Member<'_> {
 
     /// Acquires this step within `limit`. A request that does not wait for the lock is retried
     /// until the caller's deadline, but for at least the minimum request time.
-    async fn acquire(&self, limit: WaitLimit, timer: &WaitTimer) -> Result<Option<Vec<OwnedHold>>> {
+    async fn acquire(
+        &self,
+        limit: WaitLimit,
+        timer: &WaitTimer,
+    ) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
         let deadline = match limit {
             WaitLimit::NoWait => timer
                 .clock
@@ -85,7 +89,8 @@ impl Member<'_> {
             return Err(Error::unavailable(format!(
                 "the store of lock {:?} did not reply before the wait ended",
                 self.name()
-            )));
+            ))
+            .into());
         };
         Ok(grant?.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
@@ -119,7 +124,7 @@ pub(crate) async fn acquire(members: Vec<Member<'_>>) -> Result<Option<Vec<Owned
     let mut acquired = acquisition.run().await;
     // A sharding proxy or a migrating slot rejects a request for several locks that would each
     // succeed alone. Any other cause recurs, with the right lock's name.
-    if matches!(acquired, Err(Error::Protocol(_))) && acquisition.is_grouped() {
+    if let Err(AcquireError::GroupRejected(_)) = acquired {
         acquisition.ungroup(0);
         acquired = acquisition.run().await;
     }
@@ -181,10 +186,6 @@ impl<'a> MultiAcquisition<'a> {
         })
     }
 
-    fn is_grouped(&self) -> bool {
-        self.steps.len() < self.members.len()
-    }
-
     /// Makes later rounds acquire each lock separately, starting with the member `blocked_on`.
     fn ungroup(&mut self, blocked_on: usize) {
         (self.steps, self.blocked_on) = (self.members.clone(), blocked_on);
@@ -197,7 +198,7 @@ impl<'a> MultiAcquisition<'a> {
 
     /// Runs rounds until all locks are held. When the caller's time is up, returns `false` if the
     /// last round found a lock busy, and otherwise that round's error.
-    async fn run(&mut self) -> Result<bool> {
+    async fn run(&mut self) -> Result<bool, AcquireError> {
         // When the current series of rounds with an expired lease began.
         let mut expiring_since = None;
         loop {
@@ -236,7 +237,7 @@ impl<'a> MultiAcquisition<'a> {
                     );
                     let now = self.timer.clock.now();
                     if now.since(*expiring_since.get_or_insert(now)) >= self.timer.limit.outage() {
-                        return Err(error);
+                        return Err(error.into());
                     }
                     (self.blocked_on, Err(error))
                 }
@@ -246,7 +247,7 @@ impl<'a> MultiAcquisition<'a> {
                 self.timer.sleep(delay).await;
             }
             if self.timer.is_expired() {
-                return result;
+                return Ok(result?);
             }
             let step = &self.steps[blocked_on];
             let index = self.members.iter().position(|lock| lock.is_same_lock(step));
@@ -256,7 +257,7 @@ impl<'a> MultiAcquisition<'a> {
     }
 
     /// Acquires the steps other than `blocked_on`. Returns `None` if all locks are then held.
-    async fn acquire_others(&mut self) -> Result<Option<RoundFailure>> {
+    async fn acquire_others(&mut self) -> Result<Option<RoundFailure>, AcquireError> {
         for index in (0..self.steps.len()).filter(|&index| index != self.blocked_on) {
             // Until a lock has been busy, the round continues past the deadline.
             if self.was_busy && self.timer.is_expired() {
@@ -275,7 +276,7 @@ impl<'a> MultiAcquisition<'a> {
                     self.check_not_held_here(step).await?;
                     return Ok(Some(RoundFailure::Busy(index)));
                 }
-                Err(error) if error.is_retryable() => {
+                Err(AcquireError::Other(error)) if error.is_retryable() => {
                     return Ok(Some(RoundFailure::Unavailable(index, error)));
                 }
                 Err(error) => return Err(error),

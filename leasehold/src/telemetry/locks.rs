@@ -272,6 +272,14 @@ impl Drop for Waiter<'_> {
     }
 }
 
+/// Polls `future` in `span`. Unlike `instrument`, this neither moves the future nor needs a clone.
+pub(crate) fn in_span<F: Future>(
+    span: &Span,
+    mut future: Pin<&mut F>,
+) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| span.in_scope(|| future.as_mut().poll(context)))
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

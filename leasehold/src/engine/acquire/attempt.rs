@@ -17,7 +17,7 @@ use crate::error::{Error, Refusal, Result};
 use crate::model::lease::Tracker;
 use crate::model::{HoldId, Name, Timestamp, Token, WaiterTtl};
 use crate::op::reply::Acquired;
-use crate::store::Outcome;
+use crate::store::{Outcome, Response};
 
 /// How long a waiter that gives up waits for the removal of its queue entry or intent.
 const DEQUEUE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -42,7 +42,7 @@ pub(crate) struct Attempt<'a> {
     extra: Vec<HoldSpec>,
     /// The TTL with which a busy lock enqueues this attempt, or records its intent.
     enqueue: Option<WaiterTtl>,
-    queue_entry: Option<QueueEntry>,
+    queue_entry: Option<Box<QueueEntry>>,
     /// Exists while the store may have this writer's intent, so that `close` awaits its removal.
     intent: Option<InFlightGuard>,
     upgrades: Option<HoldId>,
@@ -120,27 +120,7 @@ impl<'a> Attempt<'a> {
         parent_write_hold: Option<&HoldId>,
         deadline: Timestamp,
     ) -> Outcome<Acquired> {
-        debug_assert!(
-            self.state == State::Open,
-            "a granted ID is never sent again"
-        );
-        let (store, ttl) = (&self.engine.shared.store, self.spec.initial_ttl());
-        let mut options = self.spec.options(deadline);
-        // Later requests follow a busy lock or a lost reply.
-        options.optimistic = !std::mem::replace(&mut self.has_sent, true);
-        options.track = self.track;
-        let response = if self.extra.is_empty() {
-            let args = AcquireArgs {
-                count: 1,
-                ttl,
-                enqueue: self.enqueue,
-                parent_write_hold,
-                upgrades: self.upgrades.as_ref(),
-            };
-            dispatch::acquire(store, &self.spec, &args, options)
-        } else {
-            dispatch::acquire_all(store, self.specs(), ttl, options)
-        };
+        let response = self.submit(parent_write_hold, deadline);
         let outcome = response.await;
         match outcome {
             Outcome::Done(Acquired::Held(_) | Acquired::Gone) => {
@@ -155,10 +135,38 @@ impl<'a> Attempt<'a> {
         outcome
     }
 
+    fn submit(
+        &mut self,
+        parent_write_hold: Option<&HoldId>,
+        deadline: Timestamp,
+    ) -> Response<Acquired> {
+        debug_assert!(
+            self.state == State::Open,
+            "a granted ID is never sent again"
+        );
+        let (store, ttl) = (&self.engine.shared.store, self.spec.initial_ttl());
+        let mut options = self.spec.options(deadline);
+        // Later requests follow a busy lock or a lost reply.
+        options.optimistic = !std::mem::replace(&mut self.has_sent, true);
+        options.track = self.track;
+        if self.extra.is_empty() {
+            let args = AcquireArgs {
+                count: 1,
+                ttl,
+                enqueue: self.enqueue,
+                parent_write_hold,
+                upgrades: self.upgrades.as_ref(),
+            };
+            dispatch::acquire(store, &self.spec, &args, options)
+        } else {
+            dispatch::acquire_all(store, self.specs(), ttl, options)
+        }
+    }
+
     fn start_heartbeats(&mut self) {
         if let (Some(ttl), None) = (self.enqueue, &self.queue_entry) {
             let (heartbeats, in_flight) = (&self.engine.heartbeats, self.engine.reaper.in_flight());
-            self.queue_entry = Some(heartbeats.register(&self.spec, ttl, in_flight));
+            self.queue_entry = Some(Box::new(heartbeats.register(&self.spec, ttl, in_flight)));
         }
     }
 
@@ -202,7 +210,7 @@ impl<'a> Attempt<'a> {
 
     /// Removes the queue entry or intent before the caller returns, so that its next call does not
     /// wait behind it. If that takes too long, `Drop` continues in the background.
-    pub(super) async fn dequeue(mut self) {
+    pub(super) async fn dequeue(&mut self) {
         if !self.is_recorded() {
             return;
         }

@@ -4,6 +4,9 @@
 
 pub(super) mod acquisition;
 pub(super) mod attempt;
+mod call;
 pub(super) mod existing_hold;
+mod reentry;
 pub(super) mod trace;
 pub(super) mod upgrade;
+mod wait;

@@ -28,7 +28,7 @@ impl<'a> AcquireTrace<'a> {
         }
     }
 
-    pub(crate) fn finish(mut self, result: &Result<Option<Grant>>) {
+    pub(crate) fn finish<E>(mut self, result: &Result<Option<Grant>, E>) {
         self.outcome = match result {
             Ok(Some(grant)) => {
                 let holds = std::iter::once(&grant.hold).chain(&grant.extra);

@@ -40,7 +40,9 @@ pub(crate) async fn try_upgrade(
         upgrades: Some(hold.id().clone()),
         ..AcquireRequest::new(Kind::Write, hold.name().clone(), term)
     };
-    let result = acquire(engine, &request, WaitLimit::NoWait).await;
+    let result = acquire(engine, &request, WaitLimit::NoWait)
+        .await
+        .map_err(Error::from);
     if let Err(Error::Lost(_)) = result {
         hold.mark_lost(LossReason::NotInStore);
     }

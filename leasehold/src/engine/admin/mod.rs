@@ -86,7 +86,7 @@ pub(crate) async fn examine(engine: &Arc<Engine>) -> Result<Vec<Examined>> {
         if matches!(shared.store, Store::Redis(_)) {
             live_check::run(engine, &mut reports).await?;
         }
-        Ok(reports)
+        Ok::<_, Error>(reports)
     });
     let reports = shared.shutdown.while_open(examine).await?;
     // The live check would report a concurrent `close` as a failure of the server.

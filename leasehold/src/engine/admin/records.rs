@@ -41,7 +41,7 @@ impl Records {
         let missing: Vec<_> = clients.into_iter().filter(is_missing).collect();
         for clients in missing.chunks(PAGE_SIZE) {
             let reads = join_all(clients.iter().map(|client| read(engine, *client)));
-            let reads = pin!(async { Ok(reads.await) });
+            let reads = pin!(async { Result::<_>::Ok(reads.await) });
             let records = engine.shared.shutdown.while_open(reads).await?;
             let now = engine.shared.clock.now();
             for (client, record) in records.into_iter().flatten() {

@@ -4,10 +4,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use crate::engine::base::request::MIN_REQUEST_TIME;
-use crate::engine::election::observer::{TTL_RESOLUTION, next_event};
 use crate::engine::state::Engine;
-use crate::engine::wait::slow_poll;
-use crate::engine::wait::subscriptions::Subscription;
+use crate::engine::wait::slow_poll::Observation;
+use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
 use crate::error::Result;
 use crate::model::{LockKind, Name};
 use crate::op::any::Inspect;
@@ -37,13 +36,15 @@ pub(crate) async fn wait_until_free(engine: &Engine, name: &Name, wait: Duration
             }
             let channel = channel(lock.kind, name);
             subscription.take_if(|known: &mut Subscription| known.channel() != channel);
-            let subscribe = || Subscription::new(shared, &engine.subscriptions, name, channel);
+            let subscribe =
+                || Subscription::new(shared, &engine.subscriptions, name, channel, Poller::Itself);
             let subscription = subscription.get_or_insert_with(subscribe);
             let leases = lock.holds.iter().filter_map(|hold| hold.remaining);
             let ttl = leases.max().or(lock.remaining);
             let expiry = ttl.map_or(Duration::MAX, |ttl| ttl + TTL_RESOLUTION);
-            let next_read = clock.now().after(expiry.min(slow_poll::interval(shared)));
-            (clock.timeout_at(next_read.min(deadline), next_event(subscription))).await;
+            let alarm = (clock.now().after(expiry).min(deadline), None);
+            subscription.postpone_poll();
+            subscription.wait(alarm, Observation::BUSY).await;
             subscription.mark_seen();
         }
     });

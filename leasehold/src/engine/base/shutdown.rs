@@ -44,15 +44,15 @@ impl Shutdown {
     }
 
     /// Runs `call`, unless the client is closed before it completes.
-    pub(crate) async fn while_open<T>(
+    pub(crate) async fn while_open<T, E: From<Error>>(
         &self,
-        call: Pin<&mut impl Future<Output = Result<T>>>,
-    ) -> Result<T> {
+        call: Pin<&mut impl Future<Output = Result<T, E>>>,
+    ) -> Result<T, E> {
         self.check()?;
         tokio::select! {
             biased;
             result = call => result,
-            reason = self.triggered() => Err(reason.into()),
+            reason = self.triggered() => Err(Error::from(reason).into()),
         }
     }
 }

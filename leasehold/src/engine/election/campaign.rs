@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::engine::acquire::acquisition::acquire;
 use crate::engine::base::request::{AcquireRequest, WaitLimit, WaitTimer};
-use crate::engine::base::retry::retry;
+use crate::engine::base::retry::{Retry, retry};
 use crate::engine::base::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::succession::{Ending, TermEnd};
@@ -16,7 +16,7 @@ use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::state::Engine;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
-use crate::model::{Backoff, Token};
+use crate::model::{Timestamp, Token};
 use crate::op::election::{Keys, RECORD_TTL_MS, Write};
 use crate::store::Store;
 use crate::sync::Mutex;
@@ -79,18 +79,16 @@ pub(crate) async fn campaign_through_outages(
     value: &str,
     limit: WaitLimit,
 ) -> Result<Option<Elected>> {
-    let (clock, mut failures) = (engine.shared.clock, 0_u32);
+    let (clock, mut retry) = (engine.shared.clock, Retry::default());
     loop {
         match campaign(engine, request, value, limit).await {
             Err(error) if engine.may_recover_from(&error) => {
                 let lock = request.name.as_str();
                 log!(warn, "the campaign failed; retrying", lock, error);
+                retry.back_off(clock, Timestamp::NEVER, error)?.await;
             }
             result => return result,
         }
-        let delay = Backoff::RETRY.delay(failures);
-        failures = failures.saturating_add(1);
-        clock.sleep_until(clock.now().after(delay)).await;
     }
 }
 

@@ -1,23 +1,21 @@
 //! Observing an election: read the leader again whenever it may have changed.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::engine::base::retry::Retry;
 use crate::engine::state::Engine;
-use crate::engine::wait::slow_poll::{PollEvent, PollMode, PollResult};
-use crate::engine::wait::subscriptions::Subscription;
+use crate::engine::wait::slow_poll::Observation;
+use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION, Wake};
 use crate::error::Result;
 use crate::model::leader::Leader;
-use crate::model::{Backoff, Name, Timestamp};
+use crate::model::{Name, Timestamp};
 use crate::op::election::{Keys, Read};
 use crate::telemetry::WakeCause;
 use crate::telemetry::log;
-
-/// Servers round a TTL down to milliseconds.
-pub(crate) const TTL_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// Follows the leader of one election.
 pub(crate) struct Observer {
@@ -39,13 +37,32 @@ struct LastRead {
     expires_at: Timestamp,
 }
 
+impl LastRead {
+    fn observation(&self) -> Observation {
+        let mut hasher = DefaultHasher::new();
+        if let Some(Leader { value, term, hold }) = &self.leader {
+            (value, term, hold).hash(&mut hasher);
+        }
+        Observation(hasher.finish())
+    }
+}
+
 impl Observer {
     pub(crate) fn new(engine: Arc<Engine>, name: Name) -> Self {
-        let subscribe =
-            |channel| Subscription::new(&engine.shared, &engine.subscriptions, &name, channel);
+        let subscribe = |channel, poller| {
+            Subscription::new(
+                &engine.shared,
+                &engine.subscriptions,
+                &name,
+                channel,
+                poller,
+            )
+        };
+        let releases = subscribe(name.mutex_channel(), Poller::Itself);
+        let records = subscribe(name.leader_channel(), Poller::Group);
         Self {
-            releases: subscribe(name.mutex_channel()),
-            records: subscribe(name.leader_channel()),
+            releases: releases.polling_with(&records),
+            records,
             reconnects: engine.subscriptions.reconnects(),
             last: None,
             engine,
@@ -67,7 +84,7 @@ impl Observer {
                 let read = self.read().await?;
                 let leader = read.leader.clone();
                 if is_slow_poll {
-                    (self.records.slow_poll).share(PollResult::Leader(leader.clone()));
+                    self.records.share_poll(read.observation());
                 }
                 let previous = self.last.replace(read);
                 if previous.is_none_or(|previous| previous.leader != leader) {
@@ -80,7 +97,7 @@ impl Observer {
 
     /// Reads the leader, and retries for as long as the store is unavailable.
     async fn read(&mut self) -> Result<LastRead> {
-        let (clock, mut failures) = (self.engine.shared.clock, 0_u32);
+        let (clock, mut retry) = (self.engine.shared.clock, Retry::default());
         loop {
             self.releases.mark_seen();
             self.records.mark_seen();
@@ -100,50 +117,26 @@ impl Observer {
                 Err(error) if self.engine.may_recover_from(&error) => {
                     let lock = self.name.as_str();
                     log!(warn, "failed to read the leader; retrying", lock, error);
+                    retry.back_off(clock, Timestamp::NEVER, error)?.await;
                 }
                 Err(error) => return Err(error),
             }
-            let delay = Backoff::RETRY.delay(failures);
-            failures = failures.saturating_add(1);
-            clock.sleep_until(clock.now().after(delay)).await;
         }
     }
 
     /// Sleeps until the leader may have changed since the `last` read. Returns `true` if the next
     /// read is the slow poll of the client's observers.
     async fn wait(&mut self, last: &LastRead) -> bool {
-        let shared = &self.engine.shared;
-        let mode = if self.releases.was_active() && self.records.was_active() {
-            PollMode::Subscribed
-        } else {
-            PollMode::Unsubscribed
-        };
-        let differs = |result: &PollResult| match result {
-            PollResult::Leader(leader) => *leader != last.leader,
-            PollResult::Available => false,
-        };
-        let slow_poll = self.records.slow_poll.clone().wait(shared, mode, differs);
-        let (cause, is_slow_poll) = tokio::select! {
+        let alarm = (last.expires_at, Some(WakeCause::Timer));
+        let wake = tokio::select! {
             biased;
-            cause = next_event(&mut self.releases) => (cause, false),
-            cause = next_event(&mut self.records) => (cause, false),
-            Ok(()) = self.reconnects.changed() => (Some(WakeCause::Gap), false),
-            () = shared.clock.sleep_until(last.expires_at) => (Some(WakeCause::Timer), false),
-            event = slow_poll => (Some(WakeCause::Poll), event == PollEvent::Due),
+            wake = self.releases.wait(alarm, last.observation()) => wake,
+            wake = self.records.wait(alarm, last.observation()) => wake,
+            Ok(()) = self.reconnects.changed() => Wake::by(Some(WakeCause::Gap)),
         };
-        if let Some(cause) = cause {
-            shared.stats.count_wakeup(cause);
+        if let Some(cause) = wake.cause {
+            self.engine.shared.stats.count_wakeup(cause);
         }
-        is_slow_poll
+        wake.is_slow_poll
     }
-}
-
-/// Waits for a notification. Returns `None` when the subscription becomes active, because it has
-/// missed whatever was published between the last read and then.
-pub(crate) async fn next_event(subscription: &mut Subscription) -> Option<WakeCause> {
-    if subscription.was_active() {
-        return Some(subscription.notified().await);
-    }
-    subscription.active().await;
-    None
 }

@@ -180,7 +180,7 @@ impl Node {
     /// Waits for the lock on this server, like a mutex.
     pub(super) async fn wait_for_grant(&self, outage: Duration) -> Vote {
         let result = acquire(&self.engine, &self.request, WaitLimit::Unbounded { outage }).await;
-        self.classify(result).await
+        self.classify(result.map_err(Error::from)).await
     }
 
     /// Runs one attempt. A round has one per server, so it bypasses the acquire loop, whose queue,

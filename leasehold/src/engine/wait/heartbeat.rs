@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::slow_poll;
+use super::slow_poll::{self, Observation};
 use super::subscriptions::Subscriptions;
 use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::shared::Shared;
@@ -18,7 +18,7 @@ use crate::engine::base::spec::HoldSpec;
 use crate::model::{HoldId, Name, Timestamp, WaiterTtl};
 use crate::op::fair::{self, WaiterState};
 use crate::op::queue;
-use crate::store::{Event, EventHandler, Outcome, RequestOptions};
+use crate::store::{Outcome, RequestOptions};
 use crate::sync::Mutex;
 use crate::sync::task::{self, JoinSet};
 use crate::telemetry::log;
@@ -162,7 +162,7 @@ impl Heartbeats {
         let lock = name.as_str();
         let wake = |id: &HoldId| {
             let channel = fair::channel(&name, id.as_str());
-            self.subscriptions.on_event(Event::Message(&channel));
+            self.subscriptions.wake_waiters(&channel);
         };
         for batch in ids.chunks(MAX_BATCH) {
             let op = fair::Heartbeat {
@@ -178,7 +178,8 @@ impl Heartbeats {
                             WaiterState::Missing => wake(id),
                             WaiterState::MayAcquire if self.shared.has_slow_poll() => {
                                 let channel = fair::channel(&name, id.as_str());
-                                self.subscriptions.on_available(&channel);
+                                self.subscriptions
+                                    .on_polled(&channel, Observation::AVAILABLE);
                             }
                             WaiterState::MayAcquire | WaiterState::Queued => {}
                         }

@@ -2,21 +2,24 @@
 //!
 //! Callers of a semaphore send their own requests until a reply says that it is exhausted. Readers,
 //! latch waiters and fair waiters always do, so each has a private queue.
+//!
+//! Most callers are alone, and their first request is granted. They only leave their key in the
+//! table. The queue is created when a second caller arrives, or when the first one has to wait.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, hash_map};
+use std::hash::{Hash, Hasher};
 use std::num::NonZeroU64;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::slow_poll::SlowPoll;
 use super::subscriptions::Subscription;
 use crate::engine::base::kind::Kind;
 use crate::error::{Error, Result};
 use crate::model::{Backoff, Name, Timestamp};
 use crate::store::Clock;
-use crate::sync::Mutex;
+use crate::sync::{Mutex, MutexGuard};
 
 /// After this long without a reply, a waiter that times out reports an error instead of "busy".
 const MAX_REPLY_AGE: Duration = Duration::from_millis(250);
@@ -29,25 +32,44 @@ pub(crate) struct WaitQueues(Mutex<HashMap<QueueKey, Entry>>);
 
 /// Identifies a queue. Each wait strategy has its own, so that a slow poller delays no other
 /// waiter.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueKey {
     pub(crate) kind: Kind,
     pub(crate) name: Name,
-    pub(crate) polling: Option<Backoff>,
+    pub(crate) polling: Option<Box<Backoff>>,
     /// A waiter that can create a missing semaphore must not wait behind one that cannot.
     pub(crate) size: Option<NonZeroU64>,
     /// A writer with preference must not queue behind a head that lets new readers in.
     pub(crate) records_intent: bool,
 }
 
-#[derive(Debug, Default)]
+/// The name alone is faster to hash, and few locks have several queues.
+impl Hash for QueueKey {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.name.hash(hasher);
+    }
+}
+
+#[derive(Debug)]
 struct Entry {
-    queue: Arc<Mutex<Queue>>,
+    queue: Option<Arc<Mutex<Queue>>>,
+    created_at: Timestamp,
     waiters: usize,
+}
+
+impl Entry {
+    fn queue(&mut self) -> Arc<Mutex<Queue>> {
+        let request = HeadRequest::Pending {
+            since: self.created_at,
+        };
+        Arc::clone(self.queue.get_or_insert_with(|| Queue::new(request)))
+    }
 }
 
 /// A waiter's position in its queue.
 type Ticket = u64;
+
+const FIRST_TICKET: Ticket = 0;
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -68,7 +90,7 @@ struct Queue {
 /// What one head passes on to the next.
 #[derive(Debug, Default)]
 struct HeadState {
-    subscription: Option<Subscription>,
+    subscription: Option<Box<Subscription>>,
     /// The previous head found the lock busy or acquired it, with a lease that ends at this time.
     busy_until: Option<Timestamp>,
 }
@@ -88,6 +110,15 @@ enum HeadRequest {
 }
 
 impl Queue {
+    /// Creates the queue whose head is the first caller.
+    fn new(head_request: HeadRequest) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self {
+            head: Some(FIRST_TICKET),
+            head_request,
+            ..Self::default()
+        }))
+    }
+
     fn failing_since(&self) -> Option<Timestamp> {
         match self.head_request {
             HeadRequest::Failing { since, .. } => Some(since),
@@ -141,30 +172,37 @@ impl Queue {
 impl WaitQueues {
     /// Adds a waiter to the queue for `key`. A caller of a semaphore need not wait for the head,
     /// unless the semaphore is exhausted or earlier callers are still queued.
-    pub(crate) fn join(&self, key: QueueKey) -> Waiter<'_> {
-        let queue = if key.kind.queues_locally() {
+    pub(crate) fn join(&self, key: QueueKey, now: Timestamp) -> Waiter<'_> {
+        let existing = key.kind.queues_locally().then(|| {
             let mut queues = self.0.lock();
-            let entry = queues.entry(key.clone()).or_default();
+            let entry = queues.entry(key.clone()).or_insert(Entry {
+                queue: None,
+                created_at: now,
+                waiters: 0,
+            });
             entry.waiters += 1;
-            Arc::clone(&entry.queue)
-        } else {
-            // A private queue, whose only waiter is always the head.
-            Arc::default()
-        };
-        let (ticket, finds_permits) = {
-            let mut queue = queue.lock();
-            queue.next_ticket += 1;
-            let is_shared = !key.kind.is_exclusive() && queue.head.is_some();
-            let has_backlog = queue.is_exhausted || !queue.queued.is_empty();
-            (queue.next_ticket, is_shared && !has_backlog)
-        };
+            (entry.waiters > 1).then(|| entry.queue())
+        });
         let mut waiter = Waiter {
-            queues: self,
-            key,
-            queue,
-            ticket,
-            role: Role::Admitted,
+            queue: Membership {
+                table: existing.is_some().then_some(self),
+                key,
+                queue: existing.flatten().map(OnceLock::from).unwrap_or_default(),
+            },
+            ticket: FIRST_TICKET,
+            role: Role::Head(HeadState::default()),
         };
+        let Some(queue) = waiter.queue.queue.get() else {
+            return waiter;
+        };
+        let mut queue = queue.lock();
+        queue.next_ticket += 1;
+        waiter.ticket = queue.next_ticket;
+        waiter.role = Role::Admitted;
+        let has_backlog = queue.is_exhausted || !queue.queued.is_empty();
+        let finds_permits =
+            !waiter.queue.key.kind.is_exclusive() && queue.head.is_some() && !has_backlog;
+        drop(queue);
         if !finds_permits {
             waiter.enqueue();
         }
@@ -177,14 +215,63 @@ impl WaitQueues {
     }
 }
 
-/// Membership in a queue. Dropping the last one removes the queue.
+/// A caller's place in a queue.
 #[derive(Debug)]
 pub(crate) struct Waiter<'a> {
-    queues: &'a WaitQueues,
-    key: QueueKey,
-    queue: Arc<Mutex<Queue>>,
+    queue: Membership<'a>,
     ticket: Ticket,
     role: Role,
+}
+
+/// Counts a waiter in the table. Dropping the last one removes the entry.
+#[derive(Debug)]
+struct Membership<'a> {
+    /// `None` for a private queue, and after leaving.
+    table: Option<&'a WaitQueues>,
+    key: QueueKey,
+    /// Unset until the first caller needs it.
+    queue: OnceLock<Arc<Mutex<Queue>>>,
+}
+
+impl Membership<'_> {
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        let shared = || Some(self.table?.0.lock().get_mut(&self.key)?.queue());
+        let find = || shared().unwrap_or_else(|| Queue::new(HeadRequest::Idle));
+        self.queue.get_or_init(find).lock()
+    }
+
+    fn lock_if_used(&self) -> Option<MutexGuard<'_, Queue>> {
+        Some(self.queue.get()?.lock())
+    }
+
+    /// Leaves the table and returns `true` if no caller has needed the queue.
+    fn leave_if_unused(&mut self) -> bool {
+        if self.queue.get().is_some() {
+            return false;
+        }
+        if let Some(table) = self.table
+            && let hash_map::Entry::Occupied(entry) = table.0.lock().entry(self.key.clone())
+            && entry.get().queue.is_none()
+        {
+            entry.remove();
+            self.table = None;
+        }
+        self.table.is_none()
+    }
+}
+
+impl Drop for Membership<'_> {
+    fn drop(&mut self) {
+        if let Some(table) = self.table
+            && let hash_map::Entry::Occupied(mut entry) = table.0.lock().entry(self.key.clone())
+        {
+            entry.get_mut().waiters -= 1;
+            // `self.queue` keeps the subscription alive until the table is unlocked.
+            if entry.get().waiters == 0 {
+                entry.remove();
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -269,12 +356,12 @@ impl Waiter<'_> {
         let slot = &mut self.head_state()?.subscription;
         // A fair lock's channel changes with the hold ID.
         slot.take_if(|subscription| subscription.channel() != channel);
-        Some(slot.get_or_insert_with(|| subscribe(channel)))
+        Some(slot.get_or_insert_with(|| Box::new(subscribe(channel))))
     }
 
-    /// Returns the queue's poll, if this waiter is the head and the queue has subscribed.
-    pub(crate) fn slow_poll(&mut self) -> Option<&mut SlowPoll> {
-        Some(&mut self.head_state()?.subscription.as_mut()?.slow_poll)
+    /// Returns the queue's subscription, if it has one and this waiter is the head.
+    pub(crate) fn current_subscription(&mut self) -> Option<&mut Subscription> {
+        self.head_state()?.subscription.as_deref_mut()
     }
 
     fn head_state(&mut self) -> Option<&mut HeadState> {
@@ -286,7 +373,7 @@ impl Waiter<'_> {
 
     /// Tells the next head that it can wait for a notification without sending a request first.
     pub(crate) fn set_busy_until(&mut self, until: Timestamp) {
-        let is_exclusive = self.key.kind.is_exclusive();
+        let is_exclusive = self.queue.key.kind.is_exclusive();
         if let Some(state) = self.head_state().filter(|_| is_exclusive) {
             state.busy_until = Some(until);
         }
@@ -303,15 +390,7 @@ impl Waiter<'_> {
 
     /// Returns when the head's requests started failing, if they are.
     pub(crate) fn failing_since(&self) -> Option<Timestamp> {
-        self.queue.lock().failing_since()
-    }
-
-    /// Returns `true` if another client has published a release since the queue's last request.
-    pub(crate) fn has_message_from_other_client(&mut self) -> bool {
-        let subscription = self
-            .head_state()
-            .and_then(|state| state.subscription.as_ref());
-        subscription.is_some_and(Subscription::has_message_from_other_client)
+        self.queue.lock_if_used()?.failing_since()
     }
 
     /// Records that a request is about to be sent. Its reply supersedes earlier notifications.
@@ -323,14 +402,23 @@ impl Waiter<'_> {
         if let Some(subscription) = &mut state.subscription {
             subscription.mark_seen();
         }
-        let mut queue = self.queue.lock();
         // A retry does not end an outage. Only a reply does.
-        if queue.failing_since().is_none() {
+        if let Some(mut queue) = self.queue.lock_if_used()
+            && queue.failing_since().is_none()
+        {
             queue.head_request = HeadRequest::Pending { since: now };
         }
     }
 
-    pub(crate) fn on_reply(&self) {
+    /// Records that the head pauses, instead of sending the request that a new queue assumes.
+    pub(crate) fn on_pause(&self) {
+        if self.failing_since().is_none() {
+            self.on_idle();
+        }
+    }
+
+    /// Records that no request is pending or failing.
+    pub(crate) fn on_idle(&self) {
         if self.is_head() {
             self.queue.lock().set_head_request(HeadRequest::Idle);
         }
@@ -354,14 +442,18 @@ impl Waiter<'_> {
         }
     }
 
-    /// Records that the request sent at `sent_at` acquired the lock for `ttl`.
-    pub(crate) fn on_grant(&mut self, sent_at: Timestamp, ttl: Duration) {
+    /// Leaves the queue, because the request sent at `sent_at` acquired the lock for `ttl`.
+    pub(crate) fn on_grant(mut self, sent_at: Timestamp, ttl: Duration) {
+        if self.queue.leave_if_unused() {
+            return;
+        }
+        self.on_idle();
         let mut queue = self.queue.lock();
-        if self.key.kind.is_exclusive() {
+        if self.queue.key.kind.is_exclusive() {
             queue.seen_busy_at = queue.seen_busy_at.max(Some(sent_at));
             drop(queue);
             self.set_busy_until(sent_at.after(ttl));
-            if let Some(subscription) = self.head_state().and_then(|s| s.subscription.as_mut()) {
+            if let Some(subscription) = self.current_subscription() {
                 subscription.skip_own_notifications();
             }
         } else if queue.is_exhausted {
@@ -379,6 +471,9 @@ impl Waiter<'_> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
+        if self.queue.leave_if_unused() {
+            return;
+        }
         let mut queue = self.queue.lock();
         queue.queued.remove(&self.ticket);
         if let Role::Head(state) = &mut self.role {
@@ -386,18 +481,6 @@ impl Drop for Waiter<'_> {
         }
         if queue.head == Some(self.ticket) {
             queue.promote_next();
-        }
-        drop(queue);
-        if !self.key.kind.queues_locally() {
-            return;
-        }
-        let mut queues = self.queues.0.lock();
-        if let Some(entry) = queues.get_mut(&self.key) {
-            entry.waiters -= 1;
-            // `self.queue` keeps the subscription alive until the table is unlocked.
-            if entry.waiters == 0 {
-                queues.remove(&self.key);
-            }
         }
     }
 }

@@ -1,17 +1,63 @@
 //! Routes a store's notifications to the waiters of one client.
+//!
+//! Every waiter sleeps in [`Subscription::wait`]. These events wake it:
+//!
+//! | Event | Cause |
+//! |---|---|
+//! | A release is published, or this client sends one | `Message` |
+//! | A fair lock's heartbeat finds the waiter's queue entry missing | `Message` |
+//! | Notifications may have been lost, or a plain lock's key has changed | `Gap` |
+//! | The subscription becomes active, and so has missed what came before | none |
+//! | The [slow poll](super::slow_poll) is due | `Poll`, or `Timer` while inactive |
+//! | Another waiter's poll or a heartbeat has found a change | `Poll` |
+//! | The waiter's own [`Alarm`], such as the holder's TTL or a deadline | the alarm's |
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::invalidations::Invalidations;
-use super::slow_poll::{PollGroup, PollResult, SlowPoll};
+use super::slow_poll::{Observation, PollTimer};
 use crate::engine::base::shared::Shared;
-use crate::model::Name;
+use crate::model::{Name, Timestamp};
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::WakeCause;
+
+/// Servers round a TTL down to milliseconds.
+pub(crate) const TTL_RESOLUTION: Duration = Duration::from_millis(1);
+
+/// When a wait ends at the latest, and the cause to report then.
+pub(crate) type Alarm = (Timestamp, Option<WakeCause>);
+
+/// Why a waiter has stopped sleeping.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Wake {
+    pub(crate) cause: Option<WakeCause>,
+    /// The waiter must send the slow poll of its group.
+    pub(crate) is_slow_poll: bool,
+}
+
+impl Wake {
+    pub(crate) fn by(cause: Option<WakeCause>) -> Self {
+        Self {
+            cause,
+            is_slow_poll: false,
+        }
+    }
+}
+
+/// Who sends a waiter's slow poll.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Poller {
+    /// Any of the channel's waiters with this setting, which all get the same reply.
+    Group,
+    Itself,
+    /// The heartbeat of a fair lock, while the subscription is active.
+    Heartbeat,
+}
 
 /// The channels that a client's waiters have subscribed to.
 #[derive(Debug, Default)]
@@ -29,7 +75,7 @@ pub(crate) struct Subscriptions {
 struct Channel {
     subscribers: usize,
     state: watch::Sender<ChannelState>,
-    poll_group: Arc<PollGroup>,
+    poll_timer: Arc<PollTimer>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +94,9 @@ struct ChannelState {
     hand_offs: u64,
     /// How often notifications may have been lost.
     gaps: u64,
+    /// How many polls have shared their result, and the latest one.
+    polls: u64,
+    observation: Observation,
 }
 
 impl ChannelState {
@@ -134,11 +183,17 @@ impl Subscriptions {
         })
     }
 
-    /// Wakes the waiters on `channel` because a poll has found the lock available to them.
-    pub(super) fn on_available(&self, channel: &str) {
-        if let Some(channel) = self.channels.lock().get(channel) {
-            channel.poll_group.share(PollResult::Available);
-        }
+    /// Makes the waiters on `channel` send a request.
+    pub(super) fn wake_waiters(&self, channel: &str) {
+        self.update(channel, |state| state.hand_offs += 1);
+    }
+
+    /// Wakes the waiters on `channel` for which the result of a poll is new.
+    pub(super) fn on_polled(&self, channel: &str, observation: Observation) {
+        self.update(channel, |state| {
+            state.polls += 1;
+            state.observation = observation;
+        });
     }
 
     fn update(&self, channel: &str, change: impl FnOnce(&mut ChannelState)) {
@@ -191,32 +246,40 @@ pub(crate) struct Subscription {
     state: watch::Receiver<ChannelState>,
     /// The state at the last [`mark_seen`](Self::mark_seen).
     seen: ChannelState,
-    /// Shared with the channel's other subscribers, unless [`Self::polling_alone`] replaced it.
-    pub(in crate::engine) slow_poll: SlowPoll,
+    poller: Poller,
+    poll_timer: Arc<PollTimer>,
 }
 
 impl Subscription {
-    /// Subscribes. Notifications can be missed until [`Subscription::active`] returns.
+    /// Subscribes. The first wait ends once the subscription is active.
     pub(in crate::engine) fn new(
         shared: &Arc<Shared>,
         subscriptions: &Arc<Subscriptions>,
         name: &Name,
         channel: String,
+        poller: Poller,
     ) -> Self {
         let _ordered = subscriptions.subscribe_lock.lock();
-        let (state, slow_poll, is_first) = {
+        let (state, poll_timer, is_first) = {
             let mut channels = subscriptions.channels.lock();
             let entry = channels.entry(channel.clone()).or_default();
             entry.subscribers += 1;
-            let slow_poll = entry.poll_group.join();
-            (entry.state.subscribe(), slow_poll, entry.subscribers == 1)
+            let poll_timer = match poller {
+                Poller::Group => Arc::clone(&entry.poll_timer),
+                Poller::Itself | Poller::Heartbeat => Arc::default(),
+            };
+            (entry.state.subscribe(), poll_timer, entry.subscribers == 1)
         };
         if is_first {
             shared.store.subscribe(name, &channel);
         }
         // Inactive even if the channel is active: this waiter has missed earlier notifications.
+        let ChannelState {
+            messages, polls, ..
+        } = *state.borrow();
         let seen = ChannelState {
-            messages: state.borrow().messages,
+            messages,
+            polls,
             ..ChannelState::default()
         };
         Self {
@@ -226,14 +289,27 @@ impl Subscription {
             channel,
             state,
             seen,
-            slow_poll,
+            poller,
+            poll_timer,
         }
     }
 
-    /// Leaves the channel's poll group, for a waiter that may get another reply than the others.
-    pub(in crate::engine) fn polling_alone(mut self) -> Self {
-        self.slow_poll = Arc::<PollGroup>::default().join();
+    /// Uses the timer of `other`, for a waiter whose one request covers both channels.
+    pub(crate) fn polling_with(mut self, other: &Self) -> Self {
+        self.poll_timer = Arc::clone(&other.poll_timer);
         self
+    }
+
+    /// Restarts the slow poll, after a reply that tells the whole group that the lock is busy.
+    pub(crate) fn postpone_poll(&self) {
+        self.poll_timer.restart(&self.shared);
+    }
+
+    /// Passes the result of the slow poll on to the group.
+    pub(crate) fn share_poll(&self, observation: Observation) {
+        if self.poller == Poller::Group {
+            self.subscriptions.on_polled(&self.channel, observation);
+        }
     }
 
     pub(in crate::engine) fn channel(&self) -> &str {
@@ -253,7 +329,6 @@ impl Subscription {
     /// Discards the notifications so far. The caller must check the lock afterwards.
     pub(crate) fn mark_seen(&mut self) {
         self.seen = *self.state.borrow_and_update();
-        self.slow_poll.mark_seen();
     }
 
     /// Also discards the notifications of the releases that this client sent before the last mark.
@@ -262,16 +337,47 @@ impl Subscription {
         self.seen.own_messages += std::mem::take(&mut self.seen.expected_own_messages);
     }
 
-    /// Waits until a notification has arrived, or may have been lost, since the last mark.
-    pub(crate) async fn notified(&mut self) -> WakeCause {
-        let seen = self.seen;
-        let is_new = |now: &ChannelState| now.has_release_since(&seen) || now.gaps > seen.gaps;
-        // The sender lives as long as any subscriber.
-        let _ = self.state.wait_for(is_new).await;
-        if self.state.borrow().has_release_since(&seen) {
-            WakeCause::Message
-        } else {
-            WakeCause::Gap
+    /// Sleeps until the lock may have changed since the last mark, after which the waiter's request
+    /// found `known`.
+    pub(crate) async fn wait(
+        &mut self,
+        (alarm_at, alarm_cause): Alarm,
+        known: Observation,
+    ) -> Wake {
+        let (clock, seen) = (self.shared.clock, &self.seen);
+        loop {
+            let now = *self.state.borrow_and_update();
+            let has_polled = now.polls > seen.polls && self.poller != Poller::Itself;
+            if !seen.active && now.active {
+                return Wake::by(None);
+            } else if seen.active && now.has_release_since(seen) {
+                return Wake::by(Some(WakeCause::Message));
+            } else if seen.active && now.gaps > seen.gaps {
+                return Wake::by(Some(WakeCause::Gap));
+            } else if !clock.is_before(alarm_at) {
+                return Wake::by(alarm_cause);
+            } else if has_polled && now.observation != known {
+                return Wake::by(Some(WakeCause::Poll));
+            }
+            let next_poll = match self.poller {
+                Poller::Heartbeat if seen.active => Some(Timestamp::NEVER),
+                _ => self.poll_timer.claim(&self.shared, seen.active),
+            };
+            let Some(next_poll) = next_poll else {
+                let cause = if seen.active {
+                    WakeCause::Poll
+                } else {
+                    WakeCause::Timer
+                };
+                return Wake {
+                    cause: Some(cause),
+                    is_slow_poll: true,
+                };
+            };
+            // The sender lives as long as any subscriber.
+            clock
+                .timeout_at(next_poll.min(alarm_at), self.state.changed())
+                .await;
         }
     }
 

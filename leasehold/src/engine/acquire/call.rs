@@ -1,0 +1,72 @@
+//! The time limits of one acquire call, for a busy lock and for a failing store.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use crate::engine::base::request::{AcquireRequest, WaitLimit};
+use crate::engine::base::retry::Retry;
+use crate::engine::base::shared::Shared;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+
+/// What does not change during a call.
+pub(super) struct Call<'a> {
+    pub(super) engine: &'a Arc<Engine>,
+    pub(super) request: &'a AcquireRequest,
+    pub(super) limit: WaitLimit,
+    pub(super) started: Timestamp,
+}
+
+/// A series of failed requests.
+pub(super) struct Outage {
+    pub(super) since: Timestamp,
+    retry: Retry,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn shared(&self) -> &'a Shared {
+        &self.engine.shared
+    }
+
+    pub(super) fn deadline(&self) -> Timestamp {
+        match self.limit {
+            WaitLimit::NoWait => self.started.after(self.shared().call_timeout),
+            WaitLimit::Timeout(wait) => self.started.after(wait),
+            WaitLimit::Unbounded { .. } => Timestamp::NEVER,
+        }
+    }
+
+    /// Returns how long to wait for the reply to a request that is sent `now`.
+    pub(super) fn request_deadline(&self, now: Timestamp, outage: Option<&Outage>) -> Timestamp {
+        let shared = self.shared();
+        let (mut deadline, minimum) = (self.deadline(), now.after(shared.min_request_time));
+        // A wait that is shorter than a round trip must still acquire a free lock. A store that is
+        // known to be down gets no extra time.
+        if deadline < minimum && outage.is_none() && shared.store.is_connected() {
+            deadline = minimum;
+        }
+        let failing_since = outage.map_or(now, |outage| outage.since);
+        let outage_end = failing_since.after(self.limit.outage());
+        // Time out like any other call, so that the queued waiters learn of an unresponsive store.
+        deadline.min(outage_end).min(now.after(shared.call_timeout))
+    }
+}
+
+impl Outage {
+    pub(super) fn new(since: Timestamp) -> Self {
+        let retry = Retry::default();
+        Self { since, retry }
+    }
+
+    /// Returns the sleep after a transient failure, or `error` if there is no time for a retry.
+    pub(super) fn back_off(
+        &mut self,
+        call: &Call<'_>,
+        error: Error,
+    ) -> Result<BoxFuture<'static, ()>> {
+        let deadline = self.since.after(call.limit.outage()).min(call.deadline());
+        self.retry.back_off(call.shared().clock, deadline, error)
+    }
+}

@@ -1,0 +1,345 @@
+//! The part of an acquisition that waits: for the local queue, for other clients' turns, and for
+//! the holder.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use super::call::Call;
+use super::reentry::{Reentry, owner_acquired};
+use crate::engine::base::kind::Kind;
+use crate::engine::base::request::WaitLimit;
+use crate::engine::base::turns::WaitHistory;
+use crate::engine::wait::queue::{QueueKey, Waiter};
+use crate::engine::wait::slow_poll::Observation;
+use crate::engine::wait::subscriptions::{Alarm, Poller, Subscription, TTL_RESOLUTION, Wake};
+use crate::error::{Error, Result};
+use crate::model::{Backoff, HoldId, Name, Timestamp};
+use crate::op::reply::Acquired;
+use crate::telemetry::WakeCause;
+
+/// How often a waiter checks a lock whose holder may not publish its release.
+const UNPUBLISHED_RELEASE_POLL: Backoff =
+    Backoff::exponential(Duration::from_millis(20), Duration::from_millis(250), 2);
+/// The maximum number of times that a multi-lock request moves to another lock's queue.
+const MAX_QUEUE_CHANGES: u8 = 8;
+
+pub(super) struct Wait<'a> {
+    call: &'a Call<'a>,
+    waiter: Option<Waiter<'a>>,
+    /// The lock to wait for. Of several locks, it is the one that was busy last, or that this
+    /// client must yield.
+    pub(super) blocked_on: &'a Name,
+    /// `false` once the next request is the last.
+    pub(super) may_wait: bool,
+    has_seen_busy: bool,
+    has_warned_missing: bool,
+    /// Applies to `blocked_on`.
+    history: WaitHistory,
+    /// Why the last sleep ended.
+    wake: Wake,
+    polls: u32,
+    queue_changes: u8,
+}
+
+impl<'a> Wait<'a> {
+    pub(super) fn new(call: &'a Call<'a>) -> Self {
+        let mut extra_locks = call.request.extra_locks.iter();
+        let yielded = extra_locks.find(|name| call.shared().turns.is_yielding(name));
+        Self {
+            call,
+            waiter: None,
+            blocked_on: yielded.unwrap_or(&call.request.name),
+            may_wait: call.limit != WaitLimit::NoWait,
+            has_seen_busy: false,
+            has_warned_missing: false,
+            history: WaitHistory::default(),
+            wake: Wake::default(),
+            polls: 0,
+            queue_changes: 0,
+        }
+    }
+
+    /// Joins the local queue if necessary. Returns `true` if this call must wait in it.
+    pub(super) fn join_queue(&mut self) -> bool {
+        let (call, request) = (self.call, self.call.request);
+        let join = || {
+            let key = QueueKey {
+                kind: request.kind,
+                name: self.blocked_on.clone(),
+                polling: request.polling.clone().map(Box::new),
+                size: request.size,
+                records_intent: request.intent_ttl().is_some(),
+            };
+            call.engine.wait_queues.join(key, call.shared().clock.now())
+        };
+        self.may_wait && self.waiter.get_or_insert_with(join).is_queued()
+    }
+
+    pub(super) fn leave_queue(&mut self) {
+        self.waiter = None;
+    }
+
+    /// Waits until the local queue admits this call, or its owner holds the lock. Returns `false`
+    /// if the call is over.
+    pub(super) async fn pass_queue(&mut self, reentry: Option<&Reentry>) -> Result<bool> {
+        let (call, shared) = (self.call, self.call.shared());
+        let Some(waiter) = &mut self.waiter else {
+            return Ok(true);
+        };
+        let admitted = {
+            let turn = pin!(waiter.admitted(shared.clock, call.deadline(), call.limit.outage()));
+            tokio::select! {
+                biased;
+                () = owner_acquired(reentry) => None,
+                admitted = shared.telemetry.waiting(self.blocked_on, turn) => Some(admitted?),
+            }
+        };
+        if admitted.is_none() {
+            self.leave_queue();
+        }
+        Ok(admitted != Some(false) || !self.on_deadline())
+    }
+
+    /// Ends the wait. Returns `true` if the lock was seen busy during this call.
+    fn on_deadline(&mut self) -> bool {
+        self.may_wait = false;
+        let by_queue = |waiter: &Waiter<'_>| waiter.has_seen_busy_since(self.call.started);
+        self.has_seen_busy || self.waiter.as_ref().is_some_and(by_queue)
+    }
+
+    /// Returns the end of the holder's lease, if the previous head has made a request pointless.
+    pub(super) fn inherited_busy_until(&mut self) -> Option<Timestamp> {
+        let waiter = self.waiter.as_mut().filter(|_| self.may_wait)?;
+        waiter.take_busy_until(self.call.shared().clock)
+    }
+
+    /// Returns for how long of this call the requests of the previous heads have been failing.
+    pub(super) fn failing_since(&self) -> Option<Timestamp> {
+        Some(
+            self.waiter
+                .as_ref()?
+                .failing_since()?
+                .max(self.call.started),
+        )
+    }
+
+    pub(super) fn must_yield(&self) -> bool {
+        self.waiter.is_some()
+            && self.may_wait
+            && self.call.request.kind.queues_locally()
+            // A poll follows no release, so it must not count as the end of another client's turn.
+            && !self.wake.is_slow_poll
+            && self.call.shared().turns.is_yielding(self.blocked_on)
+    }
+
+    /// Waits until the other clients have had their turns, or have stopped releasing the lock. Only
+    /// the head can do that. Any other waiter returns to the queue, and the result is `false`.
+    pub(super) async fn yield_turn(&mut self) -> bool {
+        if let Some(waiter) = self.waiter.as_mut().filter(|waiter| !waiter.is_head()) {
+            waiter.enqueue();
+            return false;
+        }
+        self.waiter.iter().for_each(Waiter::on_pause);
+        let (shared, name, deadline) = (self.call.shared(), self.blocked_on, self.call.deadline());
+        let _yielding = shared.stats.count_yield();
+        let mut subscription = self.subscribe(None);
+        if subscription
+            .as_deref()
+            .is_some_and(Subscription::has_message_from_other_client)
+        {
+            shared.turns.on_other_release(name);
+        }
+        let pauses = async {
+            while let Some(pause) = shared.turns.next_pause(name, shared.clock.now()) {
+                let end = shared.clock.now().after(pause).min(deadline);
+                let Some(subscription) = &mut subscription else {
+                    return shared.clock.sleep_until(end).await;
+                };
+                let released = subscription.next_from_other_client();
+                if shared.clock.timeout_at(end, released).await.is_none() {
+                    return;
+                }
+                shared.turns.on_other_release(name);
+            }
+        };
+        shared.telemetry.waiting(name, pin!(pauses)).await;
+        self.history.has_paused = true;
+        true
+    }
+
+    /// Returns the queue's subscription, unless this call polls or is not the head.
+    fn subscribe(&mut self, hold: Option<&HoldId>) -> Option<&mut Subscription> {
+        let (engine, request, name) = (self.call.engine, self.call.request, self.blocked_on);
+        let waiter = self.waiter.as_mut().filter(|_| request.polling.is_none())?;
+        let poller = match request.kind {
+            Kind::Fair => Poller::Heartbeat,
+            // Different queues, such as those for one permit and for two, share a channel.
+            kind if kind.queues_locally() => Poller::Itself,
+            _ => Poller::Group,
+        };
+        waiter.subscription(request.kind.channel(name, hold), |channel| {
+            Subscription::new(&engine.shared, &engine.subscriptions, name, channel, poller)
+        })
+    }
+
+    /// Records that a request is about to be sent.
+    pub(super) fn on_request(&mut self, now: Timestamp) {
+        if let Some(waiter) = &mut self.waiter {
+            if let Some(subscription) = waiter.current_subscription() {
+                self.history.has_seen_other_client |= subscription.has_message_from_other_client();
+            }
+            waiter.on_request(now);
+        }
+    }
+
+    /// Returns `true` if the lock's holder has not been publishing, so that the next request should
+    /// make the store report a change of the key.
+    pub(super) fn must_track(&self) -> bool {
+        let shared = self.call.shared();
+        !self.call.request.kind.publishes_release()
+            && !matches!(self.wake.cause, None | Some(WakeCause::Message))
+            && shared.key_tracking
+            && shared.store.has_foreign_clients()
+    }
+
+    /// Records a reply that did not acquire the lock.
+    pub(super) fn on_reply(&self) {
+        self.waiter.iter().for_each(Waiter::on_idle);
+    }
+
+    /// Tells the queued waiters that acquire requests are failing.
+    pub(super) fn on_failure(&self, error: &Error, since: Timestamp) {
+        if let Some(waiter) = &self.waiter {
+            waiter.on_failure(error.clone(), since);
+        }
+    }
+
+    /// Returns when the holder's lease ends, or `None` if this call has returned to the queue.
+    pub(super) fn on_busy(&mut self, reply: Acquired, sent_at: Timestamp) -> Option<Timestamp> {
+        let shared = self.call.shared();
+        self.has_seen_busy = true;
+        let was_head = self.waiter.as_ref().is_some_and(Waiter::is_head);
+        if let Some(waiter) = &mut self.waiter {
+            waiter.on_busy(sent_at);
+        }
+        // Only the head sees the notifications that follow its request.
+        if self.may_wait && !was_head {
+            return None;
+        }
+        if reply == Acquired::Missing && self.may_wait && !self.has_warned_missing {
+            self.has_warned_missing = true;
+            shared.telemetry.semaphore_missing(self.blocked_on);
+        }
+        if let Some(subscription) = self.waiter.as_mut().and_then(Waiter::current_subscription) {
+            subscription.postpone_poll();
+        }
+        Some(match reply {
+            Acquired::Busy(Some(ttl)) => shared.clock.now().after(ttl + TTL_RESOLUTION),
+            _ => Timestamp::NEVER,
+        })
+    }
+
+    /// Moves to the lock that a multi-lock request found busy at `position`. Returns `false` if the
+    /// call is over.
+    pub(super) fn on_other_lock_busy(&mut self, position: usize) -> bool {
+        if !self.may_wait || self.queue_changes == MAX_QUEUE_CHANGES {
+            return false;
+        }
+        let mut others = self.call.request.names_except(self.blocked_on);
+        self.blocked_on = others.nth(position - 1).unwrap_or(self.blocked_on);
+        self.queue_changes += 1;
+        self.wake.is_slow_poll = false;
+        self.has_seen_busy = true;
+        self.history = WaitHistory::default();
+        self.leave_queue();
+        true
+    }
+
+    pub(super) fn on_grant(&mut self, sent_at: Timestamp) {
+        let (turns, request) = (&self.call.shared().turns, self.call.request);
+        for name in request.names().filter(|_| request.kind.queues_locally()) {
+            let history = (name == self.blocked_on).then_some(self.history);
+            turns.on_grant(name, sent_at, history.unwrap_or_default());
+        }
+        let Some(mut waiter) = self.waiter.take() else {
+            return;
+        };
+        match waiter.current_subscription() {
+            Some(subscription) if request.kind.is_exclusive() => subscription.postpone_poll(),
+            Some(subscription) if self.wake.is_slow_poll => {
+                subscription.share_poll(Observation::AVAILABLE);
+            }
+            _ => {}
+        }
+        waiter.on_grant(sent_at, request.term.ttl().as_duration());
+    }
+
+    /// Sleeps until the lock, whose lease ends at `busy_until`, may be free for `hold`. Returns
+    /// `false` if the call is over.
+    pub(super) async fn until_released(
+        &mut self,
+        busy_until: Timestamp,
+        hold: Option<&HoldId>,
+        reentry: Option<&Reentry>,
+    ) -> bool {
+        let (shared, name, deadline) = (self.call.shared(), self.blocked_on, self.call.deadline());
+        if self.may_wait && shared.clock.is_before(deadline) {
+            let alarm = self.next_alarm(busy_until);
+            let subscription = self.subscribe(hold);
+            let released = async {
+                let Some(subscription) = subscription else {
+                    shared.clock.sleep_until(alarm.0).await;
+                    return Wake::default();
+                };
+                subscription.wait(alarm, Observation::BUSY).await
+            };
+            let sleep = async {
+                tokio::select! {
+                    wake = released => wake,
+                    () = owner_acquired(reentry) => Wake::default(),
+                }
+            };
+            let wake = shared.telemetry.waiting(name, pin!(sleep)).await;
+            self.wake = wake;
+            if let Some(cause) = wake.cause {
+                shared.stats.count_wakeup(cause);
+                shared.telemetry.woken(name, cause);
+            }
+            if shared.clock.is_before(deadline) {
+                return true;
+            }
+        }
+        if !self.on_deadline() {
+            return true;
+        }
+        // The next head continues this wait, and sees any later notification. If a poll is due, it
+        // must send a request instead.
+        if let Some(waiter) = self.waiter.as_mut().filter(|_| !self.wake.is_slow_poll) {
+            waiter.set_busy_until(busy_until);
+        }
+        false
+    }
+
+    /// Returns when to send the next request, unless something else wakes this call first.
+    fn next_alarm(&mut self, busy_until: Timestamp) -> Alarm {
+        let (request, now) = (self.call.request, self.call.shared().clock.now());
+        let (backoff, expiry) = match &request.polling {
+            Some(backoff) => (Some(backoff), Timestamp::NEVER),
+            None if request.kind.publishes_release() => (None, busy_until),
+            None => (Some(&UNPUBLISHED_RELEASE_POLL), busy_until),
+        };
+        let poll = backoff.map_or(Duration::MAX, |backoff| backoff.delay(self.polls));
+        self.polls = self.polls.saturating_add(1);
+        // A writer with preference refreshes its intent by repeating its request.
+        let intent = request.intent_ttl();
+        let refresh = intent.map_or(Duration::MAX, |ttl| ttl.as_duration() / 3);
+        let timers = [
+            (expiry, Some(WakeCause::Timer)),
+            (now.after(poll.min(refresh)), Some(WakeCause::Poll)),
+        ];
+        let earlier = |a, b| std::cmp::min_by_key(a, b, |alarm: &Alarm| alarm.0);
+        timers
+            .into_iter()
+            .fold((self.call.deadline(), None), earlier)
+    }
+}
