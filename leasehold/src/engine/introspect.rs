@@ -89,6 +89,6 @@ pub(crate) fn usage(engine: &Engine) -> Usage {
         active_channels,
         queues: engine.wait_queues.len() + engine.heartbeats.len(),
         owners: engine.owners.len(),
-        pending_releases: engine.reaper.stats().pending,
+        pending_releases: engine.shared.reaper.stats().pending,
     }
 }

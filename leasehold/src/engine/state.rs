@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::base::kind::Kind;
-use super::base::reaper::Reaper;
 use super::base::shared::Shared;
 use super::base::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
@@ -25,7 +24,6 @@ use crate::model::{ClientId, HoldId, Name, Owner};
 use crate::op::Operation;
 use crate::store::url::StoreUrl;
 use crate::store::{SharedClientInfo, Store};
-use crate::sync::Runtime;
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +48,6 @@ pub(crate) struct EngineConfig {
 pub(crate) struct Engine {
     pub(super) shared: Arc<Shared>,
     pub(super) watchdog: Arc<Watchdog>,
-    pub(super) reaper: Reaper,
     pub(super) wait_queues: WaitQueues,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) heartbeats: Arc<Heartbeats>,
@@ -85,7 +82,6 @@ impl Engine {
         subscriptions: Arc<Subscriptions>,
         config: EngineConfig,
     ) -> Arc<Self> {
-        let reaper = Reaper::new(Runtime::current());
         let shared = Arc::new(Shared::new(
             store,
             config.call_timeout,
@@ -99,10 +95,9 @@ impl Engine {
         let detector = ShutdownDetector {
             shared: Arc::downgrade(&shared),
             watchdog: Arc::downgrade(&watchdog),
-            reaper: reaper.clone(),
         };
         let mut alive = shared.alive.subscribe();
-        reaper.spawn(async move {
+        shared.reaper.spawn(async move {
             let _ = alive.changed().await;
             drop(detector);
         });
@@ -110,7 +105,6 @@ impl Engine {
             watchdog,
             heartbeats: Heartbeats::start(&shared, &subscriptions),
             shared,
-            reaper,
             wait_queues: WaitQueues::default(),
             subscriptions,
             owners: OwnerTable::default(),
@@ -206,10 +200,10 @@ impl Engine {
     pub(crate) async fn execute_detached<O: Operation>(&self, op: O) -> Result<O::Reply> {
         debug_assert!(O::IDEMPOTENT);
         let deadline = self.shared.call_deadline();
-        let in_flight = self.reaper.in_flight();
+        let in_flight = self.shared.reaper.in_flight();
         self.shared.shutdown.check()?;
         let (shared, (sender, receiver)) = (Arc::clone(&self.shared), oneshot::channel());
-        self.reaper.spawn(async move {
+        self.shared.reaper.spawn(async move {
             let deadline = shared.clock.now().after(DETACHED_TIMEOUT);
             let submit = |store: &Store, options| store.submit(op.clone(), options);
             let result = shared.execute_until(deadline, submit).await;
@@ -255,7 +249,6 @@ impl Engine {
 struct ShutdownDetector {
     shared: Weak<Shared>,
     watchdog: Weak<Watchdog>,
-    reaper: Reaper,
 }
 
 impl Drop for ShutdownDetector {
@@ -265,13 +258,9 @@ impl Drop for ShutdownDetector {
             if shared.shutdown.trigger(ShutdownReason::RuntimeShutDown)
                 && let Some(watchdog) = self.watchdog.upgrade()
             {
-                drop(disconnect_after_close(
-                    &shared,
-                    &self.reaper,
-                    watchdog.holds(),
-                ));
+                drop(disconnect_after_close(&shared, watchdog.holds()));
             }
-            Arc::clone(&shared.exit).on_shutdown();
+            Arc::clone(&shared.reaper.exit).on_shutdown();
         }
     }
 }

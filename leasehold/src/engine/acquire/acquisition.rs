@@ -184,7 +184,7 @@ impl<'a> Acquisition<'a> {
         if self.outage.is_none() {
             self.outage = self.wait.failing_since().map(Outage::new);
         }
-        self.may_need_rollback = Some(self.call.engine.reaper.in_flight());
+        self.may_need_rollback = Some(shared.reaper.in_flight());
         shared.shutdown.check()?;
         let now = shared.clock.now();
         Ok((now, self.call.request_deadline(now, self.outage.as_ref())))
@@ -284,7 +284,7 @@ impl<'a> Acquisition<'a> {
         if self.has_awaited_own_release || matches!(self.call.limit, WaitLimit::Unbounded { .. }) {
             return None;
         }
-        let delayed = &self.call.shared().delayed_releases;
+        let delayed = &self.call.shared().reaper.delayed;
         delayed.finished(self.call.request.names())
     }
 

@@ -9,8 +9,8 @@ use crate::engine::base::reaper::InFlightGuard;
 use crate::engine::base::request::AcquireRequest;
 use crate::engine::base::spec::HoldSpec;
 use crate::engine::hold::Hold;
+use crate::engine::release::background::roll_back;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::release::send::roll_back;
 use crate::engine::state::Engine;
 use crate::engine::wait::heartbeat::QueueEntry;
 use crate::error::{Error, Refusal, Result};
@@ -127,7 +127,7 @@ impl<'a> Attempt<'a> {
                 (self.state, self.queue_entry) = (State::NeedsRollback, None);
             }
             Outcome::Done(Acquired::Busy(_)) if self.spec.records_intent => {
-                self.intent = Some(self.engine.reaper.in_flight());
+                self.intent = Some(self.engine.shared.reaper.in_flight());
             }
             Outcome::Done(Acquired::Busy(_)) => self.start_heartbeats(),
             _ => {}
@@ -165,7 +165,10 @@ impl<'a> Attempt<'a> {
 
     fn start_heartbeats(&mut self) {
         if let (Some(ttl), None) = (self.enqueue, &self.queue_entry) {
-            let (heartbeats, in_flight) = (&self.engine.heartbeats, self.engine.reaper.in_flight());
+            let (heartbeats, in_flight) = (
+                &self.engine.heartbeats,
+                self.engine.shared.reaper.in_flight(),
+            );
             self.queue_entry = Some(Box::new(heartbeats.register(&self.spec, ttl, in_flight)));
         }
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::call::Call;
 use crate::engine::base::kind::Kind;
 use crate::engine::hold::reentrancy::OwnerSlot;
+use crate::engine::release::background::release_in_background;
 use crate::engine::release::owned_hold::OwnedHold;
-use crate::engine::release::send::release_in_background;
 use crate::model::{HoldId, Timestamp};
 use crate::store::Outcome;
 

@@ -65,10 +65,10 @@ impl ExitFlush {
     }
 
     /// Calls `start`, which must send the result of releasing `name`, and makes the exit wait.
-    pub(crate) fn wait_for(self: &Arc<Self>, name: &Name, start: impl FnOnce(Sender<Result<()>>)) {
+    pub(crate) fn wait_for(self: &Arc<Self>, name: Name, start: impl FnOnce(Sender<Result<()>>)) {
         let (sender, result) = mpsc::channel();
         start(sender);
-        let release = (name.clone(), result);
+        let release = (name, result);
         if self.runtime.is_current()
             && let Some(moved) = &mut self.state.lock().moved
         {

@@ -1,17 +1,27 @@
-//! The reaper: runs the work that no caller awaits, and lets `close` wait for it.
+//! The reaper: runs the work that no caller awaits, and knows who must wait for it: `close`, the
+//! exit of the process, or the next acquire of the same lock.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
-use crate::sync::Runtime;
+use super::delayed_releases::{DelayedRelease, DelayedReleases};
+use super::exit::ExitFlush;
+use crate::model::{Name, Timestamp};
+use crate::sync::{Mutex, Runtime};
 
 /// Spawns background work on the client's runtime. No method blocks, fails or needs a runtime
 /// context, so all can be called from `Drop`.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Reaper {
     runtime: Runtime,
-    stats: Arc<StatsCell>,
+    /// The number of [`InFlightGuard`]s, including that of each [`Cleanup`].
+    in_flight: AtomicUsize,
+    idle: Notify,
+    stats: Mutex<ReleaseStats>,
+    pub(crate) delayed: Arc<DelayedReleases>,
+    pub(crate) exit: Arc<ExitFlush>,
 }
 
 /// Counts a client's background releases.
@@ -28,23 +38,16 @@ pub(crate) struct ReleaseStats {
     pub(crate) abandoned: usize,
 }
 
-#[derive(Debug, Default)]
-struct StatsCell(watch::Sender<ReleaseStats>);
-
-impl StatsCell {
-    fn update(&self, change: impl FnOnce(&mut ReleaseStats)) {
-        self.0.send_if_modified(|stats| {
-            change(stats);
-            // Skip the notification unless `drained` is waiting. It reads the value first.
-            self.0.receiver_count() > 0
-        });
-    }
-}
-
 impl Reaper {
-    pub(crate) fn new(runtime: Runtime) -> Self {
-        let stats = Arc::default();
-        Self { runtime, stats }
+    pub(crate) fn new(runtime: Runtime) -> Arc<Self> {
+        Arc::new(Self {
+            exit: ExitFlush::new(runtime.clone()),
+            runtime,
+            in_flight: AtomicUsize::new(0),
+            idle: Notify::new(),
+            stats: Mutex::default(),
+            delayed: Arc::default(),
+        })
     }
 
     pub(crate) fn runtime(&self) -> &Runtime {
@@ -60,78 +63,101 @@ impl Reaper {
     ///
     /// Call this before checking for shutdown. Otherwise `close` could find nothing in flight and
     /// return between that check and the request.
-    pub(crate) fn in_flight(&self) -> InFlightGuard {
-        self.stats.update(|stats| stats.in_flight += 1);
-        InFlightGuard(Arc::clone(&self.stats))
+    pub(crate) fn in_flight(self: &Arc<Self>) -> InFlightGuard {
+        self.in_flight.fetch_add(1, Ordering::AcqRel);
+        InFlightGuard(Arc::clone(self))
     }
 
-    /// Makes [`Reaper::drained`] wait for a background release.
-    pub(crate) fn pending_release(&self) -> PendingRelease {
-        self.stats.update(|stats| stats.pending += 1);
-        PendingRelease {
-            stats: Arc::clone(&self.stats),
-            confirmed: false,
+    /// Counts background work on the lock `name` until the result is dropped.
+    pub(crate) fn begin(self: &Arc<Self>, work: Work, name: &Name, now: Timestamp) -> Cleanup {
+        let in_flight = self.in_flight();
+        let mut stats = self.stats.lock();
+        match work {
+            Work::Release => stats.pending += 1,
+            Work::JobOutcome => stats.outcomes += 1,
+        }
+        Cleanup {
+            work,
+            name: name.clone(),
+            started_at: now,
+            is_confirmed: false,
+            delayed: None,
+            in_flight,
         }
     }
 
-    /// Makes [`Reaper::drained`] wait for the outcome of a job.
-    pub(crate) fn pending_outcome(&self) -> PendingOutcome {
-        self.stats.update(|stats| stats.outcomes += 1);
-        PendingOutcome(Arc::clone(&self.stats))
-    }
-
     pub(crate) fn stats(&self) -> ReleaseStats {
-        *self.stats.0.borrow()
+        let stats = self.stats.lock();
+        let in_flight = self.in_flight.load(Ordering::Acquire) - stats.pending - stats.outcomes;
+        ReleaseStats {
+            in_flight,
+            ..*stats
+        }
     }
 
     /// Waits until no release is pending, and no request in flight could cause one.
     pub(crate) async fn drained(&self) {
-        let is_idle = |stats: &ReleaseStats| stats.pending + stats.in_flight + stats.outcomes == 0;
-        let _ = self.stats.0.subscribe().wait_for(is_idle).await;
+        loop {
+            let idle = self.idle.notified();
+            // A write, so that a request that is counted after this sees the shutdown.
+            if self.in_flight.fetch_add(0, Ordering::AcqRel) == 0 {
+                return;
+            }
+            idle.await;
+        }
     }
 }
 
 /// Counts a request as in flight. Drop it only after starting any release that the request needs.
 #[derive(Debug)]
-pub(crate) struct InFlightGuard(Arc<StatsCell>);
+pub(crate) struct InFlightGuard(Arc<Reaper>);
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.0.update(|stats| stats.in_flight -= 1);
+        if self.0.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.idle.notify_waiters();
+        }
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Work {
+    Release,
+    JobOutcome,
+}
+
+/// Unfinished background work. On drop it counts as abandoned, unless it was confirmed.
 #[derive(Debug)]
-pub(crate) struct PendingOutcome(Arc<StatsCell>);
+pub(crate) struct Cleanup {
+    work: Work,
+    pub(crate) name: Name,
+    pub(crate) started_at: Timestamp,
+    is_confirmed: bool,
+    delayed: Option<DelayedRelease>,
+    in_flight: InFlightGuard,
+}
 
-impl Drop for PendingOutcome {
-    fn drop(&mut self) {
-        self.0.update(|stats| stats.outcomes -= 1);
+impl Cleanup {
+    pub(crate) fn confirm(mut self) {
+        self.is_confirmed = true;
+    }
+
+    /// Sets whether a later acquire of the lock can overtake this release.
+    pub(crate) fn set_delayed(&mut self, is_delayed: bool) {
+        self.delayed = is_delayed.then(|| self.in_flight.0.delayed.add(&self.name));
     }
 }
 
-/// Counts a release as pending. On drop it counts as abandoned, unless it was confirmed.
-#[derive(Debug)]
-pub(crate) struct PendingRelease {
-    stats: Arc<StatsCell>,
-    confirmed: bool,
-}
-
-impl PendingRelease {
-    pub(crate) fn confirm(&mut self) {
-        self.confirmed = true;
-    }
-}
-
-impl Drop for PendingRelease {
+impl Drop for Cleanup {
     fn drop(&mut self) {
-        self.stats.update(|stats| {
-            stats.pending -= 1;
-            if self.confirmed {
-                stats.released += 1;
-            } else {
-                stats.abandoned += 1;
+        let mut stats = self.in_flight.0.stats.lock();
+        match self.work {
+            Work::Release => {
+                stats.pending -= 1;
+                stats.released += usize::from(self.is_confirmed);
+                stats.abandoned += usize::from(!self.is_confirmed);
             }
-        });
+            Work::JobOutcome => stats.outcomes -= 1,
+        }
     }
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::delayed_releases::DelayedReleases;
-use super::exit::ExitFlush;
+use super::exit::EXIT_TIMEOUT;
+use super::reaper::{Cleanup, Reaper};
 use super::retry::retry;
 use super::shutdown::Shutdown;
 use super::turns::Turns;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::{Clock, Outcome, Purpose, RequestOptions, Response, Store};
 use crate::sync::Runtime;
@@ -30,15 +30,13 @@ pub(crate) struct Shared {
     pub(crate) call_timeout: Duration,
     /// The time that a request gets for its reply, even if the caller's wait ends earlier.
     pub(crate) min_request_time: Duration,
-    runtime: Runtime,
+    pub(crate) reaper: Arc<Reaper>,
     /// The runtime of the watchdog, unless that is the client's own.
     renewal_runtime: Option<Handle>,
     /// Whether requests may make the store report changes to their keys.
     pub(crate) key_tracking: bool,
     /// Only tests turn this off.
     pub(crate) slow_poll: AtomicBool,
-    pub(crate) delayed_releases: Arc<DelayedReleases>,
-    pub(crate) exit: Arc<ExitFlush>,
     /// Ends the shutdown detector when it is dropped.
     pub(crate) alive: watch::Sender<()>,
     pub(crate) telemetry: Arc<Telemetry>,
@@ -57,10 +55,8 @@ impl Shared {
         Self {
             key_tracking,
             slow_poll: AtomicBool::new(slow_poll_default()),
-            runtime: Runtime::current(),
+            reaper: Reaper::new(Runtime::current()),
             renewal_runtime: renewal_thread.then(|| store.renewal_runtime()).flatten(),
-            delayed_releases: Arc::default(),
-            exit: ExitFlush::new(Runtime::current()),
             alive: watch::Sender::new(()),
             clock: store.clock(),
             telemetry: Arc::new(Telemetry::new(store.label())),
@@ -88,7 +84,7 @@ impl Shared {
     pub(crate) fn spawn_renewal(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.renewal_runtime {
             Some(runtime) => drop(runtime.spawn(task)),
-            None => self.runtime.spawn(task),
+            None => self.reaper.spawn(task),
         }
     }
 
@@ -99,6 +95,37 @@ impl Shared {
             purpose: Purpose::Renewal,
             track: self.key_tracking,
             ..RequestOptions::new(deadline)
+        }
+    }
+
+    /// Moves work that the client's runtime has dropped unfinished to the renewal thread, and makes
+    /// the exit wait for it. Fails if the client has disconnected, or has already waited for it.
+    pub(crate) fn finish_at_exit(
+        &self,
+        cleanup: Cleanup,
+        work: impl Future<Output = Result<()>> + Send + 'static,
+    ) -> Result<()> {
+        let closed = || Error::Closed("the store had not confirmed the request");
+        if self.store.is_disconnected() {
+            return Err(closed());
+        } else if self.reaper.exit.was_flushed(cleanup.started_at) {
+            return Err(Error::Timeout(self.call_timeout));
+        }
+        let runtime = self.store.renewal_runtime().ok_or_else(closed)?;
+        self.reaper.exit.wait_for(cleanup.name.clone(), |exit| {
+            runtime.spawn(async move {
+                let result = work.await.map(|()| cleanup.confirm());
+                let _ = exit.send(result);
+            });
+        });
+        Ok(())
+    }
+
+    /// Returns the options for such work, which does not wait for a store that is down.
+    pub(crate) fn exit_options(&self) -> RequestOptions {
+        RequestOptions {
+            fail_fast: true,
+            ..RequestOptions::new(self.clock.now().after(EXIT_TIMEOUT))
         }
     }
 

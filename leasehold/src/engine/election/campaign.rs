@@ -52,7 +52,7 @@ pub(crate) async fn campaign(
     loop {
         if limit != WaitLimit::NoWait {
             let timer = WaitTimer::start(engine.shared.clock, limit);
-            let (terms, client) = (&engine.ended_terms, (&*engine.shared, &engine.reaper));
+            let (terms, client) = (&engine.ended_terms, &engine.shared);
             (terms.let_others_go_first(client, &request.name, timer.deadline)).await;
             if let WaitLimit::Timeout(_) = limit {
                 limit = WaitLimit::timeout(timer.deadline.since(timer.clock.now()));

@@ -6,24 +6,22 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::granted::Hold;
-use crate::engine::base::reaper::Reaper;
 use crate::engine::base::shared::Shared;
 
 /// Disconnects once the returned sender is dropped, `holds` have ended or been forgotten, and no
 /// release is pending.
 pub(crate) fn disconnect_after_close(
     shared: &Arc<Shared>,
-    reaper: &Reaper,
     holds: Vec<Arc<Hold>>,
 ) -> oneshot::Sender<()> {
-    let (client, reaper) = (Arc::clone(shared), reaper.clone());
+    let client = Arc::clone(shared);
     let (closing, closed) = oneshot::channel();
     shared.spawn_renewal(async move {
         let _ = closed.await;
         for hold in holds {
             hold.ended_or_detached().await;
         }
-        reaper.drained().await;
+        client.reaper.drained().await;
         client.store.disconnect();
     });
     closing

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::granted::Hold;
-use crate::engine::base::reaper::Reaper;
 use crate::engine::base::shared::Shared;
 use crate::model::{HoldId, Name, Timestamp};
 use crate::op::election::{Keys, Read};
@@ -75,7 +74,7 @@ impl EndedTerms {
     /// Sleeps while another candidate for `name` may be on its way, but not beyond `deadline`.
     pub(crate) async fn let_others_go_first(
         &self,
-        (shared, reaper): (&Shared, &Reaper),
+        shared: &Shared,
         name: &Name,
         deadline: Timestamp,
     ) {
@@ -85,7 +84,7 @@ impl EndedTerms {
         let (clock, until) = (shared.clock, term.paused_until.min(deadline));
         let pause = async {
             if term.ending == Ending::Dropped {
-                reaper.drained().await;
+                shared.reaper.drained().await;
             }
             if term.ending != Ending::Yielded && !shared.turns.is_contended(name, || clock.now()) {
                 return;

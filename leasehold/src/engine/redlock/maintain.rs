@@ -148,7 +148,7 @@ impl QuorumHold {
             && held.hold().token() < Some(token)
         {
             let stored = node.store_token(token, now.after(STORE_TOKEN_TIMEOUT));
-            node.engine.reaper.spawn(async {
+            node.engine.shared.reaper.spawn(async {
                 let _ = stored.await;
             });
         }

@@ -118,7 +118,7 @@ impl Node {
     }
 
     pub(super) fn runtime(&self) -> &Runtime {
-        self.engine.reaper.runtime()
+        self.engine.shared.reaper.runtime()
     }
 
     /// Returns `true` if other clients were recently waiting for the lock on this server.
@@ -187,7 +187,7 @@ impl Node {
     /// subscription and owner it does not need.
     async fn try_acquire(&self) -> Result<Option<Grant>> {
         let (engine, shared) = (&self.engine, &self.engine.shared);
-        let _in_flight = engine.reaper.in_flight();
+        let _in_flight = engine.shared.reaper.in_flight();
         shared.shutdown.check()?;
         let mut attempt = Attempt::new(engine, &self.request, &self.request.name, None)?;
         let (mut sent_at, mut retry) = (shared.clock.now(), Retry::default());

@@ -1,6 +1,6 @@
 //! Closing a client: flush its releases, then disconnect.
 
-use super::send::release_in_background;
+use super::background::release_in_background;
 use crate::engine::base::reaper::ReleaseStats;
 use crate::engine::base::shutdown::ShutdownReason;
 use crate::engine::hold::disconnect::disconnect_after_close;
@@ -22,7 +22,7 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
     let shared = &engine.shared;
     let deadline = shared.call_deadline();
     // Keeps a concurrent `close` from disconnecting before the releases below are submitted.
-    let submitting = engine.reaper.in_flight();
+    let submitting = engine.shared.reaper.in_flight();
     let is_first = shared.shutdown.trigger(ShutdownReason::CloseCalled);
     let mut holds = engine.watchdog.holds();
     if live == LiveHolds::Release {
@@ -43,32 +43,33 @@ pub(crate) async fn close(engine: &Engine, live: LiveHolds) -> (ReleaseStats, us
         hold.spec.unregister();
     }
     let outstanding = holds.len();
-    let _closing = is_first.then(|| disconnect_after_close(shared, &engine.reaper, holds));
+    let _closing = is_first.then(|| disconnect_after_close(shared, holds));
     shared
         .clock
-        .timeout_at(deadline, engine.reaper.drained())
+        .timeout_at(deadline, engine.shared.reaper.drained())
         .await;
-    shared.exit.on_flushed(shared.clock.now());
+    shared.reaper.exit.on_flushed(shared.clock.now());
     engine.record.withdraw(deadline).await;
-    (engine.reaper.stats(), outstanding)
+    (engine.shared.reaper.stats(), outstanding)
 }
 
 /// Blocks for a bounded time until no background release is pending, and then calls `on_timeout` if
 /// one still is. The client's runtime must have its own thread.
 #[cfg(feature = "blocking")]
 pub(crate) fn flush_releases(engine: &Engine, on_timeout: fn()) {
+    use std::sync::Arc;
     use std::sync::mpsc::{self, RecvTimeoutError};
 
-    let stats = engine.reaper.stats();
+    let stats = engine.shared.reaper.stats();
     if stats.pending + stats.outcomes == 0 {
         return;
     }
-    let (reaper, (sender, drained)) = (engine.reaper.clone(), mpsc::channel());
-    engine.reaper.spawn(async move {
+    let (reaper, (sender, drained)) = (Arc::clone(&engine.shared.reaper), mpsc::channel());
+    engine.shared.reaper.spawn(async move {
         reaper.drained().await;
         let _ = sender.send(());
     });
-    engine.reaper.runtime().block_exit(move || {
+    engine.shared.reaper.runtime().block_exit(move || {
         if drained.recv_timeout(crate::engine::base::exit::EXIT_TIMEOUT)
             == Err(RecvTimeoutError::Timeout)
         {

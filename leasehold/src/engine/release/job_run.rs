@@ -7,8 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::engine::base::exit::EXIT_TIMEOUT;
-use crate::engine::base::reaper::PendingOutcome;
+use crate::engine::base::reaper::{Cleanup, Work};
 use crate::engine::base::retry::Retry;
 use crate::engine::base::shared::Shared;
 use crate::engine::hold::Hold;
@@ -96,15 +95,17 @@ impl Recorder {
         let task = BackgroundWrite {
             recorder: Arc::clone(self),
             shared: Arc::clone(shared),
-            started_at: now,
-            pending: Some((engine.reaper.pending_outcome(), sender)),
+            pending: Some((
+                shared.reaper.begin(Work::JobOutcome, self.hold.name(), now),
+                sender,
+            )),
         };
         let options = before_release(now.after(wait));
         let write = self.write(shared, options.clone());
         if self.may_be_repeated {
             self.repeat_on_renewal_thread(shared, options.deadline);
         }
-        engine.reaper.spawn(task.run(write));
+        engine.shared.reaper.spawn(task.run(write));
         OutcomeWrite(ended)
     }
 
@@ -227,9 +228,8 @@ impl OutcomeWrite {
 struct BackgroundWrite {
     recorder: Arc<Recorder>,
     shared: Arc<Shared>,
-    started_at: Timestamp,
     /// Makes `close` and the [`OutcomeWrite`] wait. `None` once the write has ended.
-    pending: Option<(PendingOutcome, watch::Sender<()>)>,
+    pending: Option<(Cleanup, watch::Sender<()>)>,
 }
 
 impl BackgroundWrite {
@@ -247,23 +247,19 @@ impl BackgroundWrite {
 /// Moves the write to the renewal thread if the client's runtime has dropped it unfinished.
 impl Drop for BackgroundWrite {
     fn drop(&mut self) {
-        let Some(pending) = self.pending.take() else {
+        let Some((cleanup, ended)) = self.pending.take() else {
             return;
         };
         let (recorder, shared) = (Arc::clone(&self.recorder), Arc::clone(&self.shared));
-        let is_open = !shared.store.is_disconnected() && !shared.exit.was_flushed(self.started_at);
-        let Some(runtime) = is_open.then(|| shared.store.renewal_runtime()).flatten() else {
-            return recorder.warn(&Error::Closed("the store had not confirmed the request"));
+        let write = async move {
+            if let Err(error) = recorder.write(&shared, shared.exit_options()).await {
+                recorder.warn(&error);
+            }
+            drop(ended);
+            Ok(())
         };
-        (self.shared.exit).wait_for(self.recorder.hold.name(), |exit| {
-            runtime.spawn(async move {
-                let mut options = RequestOptions::new(shared.clock.now().after(EXIT_TIMEOUT));
-                options.fail_fast = true;
-                if let Err(error) = recorder.write(&shared, options).await {
-                    recorder.warn(&error);
-                }
-                drop((pending, exit));
-            });
-        });
+        if let Err(error) = self.shared.finish_at_exit(cleanup, write) {
+            self.recorder.warn(&error);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Releasing holds: for a caller, in the background, and when a client closes.
 
+pub(super) mod background;
 pub(super) mod close;
 pub(super) mod hand_off;
 pub(super) mod job_run;

@@ -3,8 +3,9 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use super::background::{reconcile_in_background, release_after};
 use super::job_run::Recorder;
-use super::send::{reconcile_in_background, release, release_after, stop_renewal};
+use super::send::{release, stop_renewal};
 use crate::engine::hold::Hold;
 use crate::engine::hold::reentrancy::ReentrantHold;
 use crate::engine::state::Engine;
@@ -94,7 +95,7 @@ impl OwnedHold {
     ///
     /// If the future is dropped or the store does not confirm, `Drop` continues in the background.
     pub(crate) async fn release(self) -> Result<()> {
-        let _in_flight = self.engine.reaper.in_flight();
+        let _in_flight = self.engine.shared.reaper.in_flight();
         // Declared second, so that it is dropped first: `close` must not find the client idle
         // before a background release has started.
         let mut this = self;

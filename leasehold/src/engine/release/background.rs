@@ -1,0 +1,295 @@
+//! The releases that no caller awaits: of dropped guards, canceled acquires and failed releases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::FutureExt;
+use tracing::{Instrument, Span};
+
+use super::hand_off::HandOff;
+use super::job_run::OutcomeWrite;
+use super::send::{stop_renewal, submit_granted};
+use crate::engine::base::dispatch;
+use crate::engine::base::exit::warn_unreleased_lock;
+use crate::engine::base::kind::Kind;
+use crate::engine::base::reaper::{Cleanup, Work};
+use crate::engine::base::retry::retry;
+use crate::engine::base::shared::Shared;
+use crate::engine::base::shutdown::ShutdownReason;
+use crate::engine::base::spec::HoldSpec;
+use crate::engine::hold::Hold;
+use crate::engine::hold::reentrancy::ReentrantHold;
+use crate::engine::hold::watchdog::Watchdog;
+use crate::engine::state::Engine;
+use crate::error::{Error, Result};
+use crate::model::{Backoff, Timestamp, Ttl};
+use crate::op::reply::Released;
+use crate::store::{Outcome, Response};
+use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
+
+/// Submits the release of `hold`, and leaves the reply and any retries to the reaper.
+pub(crate) fn release_in_background(engine: &Engine, hold: &Hold) {
+    release_after(engine, hold, None);
+}
+
+/// Like [`release_in_background`], but first waits for the write of a job's `outcome`.
+pub(super) fn release_after(engine: &Engine, hold: &Hold, outcome: Option<OutcomeWrite>) {
+    // Count the release before the hold ends: a closed client disconnects when its last hold has
+    // ended and no release is pending.
+    let mut release = BackgroundRelease::new(engine, hold.spec.clone(), hold.max_ttl());
+    stop_renewal(engine, hold);
+    release.is_held = hold.loss().is_none();
+    release.hand_off = HandOff::begin(engine, hold.spec.kind, hold.name());
+    release.after = outcome;
+    release.start(engine);
+}
+
+/// Undoes an acquire request whose reply the caller will not use.
+///
+/// The request's response must have been dropped, so that it sends nothing after this release.
+pub(crate) fn roll_back(engine: &Engine, spec: HoldSpec) {
+    let ttl = spec.initial_ttl();
+    BackgroundRelease::new(engine, spec, ttl).start(engine);
+}
+
+struct BackgroundRelease {
+    shared: Arc<Shared>,
+    spec: HoldSpec,
+    /// How long the store keeps the hold, unless another hold extends its key.
+    ttl: Duration,
+    watchdog: Arc<Watchdog>,
+    /// `false` for a rollback or a lost hold, which must not publish unless it frees the lock.
+    is_held: bool,
+    hand_off: Option<HandOff>,
+    after: Option<OutcomeWrite>,
+    /// `None` once the release has finished.
+    cleanup: Option<Cleanup>,
+}
+
+impl BackgroundRelease {
+    fn new(engine: &Engine, spec: HoldSpec, ttl: Ttl) -> Self {
+        let shared = Arc::clone(&engine.shared);
+        let cleanup = shared
+            .reaper
+            .begin(Work::Release, &spec.name, shared.clock.now());
+        Self {
+            shared,
+            spec,
+            ttl: ttl.as_duration(),
+            watchdog: Arc::clone(&engine.watchdog),
+            is_held: false,
+            hand_off: None,
+            after: None,
+            cleanup: Some(cleanup),
+        }
+    }
+
+    /// Submits the first request or counts it as delayed, so that it precedes the next acquire.
+    fn start(mut self, engine: &Engine) {
+        let shared = &engine.shared;
+        let deadline = shared.clock.now().after(self.ttl);
+        let span = shared
+            .telemetry
+            .release_span(&self.spec.name, &self.spec.id);
+        self.set_delayed(self.after.is_some() || !shared.store.queues_at_once(&self.spec.name));
+        let submit = || self.submit(self.hand_off.as_ref(), deadline);
+        let first = self.after.is_none().then(submit);
+        let run = self.run(first, deadline, span.clone());
+        shared.reaper.spawn(run.instrument(span));
+    }
+
+    async fn run(mut self, first: Option<Response<Released>>, deadline: Timestamp, span: Span) {
+        let (shared, has_lease) = (Arc::clone(&self.shared), self.spec.kind.has_lease());
+        let is_confirmed = tokio::select! {
+            biased;
+            is_confirmed = self.finish(first, deadline) => is_confirmed,
+            // Permits without a lease never expire, so their rollback keeps all of its retries.
+            () = close_timeout(&shared), if has_lease => {
+                warn_unreleased_lock(&self.spec.name, &Error::Timeout(shared.call_timeout));
+                false
+            }
+        };
+        let outcome = if is_confirmed {
+            ReleaseOutcome::Freed
+        } else {
+            ReleaseOutcome::Unconfirmed
+        };
+        let (spec, telemetry) = (&self.spec, &shared.telemetry);
+        telemetry.released(&span, &spec.name, &spec.id, ReleasedBy::Reaper, outcome);
+        if let Some(cleanup) = self.cleanup.take().filter(|_| is_confirmed) {
+            cleanup.confirm();
+        }
+    }
+
+    /// Returns `true` if the store has confirmed the release.
+    async fn finish(&mut self, first: Option<Response<Released>>, deadline: Timestamp) -> bool {
+        if let Some(outcome) = &self.after {
+            outcome.ended().await;
+        }
+        let hand_off = self.hand_off.take();
+        let first = first.unwrap_or_else(|| self.submit(hand_off.as_ref(), deadline));
+        let reply = match first.await {
+            Outcome::Done(reply) => Some(reply),
+            failed => {
+                self.set_delayed(true);
+                Box::pin(self.retry(failed, deadline)).await
+            }
+        };
+        self.set_delayed(false);
+        if let Some((hand_off, reply)) = hand_off.zip(reply) {
+            hand_off.on_reply(&self.shared, &self.spec.name, reply);
+        }
+        let repeated = self.spec.in_flight.is_pending() && self.repeat_for_delayed_acquire().await;
+        reply.is_some() || repeated
+    }
+
+    fn set_delayed(&mut self, is_delayed: bool) {
+        if let Some(cleanup) = &mut self.cleanup {
+            cleanup.set_delayed(is_delayed);
+        }
+    }
+
+    fn submit(&self, hand_off: Option<&HandOff>, deadline: Timestamp) -> Response<Released> {
+        if self.is_held {
+            submit_granted(&self.shared, &self.spec, hand_off, deadline)
+        } else {
+            dispatch::release(&self.shared.store, &self.spec, self.spec.options(deadline))
+        }
+    }
+
+    /// Retries until the store has replied to a release.
+    async fn retry(&self, failed: Outcome<Released>, mut deadline: Timestamp) -> Option<Released> {
+        let clock = self.shared.clock;
+        let mut failed = Some(std::future::ready(failed).left_future());
+        let mut has_warned = false;
+        let result = loop {
+            let resubmit = || self.submit(None, deadline).right_future();
+            let attempt = || failed.take().unwrap_or_else(resubmit);
+            let result = retry(clock, deadline, attempt).await;
+            match &result {
+                Ok(_) | Err(Error::Closed(_)) => break result,
+                Err(error) if !error.is_retryable() && !has_warned => {
+                    has_warned = true;
+                    log!(
+                        warn,
+                        "release rejected; the lock may stay held until its lease expires",
+                        lock = self.spec.name.as_str(),
+                        error
+                    );
+                }
+                Err(_) => {}
+            }
+            if !self.is_kept_alive() {
+                break result;
+            }
+            let next_attempt = clock.now().after(Backoff::RETRY.delay(u32::MAX));
+            clock.sleep_until(next_attempt).await;
+            deadline = next_attempt.after(self.ttl);
+        };
+        if matches!(result, Err(Error::Closed(_))) && !self.shared.store.is_disconnected() {
+            // The runtime is shutting down, and is about to drop this task.
+            std::future::pending::<()>().await;
+        }
+        result.ok()
+    }
+
+    /// Returns `true` if the hold would outlast its TTL. A write hold has no expiry of its own, so
+    /// it lasts for as long as this client renews a read hold in the same key.
+    fn is_kept_alive(&self) -> bool {
+        self.spec.kind == Kind::Write && self.watchdog.has_hold_of(&self.spec.name)
+    }
+
+    /// Repeats the release a few times, and returns `true` if the last one got a reply.
+    ///
+    /// An acquire that is delayed on an older connection can execute after the first release. The
+    /// store kills that connection, but the acquire may run just before, or the server may refuse
+    /// `CLIENT KILL`.
+    async fn repeat_for_delayed_acquire(&self) -> bool {
+        let (clock, started) = (self.shared.clock, self.shared.clock.now());
+        let step = Duration::from_secs(1).min(self.ttl / 3);
+        let mut confirmed = false;
+        for delay in [Duration::ZERO, step, (step * 3).min(self.ttl / 2)] {
+            clock.sleep_until(started.after(delay)).await;
+            let outcome = self.submit(None, self.shared.call_deadline()).await;
+            confirmed = matches!(outcome, Outcome::Done(_));
+        }
+        confirmed
+    }
+}
+
+/// Moves the release to the renewal thread if the client's runtime has dropped it unfinished.
+impl Drop for BackgroundRelease {
+    fn drop(&mut self) {
+        let (shared, spec) = (&self.shared, &self.spec);
+        if let Some(cleanup) = self.cleanup.take() {
+            let release = release_at_exit(Arc::clone(shared), spec.clone(), self.after.take());
+            match shared.finish_at_exit(cleanup, release) {
+                Ok(()) => return,
+                Err(Error::Closed(_)) => {}
+                Err(error) => warn_unreleased_lock(&spec.name, &error),
+            }
+        }
+        // If the store still has the hold, the TTL ends it, on the local store too.
+        spec.unregister();
+    }
+}
+
+/// Releases a hold whose client's runtime has shut down.
+async fn release_at_exit(
+    shared: Arc<Shared>,
+    spec: HoldSpec,
+    after: Option<OutcomeWrite>,
+) -> Result<()> {
+    if let Some(outcome) = after {
+        outcome.ended().await;
+    }
+    let mut options = shared.exit_options();
+    options.in_flight = Arc::clone(&spec.in_flight);
+    let attempt = || async {
+        match dispatch::release(&shared.store, &spec, options.clone()).await {
+            Outcome::NotExecuted(error) => Outcome::Done(Err(error)),
+            outcome => outcome.map(Ok),
+        }
+    };
+    let result = retry(shared.clock, options.deadline, attempt).await;
+    spec.unregister();
+    result?.map(drop)
+}
+
+/// Lowers the stored count of a hold that still has other entries.
+pub(super) fn reconcile_in_background(engine: &Engine, reentrant: Arc<ReentrantHold>) {
+    let (shared, name) = (Arc::clone(&engine.shared), reentrant.hold.name());
+    let cleanup = shared.reaper.begin(Work::Release, name, shared.clock.now());
+    engine.shared.reaper.spawn(async move {
+        let hold = &reentrant.hold;
+        let deadline = shared.clock.now().after(hold.max_ttl().as_duration());
+        let requests = async {
+            reentrant.reconcile(&shared, deadline).await?;
+            reentrant.recheck_stale_requests(&shared, deadline).await
+        };
+        tokio::select! {
+            biased;
+            result = requests => match result {
+                Ok(()) => cleanup.confirm(),
+                Err(error) => log!(
+                    warn,
+                    "cannot decrement the hold count; the final release will clear it",
+                    lock = hold.name().as_str(),
+                    error
+                ),
+            },
+            () = close_timeout(&shared) => {}
+        }
+    });
+}
+
+/// Waits until `close` has been called, and then for one call timeout.
+///
+/// Never returns for a client that was only dropped: its last handle is often a guard, whose
+/// release must survive an outage like any other.
+async fn close_timeout(shared: &Shared) {
+    if shared.shutdown.triggered().await != ShutdownReason::CloseCalled {
+        return std::future::pending().await;
+    }
+    shared.clock.sleep_until(shared.call_deadline()).await;
+}
