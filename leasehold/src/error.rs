@@ -234,7 +234,25 @@ impl Error {
             outcome_unknown: false,
         }
     }
+
+    /// Creates the error for a transient error reply after which the request may have executed.
+    pub(crate) fn outage_reply(message: String) -> Self {
+        Self::Unavailable {
+            message,
+            source: Some(Arc::new(OutageReply)),
+            outcome_unknown: true,
+        }
+    }
+
+    /// Tells an [`Error::outage_reply`] from a missing reply.
+    pub(crate) fn is_outage_reply(&self) -> bool {
+        matches!(self, Self::Unavailable { source: Some(source), .. } if source.is::<OutageReply>())
+    }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("the server replied with an error")]
+struct OutageReply;
 
 #[cfg(test)]
 mod tests {

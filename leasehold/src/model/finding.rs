@@ -215,6 +215,7 @@ pub struct Examined {
     pub what: String,
     /// The findings, most severe first. Empty if every check passed.
     pub findings: Vec<Finding>,
+    pub(crate) is_replica: bool,
 }
 
 impl Examined {
@@ -223,6 +224,7 @@ impl Examined {
             name,
             what: what.into(),
             findings: vec![],
+            is_replica: false,
         };
         report.extend(findings);
         report

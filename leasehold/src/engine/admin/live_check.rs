@@ -58,7 +58,7 @@ fn add_findings(reports: &mut [Examined], findings: Vec<Finding>) {
         report.downgrade_predictions(|topic| has_one_server || topic == Topic::Role);
     }
     // The first report is that of the cluster or the sentinels, if there is one.
-    let master = (reports.iter()).position(|report| !report.what.starts_with("replica"));
+    let master = reports.iter().position(|report| !report.is_replica);
     if let Some(report) = reports.get_mut(master.unwrap_or(0)) {
         report.extend(findings);
     }

@@ -331,11 +331,10 @@ impl Watchdog {
                 let message = "the renewal reply does not have one result per lock";
                 (Error::protocol(message), false)
             }
-            Outcome::NotExecuted(error)
-            | Outcome::Unknown(error @ Error::Unavailable { source: None, .. }) => {
+            Outcome::Unknown(error) if !error.is_outage_reply() => (error, false),
+            Outcome::NotExecuted(error) | Outcome::Unknown(error) => {
                 (error, shared.clock.is_before(deadline))
             }
-            Outcome::Unknown(error) => (error, false),
         };
         Err(Failure { error, rejected })
     }

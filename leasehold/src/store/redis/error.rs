@@ -130,11 +130,7 @@ pub(crate) fn classify(error: &ServerError, key: &str) -> ErrorClass {
     }
     // twemproxy has no system error to report if a shard closes its connection in an orderly way.
     if lower == "err unknown" || OUTAGE_PHRASES.iter().any(|phrase| lower.contains(phrase)) {
-        return ErrorClass::maybe_executed(Error::Unavailable {
-            message,
-            source: None,
-            outcome_unknown: true,
-        });
+        return ErrorClass::maybe_executed(Error::outage_reply(message));
     }
     // `DELEX` reports a key of the wrong type without the usual code.
     if lower.contains("key should be of string type") {

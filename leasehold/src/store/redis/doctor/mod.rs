@@ -297,7 +297,10 @@ impl Diagnosis<'_> {
         let all: Vec<_> = self.infos().collect();
         let probed = self.probed.iter().map(move |probed| {
             let (info, findings) = (&probed.info, probed.findings(&all, discovery));
-            Examined::new(info.server.to_string(), info.description(), findings)
+            Examined {
+                is_replica: matches!(info.role, Role::Replica(_)),
+                ..Examined::new(info.server.to_string(), info.description(), findings)
+            }
         });
         let failed = self.failed.iter().map(|(server, error, (severity, why))| {
             let finding = Finding::new(*severity, Topic::Reach, error.to_string(), *why);

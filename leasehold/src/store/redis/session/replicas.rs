@@ -187,7 +187,7 @@ fn write_failed(connection: &Connection, reply: &Value) -> Error {
         Value::ServerError(error) => error::server_message(error),
         _ => "the ACL user needs HSET and HDEL".to_owned(),
     };
-    Error::unavailable(format!(
+    Error::outage_reply(format!(
         "{} rejected the write that precedes WAIT: {reason}",
         connection.server
     ))
