@@ -134,9 +134,14 @@ impl Engine {
 
     /// Validates a user's lock name and adds the prefix.
     pub(crate) fn name(&self, name: &str) -> Result<Name> {
+        self.shared_name(&name.into())
+    }
+
+    /// Like [`Engine::name`], but needs no copy of a name without a prefix.
+    pub(crate) fn shared_name(&self, name: &Arc<str>) -> Result<Name> {
         let prefix = self.prefix()?;
         if prefix.is_empty() || name.is_empty() {
-            return Name::new(name);
+            return Name::from_shared(Arc::clone(name));
         }
         Name::new(&format!("{prefix}{name}"))
     }

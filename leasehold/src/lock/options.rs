@@ -50,11 +50,12 @@ pub(crate) enum LeaseMode {
 
 impl LockOptions {
     pub(super) fn new(engine: Arc<Engine>, name: &str) -> Self {
+        let name = name.into();
         Self {
-            key: engine.name(name),
+            key: engine.shared_name(&name),
             lease: LeaseMode::Renewed(engine.default_ttl()),
             engine,
-            name: name.into(),
+            name,
             max_hold: None,
             min_hold: Duration::ZERO,
             outage: Duration::from_secs(30),

@@ -25,12 +25,16 @@ impl Name {
     /// A name without braces is wrapped in a hash tag wherever a sibling name is derived. A name
     /// with an opening brace keeps its own tag, so that tag must be usable.
     pub(crate) fn new(text: &str) -> Result<Self> {
+        Self::from_shared(text.into())
+    }
+
+    pub(crate) fn from_shared(text: Arc<str>) -> Result<Self> {
         if text.is_empty() {
             return Err(Error::config("the name must not be empty"));
         }
         match (text.find('{'), text.contains('}')) {
-            (None, false) => Ok(Self(text.into())),
-            (Some(open), _) if tag_after(text, open).is_some() => Ok(Self(text.into())),
+            (None, false) => Ok(Self(text)),
+            (Some(open), _) if tag_after(&text, open).is_some() => Ok(Self(text)),
             _ => Err(Error::config(format!(
                 "the name {text:?} has an empty or unbalanced hash tag; remove the braces, or use \
                  one tag as in a{{b}}c"

@@ -6,7 +6,7 @@ use super::check::{self, Expected};
 use super::keyspace::Value;
 use super::permit::NEVER;
 use super::reply::{optional_string, remaining, unexpected};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, LockKind, Name, Now};
 
@@ -216,8 +216,8 @@ impl Operation for Inspect {
     const SCRIPT: Script = scripts::ANY_INSPECT;
     type Reply = Option<Inspected>;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), &self.queue, &self.permits]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), &self.queue, &self.permits])
     }
 
     fn args(&self, out: &mut Args<'_>) {

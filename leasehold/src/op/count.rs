@@ -9,7 +9,7 @@ use super::check::{self, Expected};
 use super::keyspace::Value;
 use super::number::{parse_integer, stored_integer, stored_number};
 use super::reply::optional_string;
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -76,8 +76,8 @@ impl Operation for Read {
     /// The number as it is stored, if it exists.
     type Reply = Option<String>;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -119,8 +119,8 @@ impl Operation for Put {
     /// The previous count, if there was one.
     type Reply = Option<i64>;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.idempotency_key.key()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

@@ -6,7 +6,7 @@ use super::check::overflow;
 use super::keyspace::Value;
 use super::number::{parse_float, parse_integer, stored_integer, stored_number};
 use super::reply::optional_string;
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now};
 
@@ -41,8 +41,8 @@ impl Operation for Add {
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -76,8 +76,8 @@ impl Operation for AddFloat {
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -130,8 +130,8 @@ impl Operation for Replace {
     type Reply = Option<String>;
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

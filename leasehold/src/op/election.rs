@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::check::{Expected, integer};
 use super::mutex::is_mutex;
 use super::reply::{remaining, unexpected};
-use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::leader::{Leader, MAX_VALUE_LEN};
 use crate::model::{HoldId, Name, Now, Token};
@@ -32,8 +32,8 @@ impl Keys {
         }
     }
 
-    fn all(&self) -> Vec<&str> {
-        vec![self.lock.as_str(), &self.record]
+    fn all(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.lock.as_str(), &self.record])
     }
 }
 
@@ -53,7 +53,7 @@ impl Operation for Write {
     /// Whether the hold has the lock.
     type Reply = bool;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 
@@ -131,7 +131,7 @@ impl Operation for Read {
     const SCRIPT: Script = scripts::ELECTION_READ;
     type Reply = Option<Current>;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.0.all()
     }
 

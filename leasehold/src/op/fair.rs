@@ -8,7 +8,7 @@ use super::fence::TokenKey;
 use super::mutex::{self, UNLOCKED};
 use super::queue::{Keys, Queue};
 use super::reply::{Acquired, Released, unexpected};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 
@@ -41,7 +41,7 @@ impl Operation for Acquire {
     const SCRIPT: Script = scripts::FAIR_ACQUIRE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let mut keys = self.keys.all();
         keys.extend(self.mutex.token_key.as_ref().map(TokenKey::as_str));
         keys
@@ -104,7 +104,7 @@ impl Operation for Release {
     const SCRIPT: Script = scripts::FAIR_RELEASE;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 
@@ -155,7 +155,7 @@ impl Operation for ForceUnlock {
     /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 
@@ -201,7 +201,7 @@ impl Operation for Heartbeat {
     const SCRIPT: Script = scripts::FAIR_HEARTBEAT;
     type Reply = Vec<WaiterState>;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 

@@ -3,7 +3,7 @@
 use super::check::{Expected, integer};
 use super::keyspace::Value;
 use super::reply::unexpected;
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now, Token, Ttl};
 
@@ -110,8 +110,8 @@ impl Operation for Raise {
     const SCRIPT: Script = scripts::TOKEN_RAISE;
     type Reply = bool;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.counter.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.counter.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

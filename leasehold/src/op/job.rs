@@ -4,7 +4,7 @@
 
 use super::job_record::{encode, push_run};
 use super::number::{parse_integer, stored_integer};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::job_status::JobRun;
 use crate::model::schedule::Progress;
@@ -27,8 +27,8 @@ impl Operation for Read {
     const SCRIPT: Script = scripts::JOB_READ;
     type Reply = Progress;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.claim]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.claim])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
@@ -84,8 +84,8 @@ impl Operation for Claim {
     /// Whether the hold has the lock, and so has claimed the period.
     type Reply = bool;
 
-    fn keys(&self) -> Vec<&str> {
-        let mut keys = vec![self.name.as_str(), &self.claim];
+    fn keys(&self) -> KeyList<'_> {
+        let mut keys = KeyList::from_slice(&[self.name.as_str(), &self.claim]);
         keys.extend(self.run.as_ref().map(|(record, _)| record.as_str()));
         keys
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::number::{parse_integer, stored_integer};
 use super::reply::unexpected;
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::job_status::{JobRun, RunOutcome, RunRecord};
 use crate::model::schedule::{Period, Progress, clamp_time};
@@ -139,8 +139,8 @@ impl Operation for Inspect {
     const SCRIPT: Script = scripts::JOB_INSPECT;
     type Reply = (Progress, RunRecord);
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.0.claim, &self.0.record, self.0.lock.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.0.claim, &self.0.record, self.0.lock.as_str()])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
@@ -215,8 +215,8 @@ impl Operation for Update {
     const SCRIPT: Script = scripts::JOB_UPDATE;
     type Reply = ();
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.record]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.record])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -274,8 +274,8 @@ impl Operation for Reset {
     /// Whether there was anything to delete.
     type Reply = bool;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.0.claim, &self.0.record]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.0.claim, &self.0.record])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}

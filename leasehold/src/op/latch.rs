@@ -4,7 +4,7 @@ use super::count::{IdempotencyKey, parse_previous, previous_count, result_ttl_ms
 use super::keyspace::Value;
 use super::number::{parse_integer, stored_integer};
 use super::reply::{Acquired, optional_string};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now};
 
@@ -22,8 +22,8 @@ impl Operation for Check {
     /// `Held` if the latch is open, although there is nothing to release.
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.0.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.0.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -60,8 +60,8 @@ impl Operation for CountDown {
     /// The previous count, if there was one.
     type Reply = Option<i64>;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.idempotency_key.key()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

@@ -5,7 +5,7 @@
 
 use super::mutex::UNLOCKED;
 use super::reply::Released;
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -40,8 +40,8 @@ impl Operation for MutexRelease {
     const SCRIPT: Script = scripts::MUTEX_MIN_HOLD;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.0.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.0.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -78,8 +78,8 @@ impl Operation for PlainRelease {
     const SCRIPT: Script = scripts::PLAIN_MIN_HOLD;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.0.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.0.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

@@ -3,7 +3,7 @@
 use super::check::Expected;
 use super::mutex::is_mutex;
 use super::reply::{Acquired, GONE, remaining};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -19,7 +19,7 @@ impl Operation for Acquire {
     /// `Gone` if only some of the holds exist, as when one was lost before a retry.
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.locks.iter().map(|(name, _)| name.as_str()).collect()
     }
 

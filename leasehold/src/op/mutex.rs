@@ -6,7 +6,7 @@ use super::check::{self, Expected};
 use super::fence::{TokenKey, parse, token};
 use super::number::parse_integer;
 use super::reply::{Acquired, GONE, Released, remaining};
-use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -41,7 +41,7 @@ impl Operation for Acquire {
     const SCRIPT: Script = scripts::MUTEX_ACQUIRE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let token_key = self.token_key.as_ref().map(TokenKey::as_str);
         [self.name.as_str()].into_iter().chain(token_key).collect()
     }
@@ -100,8 +100,8 @@ impl Operation for Release {
     const SCRIPT: Script = scripts::MUTEX_RELEASE;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -171,8 +171,8 @@ impl Operation for ForceUnlock {
     /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -256,8 +256,8 @@ impl Operation for Inspect {
     const SCRIPT: Script = scripts::MUTEX_INSPECT;
     type Reply = Inspected;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}

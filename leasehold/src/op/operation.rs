@@ -6,6 +6,9 @@ use super::scripts::Script;
 use crate::error::Result;
 use crate::model::{Name, Now, Ttl};
 
+/// The keys of one request.
+pub(crate) type KeyList<'a> = smallvec::SmallVec<[&'a str; 4]>;
+
 /// One atomic request to a store.
 pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// The script that a server runs.
@@ -16,7 +19,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     const IDEMPOTENT: bool = true;
 
     /// Returns the script's `KEYS`, which are all in one hash slot.
-    fn keys(&self) -> Vec<&str>;
+    fn keys(&self) -> KeyList<'_>;
     /// Writes the script's `ARGV`.
     fn args(&self, out: &mut Args<'_>);
     /// Parses the script's reply.

@@ -9,7 +9,7 @@ use super::check::{self, Expected, overflow};
 use super::keyspace::Value;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -48,8 +48,8 @@ impl Keys {
         self.size.map_or(0, NonZeroU64::get)
     }
 
-    fn all(&self) -> Vec<&str> {
-        vec![self.name.as_str(), &self.permits_key]
+    fn all(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), &self.permits_key])
     }
 }
 
@@ -209,7 +209,7 @@ impl Operation for Acquire {
     const SCRIPT: Script = scripts::PERMIT_ACQUIRE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 
@@ -281,7 +281,7 @@ impl Operation for Release {
     const SCRIPT: Script = scripts::PERMIT_RELEASE;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 
@@ -339,7 +339,7 @@ impl Operation for Batch {
     const SCRIPT: Script = scripts::PERMIT_RENEW;
     type Reply = Vec<bool>;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.0
             .iter()
             .map(|(keys, _)| keys.permits_key.as_str())
@@ -420,7 +420,7 @@ impl Operation for Inspect {
     const SCRIPT: Script = scripts::PERMIT_INSPECT;
     type Reply = Inspected;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.keys.all()
     }
 
@@ -490,7 +490,7 @@ macro_rules! sets {
             type Reply = bool;
             const IDEMPOTENT: bool = $idempotent;
 
-            fn keys(&self) -> Vec<&str> {
+            fn keys(&self) -> KeyList<'_> {
                 self.0.all()
             }
 
@@ -566,7 +566,7 @@ impl Operation for Delete {
     /// A retry could delete a semaphore that another client has just created.
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.0.all()
     }
 

@@ -7,7 +7,7 @@ use super::fence::{TokenKey, parse, token};
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining};
-use super::{Args, Keyspace, Native, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -28,7 +28,7 @@ impl Operation for Acquire {
     const SCRIPT: Script = scripts::PLAIN_ACQUIRE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let token_key = self.token_key.as_ref().map(TokenKey::as_str);
         [self.name.as_str()].into_iter().chain(token_key).collect()
     }
@@ -86,8 +86,8 @@ impl Operation for Release {
     const SCRIPT: Script = scripts::PLAIN_RELEASE;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -131,7 +131,7 @@ impl Operation for Batch {
     const SCRIPT: Script = scripts::PLAIN_RENEW;
     type Reply = Vec<bool>;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.0.iter().map(|renewal| renewal.name.as_str()).collect()
     }
 
@@ -177,8 +177,8 @@ impl Operation for ForceUnlock {
     /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -247,8 +247,8 @@ impl Operation for Inspect {
     const SCRIPT: Script = scripts::PLAIN_INSPECT;
     type Reply = Inspected;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
 
+use super::KeyList;
 use super::check::wrong_type;
 use super::keyspace::{Keyspace, Value};
 use crate::error::Result;
@@ -40,13 +41,13 @@ impl Keys {
         }
     }
 
-    pub(crate) fn all(&self) -> Vec<&str> {
-        vec![
+    pub(crate) fn all(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[
             self.lock.as_str(),
             &self.waiters,
             &self.scores,
             &self.heartbeats,
-        ]
+        ])
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{ClientId, HoldId, Now, Ttl};
 
@@ -75,8 +75,8 @@ impl Operation for WriteRecord {
     /// The client's start time, if the store can report it.
     type Reply = Option<u64>;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.key]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.key])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -124,8 +124,8 @@ impl Operation for DeleteRecord {
     /// Whether the record existed.
     type Reply = bool;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.0]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.0])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}
@@ -198,8 +198,8 @@ impl Operation for ReadRecord {
     const SCRIPT: Script = scripts::RECORD_READ;
     type Reply = Record;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![&self.0]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[&self.0])
     }
 
     fn args(&self, _out: &mut Args<'_>) {}

@@ -1,7 +1,7 @@
 //! Batch renewal of holds.
 
 use super::reply::held;
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -42,7 +42,7 @@ impl Operation for Batch {
     const SCRIPT: Script = scripts::RENEW;
     type Reply = Vec<bool>;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.0.iter().map(|renewal| renewal.name.as_str()).collect()
     }
 

@@ -16,7 +16,7 @@ use super::keyspace::Fields;
 use super::mutex;
 use super::renew::{self, Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining, unexpected};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -80,7 +80,7 @@ impl Operation for Read {
     const SCRIPT: Script = scripts::RW_READ;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let [first, this] = &self.keys;
         let keys = [self.name.as_str(), first, this].into_iter();
         keys.chain(self.intents.as_deref()).collect()
@@ -159,7 +159,7 @@ impl Operation for Write {
     const SCRIPT: Script = scripts::MUTEX_ACQUIRE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.0.keys()
     }
 
@@ -271,7 +271,7 @@ impl Operation for Release {
     const SCRIPT: Script = scripts::RW_RELEASE;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let first = self.first.as_deref();
         [self.name.as_str()].into_iter().chain(first).collect()
     }
@@ -384,7 +384,7 @@ impl Operation for Batch {
     const SCRIPT: Script = scripts::RW_RENEW;
     type Reply = Vec<bool>;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let both = self.renewals.iter().zip(&self.keys);
         both.flat_map(|(renewal, key)| [renewal.name.as_str(), key])
             .collect()
@@ -500,8 +500,8 @@ impl Operation for ForceUnlock {
     /// A retry could remove the next holder's lock.
     const IDEMPOTENT: bool = false;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -602,8 +602,8 @@ impl Operation for Inspect {
     const SCRIPT: Script = scripts::RW_INSPECT;
     type Reply = Inspected;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

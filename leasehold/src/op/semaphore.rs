@@ -5,7 +5,7 @@ use super::count::{IdempotencyKey, result_ttl_ms};
 use super::keyspace::Value;
 use super::number::{parse_integer, stored_integer};
 use super::reply::{Acquired, GONE, Released};
-use super::{Args, Keyspace, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Operation, Raw, Script, scripts};
 use crate::error::Result;
 use crate::model::{Name, Now};
 
@@ -24,8 +24,8 @@ impl Operation for Acquire {
     const SCRIPT: Script = scripts::SEMAPHORE_ACQUIRE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.idempotency_key.key()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -75,8 +75,8 @@ impl Operation for Undo {
     const SCRIPT: Script = scripts::SEMAPHORE_UNDO;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.idempotency_key.key()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
     }
 
     fn args(&self, out: &mut Args<'_>) {
@@ -129,8 +129,8 @@ impl Operation for Add {
     /// `Gone` if the semaphore does not exist and was not created.
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), self.idempotency_key.key()]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), self.idempotency_key.key()])
     }
 
     fn args(&self, out: &mut Args<'_>) {

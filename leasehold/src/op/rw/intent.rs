@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::model::{HoldId, Name, Now};
 use crate::op::keyspace::Value;
 use crate::op::reply::{Acquired, Released};
-use crate::op::{Args, Keyspace, Operation, Raw, Script, mutex, scripts};
+use crate::op::{Args, KeyList, Keyspace, Operation, Raw, Script, mutex, scripts};
 
 /// One writer's entry in the intents of a lock.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ impl Operation for WriteOrWait {
     const SCRIPT: Script = scripts::RW_WRITE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let mut keys = self.write.keys();
         keys.insert(1, &self.intent.key);
         keys
@@ -119,8 +119,8 @@ impl Operation for Withdraw {
     const SCRIPT: Script = scripts::RW_WITHDRAW;
     type Reply = Released;
 
-    fn keys(&self) -> Vec<&str> {
-        vec![self.name.as_str(), &self.intent.key]
+    fn keys(&self) -> KeyList<'_> {
+        KeyList::from_slice(&[self.name.as_str(), &self.intent.key])
     }
 
     fn args(&self, out: &mut Args<'_>) {

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::model::{HoldId, Now};
 use crate::op::keyspace::Fields;
 use crate::op::reply::{Acquired, remaining};
-use crate::op::{Args, Keyspace, Operation, Raw, Script, fence, mutex, scripts};
+use crate::op::{Args, KeyList, Keyspace, Operation, Raw, Script, fence, mutex, scripts};
 
 /// A lock with more fields counts as busy without a search for expired readers.
 const MAX_FIELDS: usize = 128;
@@ -52,7 +52,7 @@ impl Operation for Upgrade {
     const SCRIPT: Script = scripts::RW_UPGRADE;
     type Reply = Acquired;
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         let mut keys = self.write.keys();
         keys.insert(1, &self.first);
         keys

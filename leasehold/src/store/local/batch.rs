@@ -15,7 +15,7 @@ use super::file::CommitError;
 use super::tokens::TokenFloor;
 use crate::error::Result;
 use crate::model::{Now, Timestamp};
-use crate::op::{Keyspace, Operation};
+use crate::op::{KeyList, Keyspace, Operation};
 use crate::store::{Clock, InFlight, Outcome};
 use crate::sync::Mutex;
 
@@ -26,7 +26,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_millis(25);
 
 /// An operation of any type, and the channel for its outcome.
 pub(super) trait Request: Send {
-    fn keys(&self) -> Vec<&str>;
+    fn keys(&self) -> KeyList<'_>;
     /// Applies the operation and keeps its reply. Returns whether it added a token key.
     fn apply(&mut self, floor: &TokenFloor, state: &mut Keyspace, now: Now) -> Result<bool>;
     /// Sends the outcome to the caller.
@@ -40,7 +40,7 @@ struct TypedRequest<O: Operation> {
 }
 
 impl<O: Operation> Request for TypedRequest<O> {
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.op.keys()
     }
 

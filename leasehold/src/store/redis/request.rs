@@ -24,7 +24,7 @@ use super::slots::hash_tag;
 use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
 use crate::error::{Error, Result};
-use crate::op::{Native, Operation, Raw, Script};
+use crate::op::{KeyList, Native, Operation, Raw, Script};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions};
 
 const MAX_REDIRECTS: u32 = 5;
@@ -75,7 +75,7 @@ fn submit_to<O: Operation>(
 /// An operation without its type, so that [`Request`] is compiled only once.
 trait Call: Send + Sync {
     fn script(&self) -> Script;
-    fn keys(&self) -> Vec<&str>;
+    fn keys(&self) -> KeyList<'_>;
     fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands);
     fn native(&self) -> Option<Native<'_>>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
@@ -92,7 +92,7 @@ impl<O: Operation> Call for TypedCall<O> {
         O::SCRIPT
     }
 
-    fn keys(&self) -> Vec<&str> {
+    fn keys(&self) -> KeyList<'_> {
         self.op.keys()
     }
 
