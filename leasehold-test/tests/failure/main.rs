@@ -19,6 +19,7 @@ mod failover;
 mod fault_points;
 mod latency;
 mod memory_growth;
+mod merged;
 mod migration;
 mod multi_lock;
 mod one_view;

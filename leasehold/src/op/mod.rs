@@ -33,6 +33,6 @@ pub(crate) mod semaphore;
 
 pub(crate) use check::wrong_type;
 pub(crate) use keyspace::Keyspace;
-pub(crate) use operation::{Args, KeyList, Native, Operation};
+pub(crate) use operation::{Args, KeyList, Merge, Native, Operation};
 pub(crate) use reply::Raw;
 pub(crate) use scripts::{SCRIPTS, Script};

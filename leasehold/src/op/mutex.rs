@@ -6,7 +6,7 @@ use super::check::{self, Expected};
 use super::fence::{TokenKey, parse, token};
 use super::number::parse_integer;
 use super::reply::{Acquired, GONE, Released, remaining};
-use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -53,6 +53,10 @@ impl Operation for Acquire {
                 out.text("");
             }
         });
+    }
+
+    fn merge(&self) -> Option<Merge> {
+        (self.count == 1 && self.token_key.is_none()).then_some(Merge::AcquireMutex)
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {

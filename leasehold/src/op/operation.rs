@@ -29,6 +29,11 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn native(&self) -> Option<Native<'_>> {
         None
     }
+    /// Returns how this request, which must have one key, can share a script with others. As after
+    /// a native command, the store runs its own script if that does not apply.
+    fn merge(&self) -> Option<Merge> {
+        None
+    }
     /// Returns `true` if this write must reach the configured replicas before success is reported.
     fn needs_replication(&self, _reply: &Self::Reply) -> bool {
         false
@@ -67,6 +72,15 @@ pub(crate) enum Native<'a> {
 impl Native<'_> {
     /// The payload that a release publishes.
     pub(crate) const PAYLOAD: &'static str = "0";
+}
+
+/// A common case that one script can apply to the locks of several callers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Merge {
+    /// Acquires a free mutex without a token.
+    AcquireMutex,
+    /// Releases a held plain lock and publishes.
+    ReleasePlain,
 }
 
 /// Writes the arguments of a script call in order.

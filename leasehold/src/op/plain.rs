@@ -7,7 +7,7 @@ use super::fence::{TokenKey, parse, token};
 use super::mutex::UNLOCKED;
 use super::renew::{Renewal, extends_any};
 use super::reply::{Acquired, Released, held, remaining};
-use super::{Args, KeyList, Keyspace, Native, Operation, Raw, Script, scripts};
+use super::{Args, KeyList, Keyspace, Merge, Native, Operation, Raw, Script, scripts};
 use crate::error::{Error, Result};
 use crate::model::{HoldId, Name, Now, Ttl};
 
@@ -101,6 +101,10 @@ impl Operation for Release {
             value: self.hold.as_str(),
             channel: self.name.plain_channel(),
         })
+    }
+
+    fn merge(&self) -> Option<Merge> {
+        Some(Merge::ReleasePlain)
     }
 
     fn parse(raw: Raw) -> Result<Released> {

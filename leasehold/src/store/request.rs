@@ -55,7 +55,7 @@ pub(crate) struct RequestOptions {
     /// The caller derives a lease deadline from a read. The TTL may come from a write that no
     /// replica has yet, so the store must wait for replicas as it does after a write.
     pub(crate) sets_deadline: bool,
-    /// The caller expects the operation's common case, so the store may try a native command first.
+    /// The caller expects the operation's common case, so the store may try a shortcut first.
     pub(crate) optimistic: bool,
     pub(crate) purpose: Purpose,
     /// Once connecting has failed, the request fails instead of waiting for the next attempt.

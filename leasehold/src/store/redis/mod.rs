@@ -163,7 +163,7 @@ impl RedisStore {
 
     pub(super) fn slot(&self, name: &Name) -> u64 {
         match self.discovery.get() {
-            Some(topology) => topology.slot(name),
+            Some(topology) => topology.slot(name.as_str()).into(),
             // Names of one hash slot can share a request on every topology.
             None => slots::slot_of(name.as_str()).into(),
         }

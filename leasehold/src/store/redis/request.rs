@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::error::{ErrorClass, Redirect};
+use super::error::{self, ErrorClass, Redirect};
 use super::io::handle::PendingReply;
+use super::io::merge::{self, MergeKey};
 use super::io::queue::{Priority, Reply};
 use super::pubsub_mode::PubSubMode;
 use super::resp::{Commands, Value};
@@ -24,7 +25,7 @@ use super::slots::hash_tag;
 use super::topology::discovery::Discovery;
 use super::topology::router::Topology;
 use crate::error::{Error, Result};
-use crate::op::{KeyList, Native, Operation, Raw, Script};
+use crate::op::{KeyList, Merge, Native, Operation, Raw, Script};
 use crate::store::{Clock, Outcome, Purpose, RequestOptions};
 
 const MAX_REDIRECTS: u32 = 5;
@@ -78,6 +79,7 @@ trait Call: Send + Sync {
     fn keys(&self) -> KeyList<'_>;
     fn encode(&self, scripts: ScriptMode, mode: PubSubMode, commands: &mut Commands);
     fn native(&self) -> Option<Native<'_>>;
+    fn merge(&self) -> Option<Merge>;
     /// Parses and keeps the script's reply, and returns the checks that it needs.
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks>;
 }
@@ -102,6 +104,10 @@ impl<O: Operation> Call for TypedCall<O> {
 
     fn native(&self) -> Option<Native<'_>> {
         self.op.native()
+    }
+
+    fn merge(&self) -> Option<Merge> {
+        self.op.merge()
     }
 
     fn set_reply(&mut self, raw: Raw) -> Result<ReplyChecks> {
@@ -248,9 +254,21 @@ impl Request {
             session.load_once(call.script());
             call.encode(capabilities.scripts, mode, &mut commands);
         }
+        let may_merge = self.options.optimistic
+            && !is_native
+            && capabilities.scripts == ScriptMode::Hash
+            && !capabilities.may_misroute_keys();
+        let merge = call.merge().filter(|_| may_merge).map(|script| MergeKey {
+            script,
+            slot: self.topology.slot(call.keys()[0]),
+        });
         let priority = self.priority();
         let target = self.mark_in_flight(session, false)?;
-        let reply = target.session.connection.handle.submit(&commands, priority);
+        let reply = target
+            .session
+            .connection
+            .handle
+            .submit_mergeable(&commands, priority, merge);
         self.track(call, &target.session);
         Ok(Sent {
             target,
@@ -345,6 +363,9 @@ impl Request {
             unreachable!("only a request that was sent has a reply");
         };
         let failure = match reply {
+            Ok(reply) if reply.is_merged => {
+                return self.on_merged_reply(call, target, reply.into_last());
+            }
             Ok(reply) if is_native => match (native::script_reply(&reply.values), &reply.values[0])
             {
                 (Some(raw), _) => return self.accept(call, target, Ok(raw)),
@@ -359,6 +380,27 @@ impl Request {
             },
         };
         Step::Await(Box::pin(self.recover(call, target, failure)))
+    }
+
+    fn on_merged_reply<'a>(
+        &'a mut self,
+        call: &'a mut dyn Call,
+        target: Target,
+        reply: Value,
+    ) -> Step<'a> {
+        let reason = match reply {
+            Value::Int(entry) => match merge::script_reply(entry) {
+                Some(raw) => return self.accept(call, target, Ok(raw)),
+                None => return self.send_own_script(call, &target),
+            },
+            Value::ServerError(error) if error::classify(&error, "").no_effect => {
+                return self.send_own_script(call, &target);
+            }
+            Value::ServerError(error) => error::server_message(&error),
+            other => format!("a script returned {other:?}"),
+        };
+        // The cause may be another caller's entry, so a retry, which is not merged, can succeed.
+        Step::Return(Outcome::Unknown(Error::outage_reply(reason)))
     }
 
     /// Follows a shortcut that had no effect. The operation's script handles a busy lock, and

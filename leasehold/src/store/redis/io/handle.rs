@@ -5,10 +5,12 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use super::codec::Pushes;
 use super::dialect::{self, Dialect, Withheld};
 use super::driver::{Driver, Standby};
+use super::merge::MergeKey;
 use super::queue::{IoResult, Priority, Queue, Reply, Ticket};
-use super::task::{Pushes, Stream, Task};
+use super::task::{Stream, Task};
 use crate::model::Timestamp;
 use crate::store::redis::resp::{Commands, Value};
 use crate::threads::is_renewal_thread;
@@ -34,8 +36,18 @@ impl Handle {
 
     /// Queues commands that no other request may separate. Needs no runtime.
     pub(crate) fn submit(&self, commands: &Commands, priority: Priority) -> PendingReply {
+        self.submit_mergeable(commands, priority, None)
+    }
+
+    /// Like [`Handle::submit`], but lets the task merge the request with its neighbors.
+    pub(crate) fn submit_mergeable(
+        &self,
+        commands: &Commands,
+        priority: Priority,
+        merge: Option<MergeKey>,
+    ) -> PendingReply {
         let priority = on_this_thread(priority);
-        let (ticket, withheld) = self.push(commands, priority, true);
+        let (ticket, withheld) = self.push(commands, priority, merge, true);
         let standby = is_renewal_thread().then(|| self.driver.stand_by());
         PendingReply {
             queue: Arc::clone(&self.queue),
@@ -48,7 +60,7 @@ impl Handle {
 
     /// Queues a request that cannot be canceled, and whose reply is discarded.
     pub(crate) fn submit_detached(&self, commands: &Commands, priority: Priority) {
-        self.push(commands, on_this_thread(priority), false);
+        self.push(commands, on_this_thread(priority), None, false);
     }
 
     /// Sends commands, and returns the reply to the last one.
@@ -75,9 +87,10 @@ impl Handle {
         &self,
         commands: &Commands,
         priority: Priority,
+        merge: Option<MergeKey>,
         is_awaited: bool,
     ) -> (Option<Ticket>, Withheld) {
-        let push = |commands| self.queue.push(commands, priority, is_awaited);
+        let push = |commands| self.queue.push(commands, priority, merge, is_awaited);
         if self.dialect != Dialect::Minimal {
             return (push(commands), Withheld::default());
         }

@@ -3,9 +3,11 @@
 //! Callers add requests to the `queue` through a `handle`. The `task` writes them, and passes the
 //! replies back through the queue. The `driver` decides which thread polls that task.
 
+pub(super) mod codec;
 pub(super) mod dialect;
 pub(super) mod driver;
 pub(super) mod handle;
+pub(super) mod merge;
 pub(super) mod queue;
 pub(super) mod task;
 pub(super) mod tick;

@@ -12,6 +12,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 use tokio::runtime;
 
+use super::merge::MergeKey;
 use super::tick::Tick;
 use crate::model::Timestamp;
 use crate::store::redis::resp::{Commands, Value};
@@ -37,6 +38,8 @@ pub(crate) type IoResult<T> = Result<T, Arc<io::Error>>;
 pub(crate) struct Reply {
     /// One for each command.
     pub(crate) values: SmallVec<[Value; 2]>,
+    /// The value comes from a merged script.
+    pub(crate) is_merged: bool,
 }
 
 impl Reply {
@@ -54,6 +57,7 @@ pub(super) struct Request {
     pub(super) ticket: Option<Ticket>,
     pub(super) bytes: usize,
     pub(super) commands: usize,
+    pub(super) merge: Option<MergeKey>,
 }
 
 /// Requests, and their encoded commands in the same order.
@@ -98,6 +102,7 @@ impl Queue {
         &self,
         commands: &Commands,
         priority: Priority,
+        merge: Option<MergeKey>,
         is_awaited: bool,
     ) -> Option<Ticket> {
         let mut state = self.0.lock();
@@ -113,6 +118,7 @@ impl Queue {
                 ticket,
                 bytes: commands.as_bytes().len(),
                 commands: commands.count(),
+                merge,
             });
             let task = state.task.take();
             drop(state);

@@ -16,13 +16,13 @@ use std::task::{Context, Poll, Waker, ready};
 use bytes::{Buf, BytesMut};
 use futures_util::pending;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
-use super::queue::{Queue, Reply, Request, Requests, Ticket};
+use super::codec::{Codec, Pushes};
+use super::queue::{Queue, Requests};
 use super::window::{Window, Write};
 use crate::store::Clock;
-use crate::store::redis::resp::{Decoder, Value};
+use crate::store::redis::resp::Decoder;
 
 /// The size of a full batch. With larger ones, the callers and the server would wait for each other
 /// instead of working in parallel.
@@ -32,9 +32,6 @@ pub(super) const MAX_BATCH: usize = 32;
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
-
-/// Receives the items of each RESP3 push. It is closed with the connection.
-pub(crate) type Pushes = mpsc::UnboundedSender<Vec<Value>>;
 
 /// Dropping it closes the connection, and fails the pending requests.
 pub(super) struct Task {
@@ -46,7 +43,7 @@ pub(super) struct Task {
     taken: Requests,
     unwritten: BytesMut,
     decoder: Decoder,
-    replies: Replies,
+    codec: Codec,
     callers: Vec<Waker>,
 }
 
@@ -60,10 +57,7 @@ impl Task {
             taken: Requests::default(),
             unwritten: BytesMut::new(),
             decoder: Decoder::default(),
-            replies: Replies {
-                pushes,
-                ..Replies::default()
-            },
+            codec: Codec::new(pushes),
             callers: vec![],
         }
     }
@@ -109,10 +103,8 @@ impl Task {
         let mut bytes = &self.taken.bytes[..];
         for batch in self.taken.list.make_contiguous().chunks(MAX_BATCH) {
             self.batches.push_back((batch.len(), write));
-            let encoded;
-            (encoded, bytes) = bytes.split_at(batch.iter().map(|request| request.bytes).sum());
-            self.unwritten.extend_from_slice(encoded);
-            self.replies.expected.extend(batch);
+            self.codec
+                .encode(batch, &mut bytes, now, &mut self.unwritten);
         }
         self.taken.list.clear();
         self.taken.bytes.clear();
@@ -123,10 +115,10 @@ impl Task {
     fn transfer(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         // Read even after a failed write: the server may have said why it closed the connection.
         let written = self.poll_write(context);
-        let before = self.replies.expected.len();
-        let receive = |value| self.replies.receive(value);
+        let before = self.codec.answered;
+        let receive = |value| self.codec.receive(value);
         let read = self.decoder.poll_read(context, &mut self.stream, receive);
-        if self.replies.expected.len() < before {
+        if self.codec.answered > before {
             self.deliver_replies();
         }
         match (read, written) {
@@ -151,13 +143,13 @@ impl Task {
         self.window.advance(now);
         let moved_at = (self.window.room() == 0).then_some(now);
         while let Some(&(requests, write)) = self.batches.front()
-            && requests <= self.replies.uncounted
+            && requests <= self.codec.answered
         {
             self.batches.pop_front();
-            self.replies.uncounted -= requests;
+            self.codec.answered -= requests;
             self.window.on_replies(requests, write, now);
         }
-        let replies = self.replies.complete.drain(..);
+        let replies = self.codec.complete.drain(..);
         self.queue.deliver(replies, moved_at, &mut self.callers);
         self.callers.drain(..).for_each(Waker::wake);
     }
@@ -167,53 +159,6 @@ impl Drop for Task {
     fn drop(&mut self) {
         self.queue.close(io::ErrorKind::BrokenPipe.into());
     }
-}
-
-/// Matches the values that arrive to the requests in flight.
-#[derive(Default)]
-struct Replies {
-    expected: VecDeque<Request>,
-    /// What has arrived for the first of those.
-    partial: Reply,
-    complete: Vec<(Ticket, Reply)>,
-    /// The number of answered requests that the window still counts as in flight.
-    uncounted: usize,
-    pushes: Option<Pushes>,
-}
-
-impl Replies {
-    fn receive(&mut self, value: Value) -> io::Result<()> {
-        let value = match value {
-            Value::Push(items) if !confirms_subscription(&items) => {
-                if let Some(pushes) = &self.pushes {
-                    let _ = pushes.send(items);
-                }
-                return Ok(());
-            }
-            value => value,
-        };
-        let Some(request) = self.expected.front() else {
-            let message = "the server sent a reply without a request";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        };
-        self.partial.values.push(value);
-        if self.partial.values.len() == request.commands {
-            let reply = std::mem::take(&mut self.partial);
-            self.finish(reply);
-        }
-        Ok(())
-    }
-
-    fn finish(&mut self, reply: Reply) {
-        let ticket = self.expected.pop_front().and_then(|request| request.ticket);
-        self.complete.extend(ticket.zip(Some(reply)));
-        self.uncounted += 1;
-    }
-}
-
-/// Returns `true` for the push that is the only reply to `SUBSCRIBE` and its relatives.
-fn confirms_subscription(push: &[Value]) -> bool {
-    matches!(push.first(), Some(Value::Bytes(kind)) if kind.ends_with(b"subscribe"))
 }
 
 /// Calls `call` once with the current task's context.

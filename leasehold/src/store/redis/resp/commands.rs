@@ -61,6 +61,12 @@ impl Commands {
         split(other.as_bytes()).fold(self, |all, words| all.cmd(&words))
     }
 
+    /// Removes all commands, and keeps the buffer.
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.count = 0;
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.count
     }

@@ -11,7 +11,7 @@ use super::node::Node;
 use super::sentinel::SentinelMonitor;
 use super::url::Servers;
 use crate::error::Result;
-use crate::model::{Name, Timestamp};
+use crate::model::Timestamp;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::pubsub::PubSub;
@@ -179,11 +179,11 @@ impl Topology {
         }
     }
 
-    /// Returns a number that is equal for names that can share a request.
-    pub(crate) fn slot(&self, name: &Name) -> u64 {
+    /// Returns a number that is equal for keys that can share a request.
+    pub(crate) fn slot(&self, key: &str) -> u16 {
         match self {
             Self::Single { enforces_slots, .. } if !enforces_slots.load(Ordering::Relaxed) => 0,
-            _ => slot_of(name.as_str()).into(),
+            _ => slot_of(key),
         }
     }
 

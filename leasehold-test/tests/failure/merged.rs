@@ -1,0 +1,196 @@
+//! Requests that share one script have the outcomes that they would have alone.
+//!
+//! On these single-threaded runtimes, the calls of one `join_all` form one batch.
+
+use futures_util::future::join_all;
+use leasehold::{Client, Error, MutexGuard, Refusal, Result, Wire};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts};
+
+const NAMES: [&str; 3] = ["x1", "x2", "x3"];
+/// The acquires of the first format are merged, and the releases of the second.
+const WIRES: [Wire; 2] = [Wire::Redisson, Wire::Plain];
+
+type Tried = Result<Option<MutexGuard>>;
+
+/// Matches a script call for all of [`NAMES`].
+fn merged() -> Trigger {
+    Trigger::matching(|words| words[0] == "EVALSHA" && words[2] == "3")
+}
+
+async fn connect(url: &str) -> Client {
+    let builder = long_timeouts().ttl(LONG).key_tracking(false);
+    builder.connect(url).await.unwrap()
+}
+
+async fn try_all<const N: usize>(client: &Client, names: [&str; N], wire: Wire) -> [Tried; N] {
+    let calls = names.map(async |name| client.mutex(name).wire(wire).try_lock().await);
+    join_all(calls).await.try_into().unwrap()
+}
+
+async fn lock_all(client: &Client, names: [&str; 3], wire: Wire) -> [MutexGuard; 3] {
+    try_all(client, names, wire)
+        .await
+        .map(|tried| tried.unwrap().unwrap())
+}
+
+async fn release_all(guards: [MutexGuard; 3]) -> Vec<Result<()>> {
+    join_all(guards.map(MutexGuard::release)).await
+}
+
+async fn cycle(client: &Client, names: [&str; 3], wire: Wire) {
+    let released = release_all(lock_all(client, names, wire).await).await;
+    released.into_iter().for_each(Result::unwrap);
+}
+
+async fn locks(server: &Server) -> usize {
+    server.query::<Vec<String>>(&["KEYS", "x*"]).await.len()
+}
+
+#[tokio::test]
+async fn each_caller_stores_its_own_hold_and_ttl() {
+    let server = Server::start().await;
+    let client = connect(&server.url()).await;
+    let (short, long) = (client.mutex("x1"), client.mutex("x2").ttl(LONG * 2));
+    let (short, long) = tokio::try_join!(short.lock(), long.lock()).unwrap();
+    for (guard, ttl) in [(short, LONG), (long, LONG * 2)] {
+        let fields: Vec<(String, u32)> = server.query(&["HGETALL", guard.name()]).await;
+        assert_eq!(fields, [(guard.hold_id().to_string(), 1)]);
+        let stored: u128 = server.query(&["PTTL", guard.name()]).await;
+        assert!((ttl.as_millis() / 2 + 1..=ttl.as_millis()).contains(&stored));
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_name_or_a_mistyped_key_affects_only_its_caller() {
+    let server = Server::start().await;
+    let client = connect(&server.url()).await;
+    server.query::<()>(&["RPUSH", "list", "data"]).await;
+    let tried = try_all(&client, ["x1", "x1", "list", "x2"], Wire::Redisson).await;
+    assert!(
+        matches!(
+            tried,
+            [Ok(Some(_)), Ok(None), Err(Error::Protocol(_)), Ok(Some(_))]
+        ),
+        "{tried:?}"
+    );
+    assert_eq!(server.query::<i64>(&["PTTL", "list"]).await, -1);
+}
+
+#[tokio::test]
+async fn a_release_spares_another_holder_and_publishes_for_the_rest() {
+    let server = Server::start().await;
+    let client = connect(&server.url()).await;
+    let mut waiter = server.subscribe("leasehold_plain:{x3}").await;
+    let guards = lock_all(&client, NAMES, Wire::Plain).await;
+    server.query::<()>(&["SET", "x2", "other"]).await;
+    let released = release_all(guards).await;
+    assert!(
+        matches!(released[..], [Ok(()), Err(Error::Lost(_)), Ok(())]),
+        "{released:?}"
+    );
+    assert_eq!(server.query::<Vec<String>>(&["KEYS", "x*"]).await, ["x2"]);
+    assert_eq!(waiter.next().await, "0");
+}
+
+#[tokio::test]
+async fn a_denied_key_or_command_fails_as_it_would_alone() {
+    let server = Server::start().await;
+    let user = async |rule| {
+        server
+            .query::<()>(&[
+                "ACL", "SETUSER", "u", "on", ">p", "~x*", "&*", "+@all", rule,
+            ])
+            .await;
+        connect(&format!("redis://u:p@127.0.0.1:{}", server.port())).await
+    };
+    let is_denied = |tried: &Tried| matches!(tried, Err(Error::Refused(Refusal::Permission(_))));
+    let tried = try_all(&user("-pexpire").await, NAMES, Wire::Redisson).await;
+    assert!(tried.iter().all(is_denied), "{tried:?}");
+    assert_eq!(locks(&server).await, 0);
+    let tried = try_all(&user("+pexpire").await, ["x1", "y", "x2"], Wire::Redisson).await;
+    assert!(
+        matches!(&tried, [Ok(Some(_)), y, Ok(Some(_))] if is_denied(y)),
+        "{tried:?}"
+    );
+}
+
+#[tokio::test]
+async fn every_call_succeeds_if_the_server_keeps_rejecting_merged_scripts() {
+    let server = Server::start().await;
+    for error in ["NOSCRIPT flushed", "CROSSSLOT no", "ERR one key only"] {
+        for wire in WIRES {
+            let proxy = Proxy::start(server.port()).await;
+            let rejection = proxy.reject(merged().repeating(), error);
+            cycle(&connect(&proxy.url()).await, NAMES, wire).await;
+            assert!(rejection.has_fired());
+            assert_eq!(locks(&server).await, 0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_call_succeeds_after_a_lost_request_or_reply() {
+    let server = Server::start().await;
+    for point in [Point::BeforeExecution, Point::AfterExecution] {
+        for wire in WIRES {
+            let proxy = Proxy::start(server.port()).await;
+            let fault = proxy.inject(merged(), point, Action::Disconnect);
+            cycle(&connect(&proxy.url()).await, NAMES, wire).await;
+            assert!(fault.has_fired());
+            assert_eq!(locks(&server).await, 0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn canceled_callers_are_rolled_back_and_the_other_keeps_its_lock() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let client = connect(&proxy.url()).await;
+    let fault = proxy.inject(merged(), Point::AfterExecution, Action::Stall);
+    let cancel = async {
+        tokio::select! {
+            _ = try_all(&client, ["x1", "x2"], Wire::Redisson) => panic!("no reply has arrived"),
+            () = fault.fired() => {}
+        }
+        fault.resume();
+    };
+    let ((), [kept]) = tokio::join!(cancel, try_all(&client, ["x3"], Wire::Redisson));
+    client.close().await;
+    assert_eq!(server.query::<Vec<String>>(&["KEYS", "x*"]).await, ["x3"]);
+    assert!(kept.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn calls_follow_a_slot_that_is_migrating_or_has_moved() {
+    let cluster = Cluster::without_replicas(2, &[]).await;
+    let names = ["{x}1", "{x}2", "{x}3"];
+    for wire in WIRES {
+        let from = cluster.master_of("x", None).await;
+        let (early, late) = (connect(&cluster.url()).await, connect(&cluster.url()).await);
+        cycle(&early, NAMES, wire).await;
+        cluster.mark_migrating("x", from, 1 - from).await;
+        cycle(&early, names, wire).await;
+        cluster.finish_migration("x", from, 1 - from).await;
+        cycle(&late, names, wire).await;
+    }
+}
+
+#[tokio::test]
+async fn no_caller_gets_its_lock_before_a_replica_has_it() {
+    let master = Server::start_with(&NO_SYNC_DELAY).await;
+    let replica =
+        Server::start_with(&["--replicaof", "127.0.0.1", &master.port().to_string()]).await;
+    master.wait_for_replicas(1).await;
+    let client = long_timeouts()
+        .replicas(1)
+        .connect(&master.url())
+        .await
+        .unwrap();
+    let _guards = lock_all(&client, NAMES, Wire::Redisson).await;
+    assert_eq!(locks(&replica).await, 3);
+    replica.pause();
+    let calls = ["y1", "y2"].map(async |name| client.mutex(name).try_lock_for(WAIT).await);
+    assert!(join_all(calls).await.iter().all(Result::is_err));
+}

@@ -1,0 +1,116 @@
+//! Turns requests into the bytes to write, and the values that arrive into their replies.
+
+use std::collections::VecDeque;
+use std::io;
+
+use bytes::BytesMut;
+use smallvec::smallvec;
+use tokio::sync::mpsc;
+
+use super::merge::Merger;
+use super::queue::{Reply, Request, Ticket};
+use crate::model::Timestamp;
+use crate::store::redis::resp::Value;
+
+/// Receives the items of each RESP3 push. It is closed with the connection.
+pub(crate) type Pushes = mpsc::UnboundedSender<Vec<Value>>;
+
+#[derive(Default)]
+pub(super) struct Codec {
+    /// One for each request in flight, oldest first.
+    tickets: VecDeque<Option<Ticket>>,
+    runs: VecDeque<Run>,
+    /// What has arrived for the first run.
+    partial: Reply,
+    /// The replies that the task has yet to deliver.
+    pub(super) complete: Vec<(Ticket, Reply)>,
+    /// The number of answered requests that the task still counts as in flight.
+    pub(super) answered: usize,
+    merger: Merger,
+    pushes: Option<Pushes>,
+}
+
+/// One request, or several merged ones.
+#[derive(Clone, Copy)]
+struct Run {
+    requests: usize,
+    commands: usize,
+}
+
+impl Codec {
+    pub(super) fn new(pushes: Option<Pushes>) -> Self {
+        Self {
+            pushes,
+            ..Self::default()
+        }
+    }
+
+    /// Takes the commands of `batch` from the start of `bytes`, and adds them to `output`.
+    pub(super) fn encode(
+        &mut self,
+        batch: &[Request],
+        bytes: &mut &[u8],
+        now: Timestamp,
+        output: &mut BytesMut,
+    ) {
+        self.tickets
+            .extend(batch.iter().map(|request| request.ticket));
+        let may_merge = !self.merger.is_paused(now);
+        for run in batch.chunk_by(|a, b| may_merge && a.merge.is_some() && a.merge == b.merge) {
+            let (mut encoded, rest) = bytes.split_at(run.iter().map(|request| request.bytes).sum());
+            *bytes = rest;
+            let (requests, mut commands) = (run.len(), run[0].commands);
+            if let Some(key) = run[0].merge.filter(|_| requests > 1) {
+                let merged = self.merger.merge(key.script, requests, encoded);
+                encoded = merged.as_bytes();
+                commands = merged.count();
+            }
+            output.extend_from_slice(encoded);
+            self.runs.push_back(Run { requests, commands });
+        }
+    }
+
+    pub(super) fn receive(&mut self, value: Value) -> io::Result<()> {
+        match value {
+            Value::Push(items) if !confirms_subscription(&items) => {
+                if let Some(pushes) = &self.pushes {
+                    let _ = pushes.send(items);
+                }
+                return Ok(());
+            }
+            value => self.partial.values.push(value),
+        }
+        let Some(&run) = self.runs.front() else {
+            let message = "the server sent a reply without a request";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        };
+        if self.partial.values.len() < run.commands {
+            return Ok(());
+        }
+        self.runs.pop_front();
+        let reply = std::mem::take(&mut self.partial);
+        if run.requests == 1 {
+            self.answer(reply);
+        } else {
+            for entry in self.merger.split_reply(reply.into_last(), run.requests) {
+                self.answer(Reply {
+                    values: smallvec![entry],
+                    is_merged: true,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn answer(&mut self, reply: Reply) {
+        if let Some(Some(ticket)) = self.tickets.pop_front() {
+            self.complete.push((ticket, reply));
+        }
+        self.answered += 1;
+    }
+}
+
+/// Returns `true` for the push that is the only reply to `SUBSCRIBE` and its relatives.
+fn confirms_subscription(push: &[Value]) -> bool {
+    matches!(push.first(), Some(Value::Bytes(kind)) if kind.ends_with(b"subscribe"))
+}
