@@ -25,7 +25,6 @@ pub mod long_holds;
 pub mod nemesis;
 mod observer;
 pub mod peer;
-pub mod planted;
 mod port;
 mod process;
 pub mod proxy;

@@ -152,7 +152,7 @@ impl Fixture {
     pub(crate) fn configure(&self, command: &mut Command) {
         catch_ignored_signals();
         for (name, _) in std::env::vars_os() {
-            if name.as_encoded_bytes().starts_with(b"LEASEHOLD_") && name != "LEASEHOLD_FAULT" {
+            if name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
                 command.env_remove(name);
             }
         }

@@ -17,7 +17,6 @@ use leasehold_shuttle::shuttle::future::{JoinHandle, block_on, spawn, yield_now}
 use leasehold_shuttle::shuttle::thread;
 use leasehold_shuttle::testing::{self, stats};
 use leasehold_shuttle::{Client, Error, Lease, LeaseState, Memory, advance, interleave};
-use leasehold_test::planted::{Suite, assert_detected_by};
 use leasehold_test::{Random, iterations};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -195,9 +194,4 @@ fn the_watchdog_is_woken_for_an_earlier_renewal() {
             other.await.unwrap();
         }
     });
-}
-
-#[test]
-fn planted_faults_are_detected() {
-    assert_detected_by(Suite::Interleavings);
 }

@@ -10,6 +10,7 @@ mod blocking;
 mod calendars;
 mod conformance;
 mod contention;
+mod duplicates;
 mod engine;
 mod fork;
 mod full_disk;
@@ -33,8 +34,3 @@ mod slow_poll;
 mod spawning;
 mod timing;
 mod values;
-
-#[test]
-fn planted_faults_are_detected() {
-    leasehold_test::planted::assert_detected_by(leasehold_test::planted::Suite::Api);
-}

@@ -1,9 +1,11 @@
 //! Long leases and exact timing, on the memory store with a paused clock.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use leasehold::testing::{self, stats};
-use leasehold::{Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, Wait};
+use leasehold::{Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, RedLock, Wait};
 use leasehold_test::Port;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, advance, sleep};
@@ -251,4 +253,50 @@ async fn a_permit_is_renewed_for_an_hour_and_expires_once_forgotten() {
     next.release().await.unwrap();
     kept.release().await.unwrap();
     assert_eq!(theirs.available_permits().await.unwrap(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_renewal_reply_does_not_revive_a_lost_hold() {
+    let client = Client::memory();
+    let guard = client.mutex("x").lock().await.unwrap();
+    sleep(9 * SECOND).await;
+    // The renewal is sent at 10 s, and its reply arrives after the deadline.
+    testing::meanwhile(&client, || {
+        let mut jump = pin!(advance(25 * SECOND));
+        let _ = jump.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    })
+    .unwrap();
+    sleep(2 * SECOND).await;
+    assert_eq!(guard.lease().state(), LeaseState::Lost);
+    assert_eq!(testing::stats(&client).renewal_batches, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_before_the_subscription_is_not_missed() {
+    let (one, two) = two_clients();
+    let _held = one.mutex("x").lock().await.unwrap();
+    let started = Instant::now();
+    testing::meanwhile(&two, move || assert!(testing::free(&one, "x").unwrap())).unwrap();
+    let _guard = two.mutex("x").lock().await.unwrap();
+    assert_eq!(started.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_renewal_does_not_shorten_other_leases() {
+    let (one, two) = two_clients();
+    let lock = one.rw_lock("x").fixed_lease(60 * SECOND);
+    let _long = lock.read().await.unwrap();
+    let _short = two.rw_lock("x").ttl(9 * SECOND).read().await.unwrap();
+    // The first renewal is due after three seconds.
+    sleep(4 * SECOND).await;
+    let left = lock.remaining().await.unwrap().unwrap();
+    assert!(left > 50 * SECOND, "{left:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_of_the_stores_is_not_a_quorum() {
+    let (one, two): (Vec<_>, Vec<_>) = (0..4).map(|_| two_clients()).unzip();
+    let _first = one[0].mutex("x").lock().await.unwrap();
+    let _second = one[1].mutex("x").lock().await.unwrap();
+    assert!(RedLock::new(&two, "x").try_lock().await.unwrap().is_none());
 }

@@ -1,4 +1,4 @@
-//! Targeted fault injection: lost requests and replies, crashes, failovers and planted faults.
+//! Targeted fault injection: lost requests and replies, crashes and failovers.
 //!
 //! Part of `./check full`.
 #![allow(
@@ -18,12 +18,12 @@ mod exit;
 mod failover;
 mod fault_points;
 mod latency;
+mod leases;
 mod memory_growth;
 mod merged;
 mod migration;
 mod multi_lock;
 mod one_view;
-mod planted;
 mod proxy;
 mod rediscovery;
 mod refused_batches;
@@ -32,4 +32,5 @@ mod replication;
 mod resharding;
 mod sentinel;
 mod support;
+mod suspend;
 mod unpolled;

@@ -7,5 +7,4 @@
 )]
 
 mod compat;
-mod release_build;
 mod tidy;

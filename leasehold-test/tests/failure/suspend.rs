@@ -1,4 +1,4 @@
-//! Tests that detect planted faults in the local store.
+//! Leases of the local store while the machine is suspended.
 
 use std::process::Command;
 use std::time::Duration;
