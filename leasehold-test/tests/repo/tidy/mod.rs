@@ -5,6 +5,7 @@
 //! that shows that it detects one. `cycles` has to resolve names, so it parses the sources instead.
 
 mod cycles;
+mod mutants;
 mod proof;
 mod rules;
 mod source;

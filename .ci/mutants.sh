@@ -1,0 +1,95 @@
+# shellcheck shell=bash
+# The part of ./check that requires a test to detect each patch in leasehold-test/mutants.
+
+mutants_dir=$PWD/target/mutants
+mutant_patches=leasehold-test/mutants
+
+# Checks each mutant in MUTANTS (default: all).
+part_mutants() (
+    need redis-server redis-server
+    need git git
+    local name suite test started patches=() missed=()
+    for name in ${MUTANTS:-$(basename -s .patch "$mutant_patches"/*.patch)}; do
+        patches+=("$mutant_patches/$name.patch")
+        grep -qs '^Test: ' "${patches[-1]}" || die "${patches[-1]} is missing or has no Test: line"
+    done
+    enter_copy_of_sources
+    omit_unnamed_tests
+    export CARGO_TARGET_DIR=$mutants_dir/target CARGO_INCREMENTAL=1
+
+    echo "check: running the tests without a mutant"
+    while read -r suite test; do
+        test_result_is "1 passed; 0 failed" "$suite" "$test" unpatched ||
+            die "$test does not pass without a mutant; see $mutants_dir/unpatched.log"
+    done < <(tests_of_mutants "${patches[@]}")
+
+    local patch
+    for patch in "${patches[@]}"; do
+        name=$(basename -s .patch "$patch") started=$SECONDS
+        read -r suite test < <(tests_of_mutants "$patch")
+        git apply --unidiff-zero --recount "$patch" || die "$patch does not apply"
+        if test_result_is "0 passed; 1 failed" "$suite" "$test" "$name"; then
+            echo "check: $name: detected in $((SECONDS - started)) s"
+        else
+            echo "check: $name: the test passed, hung or did not build; see $mutants_dir/$name.log"
+            missed+=("$name")
+        fi
+        git restore leasehold
+    done
+    [ ${#missed[@]} = 0 ] || die "undetected mutants: ${missed[*]}"
+)
+
+enter_copy_of_sources() {
+    local copy=$mutants_dir/sources
+    rm -rf "$copy"
+    mkdir -p "$copy"
+    # New modification times keep cargo from reusing the last mutant of the previous run.
+    tar -c --exclude=target -- * | tar -x --touch -C "$copy"
+    cd "$copy" || exit
+    # Git must not find the enclosing repository, which a hook also names in these variables.
+    unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE
+    git init --quiet
+    git add leasehold
+}
+
+# Prints the suite and the test that each patch names, without duplicates.
+tests_of_mutants() {
+    sed -n 's/^Test: //p' "$@" | sort -u
+}
+
+# Runs one test and checks its summary: test_result_is SUMMARY SUITE TEST LOG_NAME.
+test_result_is() {
+    local log=$mutants_dir/$4.log
+    cargo_test --config "target.'cfg(unix)'.runner = 'timeout 300'" --test "$2" -- --exact "$3" \
+        </dev/null >"$log" 2>&1
+    grep -q "^test result: .* $1;" "$log"
+}
+
+# Removes from the copy what would otherwise be rebuilt for every mutant. If a named test needs any
+# of it, the run without a mutant fails.
+omit_unnamed_tests() {
+    local suite folder keep
+    for suite in $(tests_of_mutants "$mutant_patches"/*.patch | cut -d ' ' -f 1 | uniq); do
+        folder=leasehold-test/tests/$suite
+        [ -d "$folder" ] || continue
+        # The modules and functions in the paths of the named tests, and the modules that those use.
+        keep=$(tests_of_mutants "$mutant_patches"/*.patch | sed -n "s/^$suite //p" | tr -s ':\n' '|')
+        keep+=$(grep -roP 'crate::(conformance::)?\K\w+' "$folder" |
+            sed -nE "s,^$folder/(${keep}main)\b.*:,,p" | sort -u | paste -sd '|')
+        keep="\b($keep)\b"
+        sed -i -E -e '1i #![allow(unused)]' -e "/^mod \w+;/ { /$keep/!d }" "$folder/main.rs"
+        # A test function follows its attribute.
+        find "$folder" -name '*.rs' -exec sed -i -E \
+            "/^#\[(tokio::)?test\b/ { N; /fn $keep/! s/^/#[cfg(any())] / }" {} +
+        [ -d "$folder/conformance" ] || continue
+        # Conformance tests are entries in the lists of macros.
+        sed -i -E "/^mod \w+;/ { /$keep/!d }" "$folder/conformance/mod.rs"
+        sed -i -E "/^ +[a-z_]+::\w+,$/ { /::$keep/!d }" "$folder"/conformance/*/mod.rs
+    done
+    # Cargo builds every helper program for every suite.
+    local program
+    for program in leasehold-test/src/bin/*; do
+        [ ! -d "$program" ] || program+=/main.rs
+        [[ $program == */bin/holder* ]] || echo '/*! Omitted. */ fn main() {}' >"$program"
+    done
+}
