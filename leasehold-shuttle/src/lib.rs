@@ -18,8 +18,6 @@ mod lock;
 mod model;
 #[path = "../../leasehold/src/op/mod.rs"]
 mod op;
-#[path = "../../leasehold/src/planted.rs"]
-pub mod planted;
 #[path = "../../leasehold/src/platform/mod.rs"]
 mod platform;
 #[path = "../../leasehold/src/store/mod.rs"]

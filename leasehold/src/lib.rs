@@ -17,8 +17,6 @@ mod model;
 mod op;
 #[cfg(feature = "planted-faults")]
 pub mod planted;
-#[cfg(not(feature = "planted-faults"))]
-mod planted;
 mod platform;
 mod store;
 mod sync;

@@ -1,27 +1,18 @@
-//! Deliberate bugs (mutants) that the test suite must detect. Requires the `planted-faults`
-//! feature.
+//! Deprecated names of deliberate bugs, kept so that code that uses them still compiles.
 //!
-//! The environment variable `LEASEHOLD_FAULT` selects the fault. It takes effect only with both the
-//! feature and debug assertions, because Cargo's feature unification or `--all-features` can enable
-//! the feature in a release build.
+//! The library contains none of these bugs. The `planted-faults` feature only enables this module.
+#![expect(deprecated, reason = "`Fault::ALL` names every variant")]
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// A deliberate bug that at least one test must detect.
+        /// The name of a deliberate bug. It has no effect.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        #[cfg_attr(
-            feature = "planted-faults",
-            expect(clippy::exhaustive_enums, reason = "each one needs a test that finds it")
-        )]
-        #[cfg_attr(
-            not(feature = "planted-faults"),
-            expect(unreachable_pub, reason = "public with the feature only")
-        )]
+        #[deprecated(note = "has no effect; remove the `planted-faults` feature")]
+        #[expect(clippy::exhaustive_enums, reason = "released as exhaustive")]
         pub enum Fault {
             $($(#[$doc])* $name,)*
         }
 
-        #[cfg(feature = "planted-faults")]
         impl Fault {
             /// All variants, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
@@ -111,7 +102,6 @@ faults! {
     /// Downgrading a write lock does not notify waiting readers.
     SilentDowngrade,
     /// The lease clock does not advance while the system is suspended.
-    #[allow(dead_code, reason = "only the Linux clock checks it")]
     ClockSleeps,
     /// Releasing a fair lock wakes the last waiter instead of the first.
     LastIsWoken,

@@ -50,7 +50,7 @@ fn detects_an_upward_dependency() {
 #[test]
 fn detects_a_forbidden_dependency_on_a_lower_layer() {
     assert!(may_use("lock", "engine") && !may_use("lock", "store") && !may_use("lock", "sync"));
-    assert!(!may_use("error", "planted"));
+    assert!(!may_use("engine", "planted"));
 }
 
 #[test]

@@ -46,11 +46,11 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
         ("threads", _) => to == "sync",
         (_, "threads") => matches!(from, "client" | "engine" | "store"),
         (_, "telemetry") => matches!(from, "client" | "engine" | "store" | "testing"),
-        (_, "error" | "planted") => true,
+        (_, "error") => true,
         ("testing", _) => true,
         ("blocking" | "engine" | "store", "sync") => true,
         ("store", "platform") => true,
-        (_, "testing" | "manual" | "platform" | "sync") => false,
+        (_, "testing" | "manual" | "planted" | "platform" | "sync") => false,
         ("manual" | "planted" | "platform" | "sync", _) => false,
         _ => level(from) < level(to) || listed(),
     }
