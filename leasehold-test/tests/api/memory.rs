@@ -268,7 +268,7 @@ async fn a_late_renewal_reply_does_not_revive_a_lost_hold() {
     .unwrap();
     sleep(2 * SECOND).await;
     assert_eq!(guard.lease().state(), LeaseState::Lost);
-    assert_eq!(testing::stats(&client).renewal_batches, 1);
+    assert_eq!(stats(&client).renewal_batches, 1);
 }
 
 #[tokio::test(start_paused = true)]
