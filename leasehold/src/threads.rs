@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::io;
 
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 use crate::sync::Mutex;
@@ -28,6 +28,7 @@ pub(crate) fn is_renewal_thread() -> bool {
 /// A thread with its own runtime. It starts on first use, and ends when this is dropped.
 pub(crate) struct Thread {
     name: &'static str,
+    needs_io: bool,
     running: Mutex<Option<Running>>,
 }
 
@@ -41,7 +42,17 @@ struct Running {
 impl Thread {
     pub(crate) const fn new(name: &'static str) -> Self {
         let running = Mutex::new(None);
-        Self { name, running }
+        Self {
+            name,
+            needs_io: true,
+            running,
+        }
+    }
+
+    /// Lets the thread start without an I/O driver if the process has no file descriptors for one.
+    pub(crate) const fn with_optional_io(mut self) -> Self {
+        self.needs_io = false;
+        self
     }
 
     /// Returns the thread's runtime, starting it if necessary.
@@ -51,16 +62,23 @@ impl Thread {
         std::mem::forget(running.take_if(|running| running.process != std::process::id()));
         let running = match &mut *running {
             Some(running) => running,
-            none => none.insert(start(self.name)?),
+            none => none.insert(start(self.name, self.needs_io)?),
         };
         Ok(running.runtime.clone())
     }
 }
 
-fn start(name: &'static str) -> io::Result<Running> {
+fn build_runtime(needs_io: bool) -> io::Result<Runtime> {
+    match Builder::new_current_thread().enable_all().build() {
+        Err(_) if !needs_io => Builder::new_current_thread().enable_time().build(),
+        built => built,
+    }
+}
+
+fn start(name: &'static str, needs_io: bool) -> io::Result<Running> {
     let ((sender, started), (stop, stopped)) = (std::sync::mpsc::channel(), oneshot::channel());
     // The thread builds the runtime, because dropping one in an async context would panic.
-    let run = move || match Builder::new_current_thread().enable_all().build() {
+    let run = move || match build_runtime(needs_io) {
         Ok(runtime) => {
             IS_RENEWAL.set(name == RENEWAL_NAME);
             let _ = sender.send(Ok(runtime.handle().clone()));

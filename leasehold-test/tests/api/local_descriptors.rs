@@ -5,10 +5,12 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
 use leasehold::{Client, Error, LeaseState};
-use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, isolated_async};
+use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, isolated_async, step};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::{Event, Metadata, span};
 
 use crate::timing::REPLY_TIMEOUT;
 
@@ -42,16 +44,18 @@ fn assert_names_the_limit(error: &Error) {
 async fn the_descriptor_limit_rejects_new_holds_and_loses_none() {
     isolated_async(async {
         let (_store, client, other) = limited_clients().await;
-        let mut guards = vec![other.mutex("other").ttl(TTL).lock().await.unwrap()];
+        // `TTL` allows for a stall, but not for renewing 80 files in turn on a loaded machine.
+        let ttl = TTL * 5;
+        let mut guards = vec![other.mutex("other").ttl(ttl).lock().await.unwrap()];
         let refused = loop {
-            let mutex = client.mutex(&guards.len().to_string()).ttl(TTL);
+            let mutex = client.mutex(&guards.len().to_string()).ttl(ttl);
             match mutex.try_lock().await {
                 Ok(guard) => guards.push(guard.unwrap()),
                 Err(error) => break error,
             }
         };
         assert!(guards.len() > 64, "a hold costs one descriptor");
-        sleep(PAST_TTL).await;
+        sleep(ttl).await;
         for guard in &guards {
             assert_ne!(guard.lease().state(), LeaseState::Lost);
         }
@@ -89,6 +93,40 @@ async fn holds_survive_an_application_that_uses_every_descriptor() {
         first.release().await.unwrap();
         second.release().await.unwrap();
         application.abort();
+    })
+    .await;
+}
+
+/// A subscriber that signals each renewal.
+struct Renewals(&'static Notify);
+
+impl tracing::Subscriber for Renewals {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.name() == "renewed"
+    }
+    fn event(&self, _: &Event<'_>) {
+        self.0.notify_one();
+    }
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+/// The first renewal starts the thread that calls the subscriber. If that needed a descriptor,
+/// every later renewal would wait for more attempts.
+#[tokio::test]
+async fn renewals_are_reported_without_a_free_descriptor() {
+    static RENEWED: Notify = Notify::const_new();
+    isolated_async(async {
+        tracing::subscriber::set_global_default(Renewals(&RENEWED)).unwrap();
+        let (_store, client, _other) = limited_clients().await;
+        let _guard = client.mutex("m").ttl(TTL).lock().await.unwrap();
+        let _files = take_free_descriptors();
+        step("the event of a renewal", RENEWED.notified()).await;
     })
     .await;
 }

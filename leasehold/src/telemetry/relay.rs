@@ -9,7 +9,9 @@ use crate::threads::{Thread, is_renewal_thread};
 /// While this many calls wait for a subscriber or recorder, [`emit`] discards further ones.
 const MAX_PENDING: usize = 100_000;
 
-static THREAD: Thread = Thread::new("leasehold-log");
+/// It must start at the descriptor limit too: the renewal thread waits for each attempt, and makes
+/// one per call. Only a subscriber or recorder that spawns a task can need I/O.
+static THREAD: Thread = Thread::new("leasehold-log").with_optional_io();
 static PENDING: AtomicUsize = AtomicUsize::new(0);
 
 /// Makes a call that may run code of the application: at once, or on another thread if this is the
