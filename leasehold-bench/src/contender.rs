@@ -21,6 +21,9 @@ pub(crate) enum Contender {
     /// One permit of a semaphore.
     Permit(PermitSemaphore),
     RedLock(RedLock),
+    /// The minimal client and the lock name.
+    #[cfg(feature = "rivals")]
+    Minimal(crate::minimal::Minimal, String),
     /// An rslock manager and the lock name.
     #[cfg(feature = "rivals")]
     Rslock(rslock::LockManager, String),
@@ -48,6 +51,8 @@ impl Contender {
             Self::Write(lock) => hold!(lock.write())?,
             Self::Permit(semaphore) => hold!(semaphore.acquire())?,
             Self::RedLock(lock) => hold!(lock.lock())?,
+            #[cfg(feature = "rivals")]
+            Self::Minimal(client, name) => client.hold(name, work).await?,
             #[cfg(feature = "rivals")]
             Self::Rslock(manager, name) => {
                 hold!(manager.acquire(name.as_str(), Duration::from_secs(30)));

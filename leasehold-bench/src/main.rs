@@ -9,6 +9,8 @@ mod hand_over;
 mod majority;
 #[cfg(feature = "masters")]
 mod masters;
+#[cfg(feature = "rivals")]
+mod minimal;
 mod process;
 mod queue;
 mod readers;
@@ -59,7 +61,7 @@ enum What {
         /// Measure only the table rows that contain this text, such as "mutex".
         filter: Option<String>,
     },
-    /// Compare uncontended throughput and server CPU time with rslock.
+    /// Compare uncontended throughput, CPU time and allocations with rslock and a minimal client.
     #[cfg(feature = "rivals")]
     Throughput,
     /// Measure 200 tasks acquiring free permits over a slow network.
@@ -113,7 +115,7 @@ enum What {
         #[arg(long)]
         page: Option<PathBuf>,
     },
-    /// Measure RedLock on five servers.
+    /// Measure the acquire latency of RedLock on five servers.
     #[cfg(feature = "masters")]
     Majority {
         /// Replace the "RedLock" section of this Markdown file with the results.

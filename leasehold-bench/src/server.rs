@@ -30,7 +30,7 @@ impl Server {
         })
     }
 
-    /// Starts a redis-server on a free port of the loopback interface.
+    /// Starts `LEASEHOLD_REDIS_SERVER` or redis-server on a free port of the loopback interface.
     pub(crate) async fn start() -> Result<Self, BoxError> {
         Self::start_with(&["--appendonly", "no"]).await
     }
@@ -46,14 +46,17 @@ impl Server {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
             .local_addr()?
             .port();
-        let mut child = Command::new("redis-server")
+        let program = std::env::var_os("LEASEHOLD_REDIS_SERVER");
+        let program = program.unwrap_or_else(|| "redis-server".into());
+        let mut child = Command::new(&program)
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
             .args(["--save", ""])
             .args(args)
-            .current_dir(&directory)
+            .arg("--dir")
+            .arg(directory.path())
             .stdout(Stdio::null())
             .spawn()
-            .map_err(|error| format!("cannot start redis-server: {error}"))?;
+            .map_err(|error| format!("cannot start {program:?}: {error}"))?;
         let begun = Instant::now();
         let url = format!("redis://127.0.0.1:{port}/");
         loop {
@@ -63,7 +66,7 @@ impl Server {
             }
             if begun.elapsed() > Duration::from_secs(10) || child.try_wait()?.is_some() {
                 let _ = child.kill();
-                return Err("redis-server exited or was not ready within 10s".into());
+                return Err(format!("{program:?} exited or was not ready within 10s").into());
             }
             sleep(Duration::from_millis(20)).await;
         }

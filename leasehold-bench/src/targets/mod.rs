@@ -1,5 +1,7 @@
 //! The scenarios that have performance targets.
 
+#[cfg(feature = "rivals")]
+mod allocations;
 pub(crate) mod command;
 pub(crate) mod contention;
 pub(crate) mod permits;

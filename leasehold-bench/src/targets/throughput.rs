@@ -1,100 +1,219 @@
-//! Uncontended throughput and server CPU time, relative to rslock.
+//! Uncontended throughput, CPU time and allocations, compared with rslock and a minimal client.
 
-use leasehold::{Client, Wire};
+use leasehold::{Client, RedLock, Wire};
+use rslock::LockManager;
 
+use super::allocations;
 use crate::contender::{Contender, run_tasks};
-use crate::figures::{Timing, column, median_cell, ratios};
+use crate::figures::{Timing, column, median_cell, ratios, spread_cell};
+use crate::minimal::Minimal;
 use crate::report::{Report, Target};
-use crate::run::{BoxError, Run};
+use crate::run::{BoxError, Run, interleave};
+use crate::server::Server;
 
-/// The key formats. rslock is the variant after these.
 const FORMATS: [(&str, Wire); 2] = [("hash", Wire::Redisson), ("plain", Wire::Plain)];
+const TASKS: usize = 64;
+const REDLOCK_SERVERS: usize = 5;
+const MAX_ALLOCATION_ROUNDS: u32 = 3;
 
-/// A number of tasks and its targets, in the order of [`FORMATS`].
-struct Case {
-    label: &'static str,
-    tasks: usize,
-    min_throughput: [f64; 2],
-    max_server_cpu: Option<[f64; 2]>,
+/// A lock implementation, with one contender per task.
+struct Variant {
+    label: String,
+    tasks: Vec<Contender>,
 }
 
-const CASES: [Case; 2] = [
-    Case {
-        label: "64 tasks",
-        tasks: 64,
-        min_throughput: [1.0, 1.2],
-        max_server_cpu: Some([1.3, 1.0]),
-    },
-    Case {
-        label: "1 task",
-        tasks: 1,
-        min_throughput: [0.9, 0.95],
-        max_server_cpu: None,
-    },
-];
+impl Variant {
+    fn new(run: &Run, label: &str, tasks: usize, lock: impl Fn(String) -> Contender) -> Self {
+        let noun = if tasks == 1 { "task" } else { "tasks" };
+        Self {
+            label: format!("{tasks} {noun}, {label}"),
+            tasks: (0..tasks).map(|_| lock(run.unique_name())).collect(),
+        }
+    }
+}
 
 /// The results of one variant in one round.
 struct Sample {
     timing: Timing,
-    /// In microseconds per op.
+    /// In microseconds per op, for all servers together.
     server_cpu: f64,
 }
 
-/// Compares both key formats with rslock.
+#[derive(Clone, Copy)]
+enum Metric {
+    Throughput,
+    ClientCpu,
+    ServerCpu,
+}
+
+impl Metric {
+    fn of(self, sample: &Sample) -> f64 {
+        match self {
+            Self::Throughput => sample.timing.ops_per_second,
+            Self::ClientCpu => sample.timing.cpu / sample.timing.ops as f64,
+            Self::ServerCpu => sample.server_cpu,
+        }
+    }
+
+    fn target(self, bound: f64) -> (&'static str, Target) {
+        match self {
+            Self::Throughput => ("ops/s", Target::AtLeast(bound)),
+            Self::ClientCpu => ("client CPU per op", Target::AtMost(bound)),
+            Self::ServerCpu => ("server CPU per op", Target::AtMost(bound)),
+        }
+    }
+}
+
+/// The label and rounds of each variant. Leasehold's variants are first, and rslock is last.
+struct Comparison(Vec<(String, Vec<Sample>)>);
+
+impl Comparison {
+    async fn measure(
+        run: &Run,
+        servers: &[Server],
+        variants: &mut [Variant],
+    ) -> Result<Self, BoxError> {
+        let sample = async |variant: &mut Variant| {
+            let before = cpu_time(servers).await?;
+            let timing = run_tasks(&variant.tasks, run.duration).await?;
+            let server_cpu = (cpu_time(servers).await? - before) / timing.ops as f64;
+            Ok(Sample { timing, server_cpu })
+        };
+        let results = run.interleave(variants, sample).await?;
+        let labels = variants.iter().map(|variant| variant.label.clone());
+        Ok(Self(labels.zip(results).collect()))
+    }
+
+    fn relative_to_rslock(&self, rounds: &[Sample], metric: Metric) -> Vec<f64> {
+        let (_, rslock) = &self.0[self.0.len() - 1];
+        let value = |sample: &Sample| metric.of(sample);
+        ratios(&column(rounds, value), &column(rslock, value))
+    }
+
+    fn add_rows(&self, report: &mut Report) {
+        for (label, rounds) in &self.0 {
+            let mut cells = Timing::cells(&column(rounds, |round| round.timing));
+            cells.push(median_cell(rounds.iter().map(|round| round.server_cpu)));
+            for metric in [Metric::Throughput, Metric::ClientCpu] {
+                let ratios = self.relative_to_rslock(rounds, metric);
+                cells.push(median_cell(ratios.into_iter()));
+            }
+            report.row(label, &cells);
+        }
+    }
+
+    /// Adds a target for each of Leasehold's variants, in their order.
+    fn add_targets(&self, report: &mut Report, metric: Metric, bounds: &[f64]) {
+        for ((label, rounds), &bound) in self.0.iter().zip(bounds) {
+            let (name, target) = metric.target(bound);
+            let ratios = self.relative_to_rslock(rounds, metric);
+            report.target(&format!("{label}: {name} / rslock"), target, &ratios);
+        }
+    }
+}
+
+/// Measures `Mutex` in both key formats, and `RedLock`.
 pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxError> {
     let client = Client::connect(run.server.url()).await?;
-    let manager = rslock::LockManager::new(vec![run.server.url()]);
-    let mut all = vec![];
-    for case in &CASES {
-        let names = || (0..case.tasks).map(|_| run.unique_name());
-        let mut variants: Vec<Vec<_>> = vec![];
-        for (_, wire) in FORMATS {
-            let mutex = |name| Contender::Mutex(client.clone(), name, wire);
-            variants.push(names().map(mutex).collect());
-        }
-        let rslock = |name| Contender::Rslock(manager.clone(), name);
-        variants.push(names().map(rslock).collect());
-        let results = run
-            .interleave(&mut variants, async |contenders| {
-                let before = run.server.cpu_time().await?;
-                let timing = run_tasks(contenders, run.duration).await?;
-                let server_cpu = (run.server.cpu_time().await? - before) / timing.ops as f64;
-                Ok(Sample { timing, server_cpu })
-            })
-            .await?;
-        all.push(results);
-    }
-    client.close().await;
+    let server = std::slice::from_ref(&run.server);
+    let mut variants = mutexes(run, &client, TASKS).await?;
+    let many = Comparison::measure(run, server, &mut variants).await?;
+    let one = Comparison::measure(run, server, &mut mutexes(run, &client, 1).await?).await?;
+    let redlock = compare_redlock(run).await?;
 
-    let caption = "Spawned tasks share one client. Each task has its own lock name and creates the \
-                   handle in each op.";
-    let columns = [&Timing::COLUMNS[..], &["Server CPU (µs/op)"]].concat();
+    let caption = "Spawned tasks share one client per server. Each task has its own lock name.";
+    let more = [
+        "Server CPU (µs/op)",
+        "Relative ops/s",
+        "Relative client CPU",
+    ];
+    let columns = [&Timing::COLUMNS[..], &more].concat();
     report.table("Throughput compared with rslock", caption, "Lock", &columns);
-    for (case, results) in CASES.iter().zip(&all) {
-        add_results(report, case, results);
+    for comparison in [&many, &one, &redlock] {
+        comparison.add_rows(report);
+    }
+    many.add_targets(report, Metric::Throughput, &[1.25, 1.5]);
+    one.add_targets(report, Metric::Throughput, &[0.95, 0.95]);
+    many.add_targets(report, Metric::ClientCpu, &[0.5, 0.5]);
+    many.add_targets(report, Metric::ServerCpu, &[1.3, 1.0]);
+    redlock.add_targets(report, Metric::Throughput, &[1.4]);
+
+    compare_allocations(run, report, &mut variants).await?;
+    client.close().await;
+    Ok(())
+}
+
+/// Returns `Mutex` in each format, the minimal client in each format, and rslock.
+async fn mutexes(run: &Run, client: &Client, tasks: usize) -> Result<Vec<Variant>, BoxError> {
+    let mut variants = vec![];
+    for (format, wire) in FORMATS {
+        let label = format!("`Mutex`, {format} format");
+        let lock = |name| Contender::Mutex(client.clone(), name, wire);
+        variants.push(Variant::new(run, &label, tasks, lock));
+    }
+    for (format, wire) in FORMATS {
+        let label = format!("minimal client, {format} format");
+        let minimal = Minimal::connect(&run.server, wire).await?;
+        let lock = |name| Contender::Minimal(minimal.clone(), name);
+        variants.push(Variant::new(run, &label, tasks, lock));
+    }
+    let manager = LockManager::new(vec![run.server.url()]);
+    let lock = |name| Contender::Rslock(manager.clone(), name);
+    variants.push(Variant::new(run, "rslock", tasks, lock));
+    Ok(variants)
+}
+
+async fn compare_redlock(run: &Run) -> Result<Comparison, BoxError> {
+    let (mut servers, mut clients) = (vec![], vec![]);
+    for _ in 0..REDLOCK_SERVERS {
+        let server = Server::start_durable().await?;
+        clients.push(Client::connect(server.url()).await?);
+        servers.push(server);
+    }
+    let manager = LockManager::new(servers.iter().map(Server::url).collect());
+    let redlock =
+        |name: String| Contender::RedLock(RedLock::new(&clients, &name).wire(Wire::Plain));
+    let rslock = |name| Contender::Rslock(manager.clone(), name);
+    let label = |lock| format!("{lock}, {REDLOCK_SERVERS} servers");
+    let mut variants = [
+        Variant::new(run, &label("`RedLock`"), TASKS, redlock),
+        Variant::new(run, &label("rslock"), TASKS, rslock),
+    ];
+    let comparison = Comparison::measure(run, &servers, &mut variants).await;
+    for client in clients {
+        client.close().await;
+    }
+    comparison
+}
+
+async fn compare_allocations(
+    run: &Run,
+    report: &mut Report,
+    variants: &mut [Variant],
+) -> Result<(), BoxError> {
+    let count =
+        async |variant: &mut Variant| allocations::count(&variant.tasks, run.duration).await;
+    let results = interleave(run.rounds.min(MAX_ALLOCATION_ROUNDS), variants, count).await?;
+    let caption = "Heap allocations on all threads. A reallocation counts with its new size.";
+    let columns = ["Allocations per op", "Bytes per op"];
+    report.table("Allocations", caption, "Lock", &columns);
+    for (Variant { label, tasks }, rounds) in variants.iter().zip(&results) {
+        let counts = column(rounds, |round| round.count);
+        let bytes = column(rounds, |round| round.bytes);
+        report.row(label, &[spread_cell(&counts), spread_cell(&bytes)]);
+        if matches!(tasks[0], Contender::Mutex(..)) {
+            let metric = |name| format!("{label}: {name} per op");
+            report.target(&metric("allocations"), Target::AtMost(10.0), &counts);
+            report.target(&metric("bytes allocated"), Target::AtMost(2_500.0), &bytes);
+        }
     }
     Ok(())
 }
 
-fn add_results(report: &mut Report, case: &Case, results: &[Vec<Sample>]) {
-    let labels = FORMATS.map(|(format, _)| format!("`Mutex`, {format} format"));
-    let labels = labels.iter().map(String::as_str).chain(["rslock"]);
-    for (label, rounds) in labels.zip(results) {
-        let mut cells = Timing::cells(&column(rounds, |round| round.timing));
-        cells.push(median_cell(rounds.iter().map(|round| round.server_cpu)));
-        report.row(&format!("{}, {label}", case.label), &cells);
+async fn cpu_time(servers: &[Server]) -> Result<f64, BoxError> {
+    let mut total = 0.0;
+    for server in servers {
+        total += server.cpu_time().await?;
     }
-    let mut compare = |name, bounds: [Target; 2], value: fn(&Sample) -> f64| {
-        let baseline = column(&results[FORMATS.len()], value);
-        for (((format, _), bound), rounds) in FORMATS.iter().zip(bounds).zip(results) {
-            let metric = format!("{}, {format} format: {name} / rslock", case.label);
-            report.target(&metric, bound, &ratios(&column(rounds, value), &baseline));
-        }
-    };
-    let bounds = case.min_throughput.map(Target::AtLeast);
-    compare("ops/s", bounds, |round| round.timing.ops_per_second);
-    if let Some(bounds) = case.max_server_cpu {
-        let bounds = bounds.map(Target::AtMost);
-        compare("server CPU per op", bounds, |round| round.server_cpu);
-    }
+    Ok(total)
 }
