@@ -6,11 +6,12 @@ mod stop;
 use std::ffi::OsString;
 use std::future::pending;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::{ActiveRun, Client, Error, Lease, LeaseState, RunOutcome};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use self::stop::StopRequests;
 use super::locks::AnyGuard;
@@ -26,6 +27,8 @@ use crate::supervise::{Helpers, Job, Report, SupervisorHandle, describe_failure,
 
 /// How often `run` checks for a new lease deadline to send to the supervisor.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a slow release may leave the helper processes as zombies.
+const REAP_DELAY: Duration = Duration::from_millis(10);
 
 /// The result of [`execute`].
 pub(super) struct Finished {
@@ -104,8 +107,7 @@ pub(super) async fn execute(
         }
         guard.hand_over().await
     };
-    let reap = async { drop(helpers) };
-    let (released, ()) = tokio::join!(biased; cleanup.run(signals, release), reap);
+    let released = reap_during(cleanup.run(signals, release), helpers).await;
     let exit = if outcome.lost {
         Exit::Lost
     } else {
@@ -116,6 +118,17 @@ pub(super) async fn execute(
     }
     let may_restart = outcome.lost && !cleanup.signalled && outcome.terminated;
     Ok(Finished { exit, may_restart })
+}
+
+/// Runs `release`, and reaps `helpers`. Reaping blocks, so a quick release goes first.
+async fn reap_during<T>(release: impl Future<Output = T>, helpers: Helpers) -> T {
+    let mut release = pin!(release);
+    let early = timeout(REAP_DELAY, &mut release).await;
+    drop(helpers);
+    match early {
+        Ok(released) => released,
+        Err(_) => release.await,
+    }
 }
 
 /// Records how a job's run ended, or warns.

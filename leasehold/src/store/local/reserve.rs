@@ -18,6 +18,9 @@ use crate::sync::Mutex;
 /// An operation needs two descriptors. The rest are for concurrent operations, and for spares that
 /// an application thread takes between our `close` and `open`.
 const SPARES: usize = 16;
+/// How many spares may share one open file, which is much cheaper. The others are used first, and
+/// also help at the system's limit on open files.
+const DUPLICATES: usize = SPARES - 2;
 /// Standbys use at most 1/N of the process's descriptor limit.
 const STANDBY_LIMIT_DIVISOR: u64 = 16;
 
@@ -41,8 +44,12 @@ impl Reserve {
 
     fn refill(&mut self) -> io::Result<()> {
         while self.needs_refill() {
-            // Unlike /dev/null, an unbound socket needs no path, which a sandbox may lack.
-            self.spares.push(UnixDatagram::unbound()?.into());
+            let spare = match self.spares.first() {
+                Some(first) if self.spares.len() < DUPLICATES => first.try_clone()?,
+                // Unlike /dev/null, an unbound socket needs no path, which a sandbox may lack.
+                _ => UnixDatagram::unbound()?.into(),
+            };
+            self.spares.push(spare);
         }
         Ok(())
     }
