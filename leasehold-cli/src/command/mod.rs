@@ -33,7 +33,7 @@ mod warnings;
 
 use leasehold::{Client, Error};
 
-use crate::config::{Config, LockRef, Request, StoreConfig, Task, WaitLimit};
+use crate::config::{Config, LockRef, Mode, Request, StoreConfig, Task, WaitLimit};
 use crate::error::{CommandError, report};
 use crate::exit::Exit;
 use crate::signals::Signals;
@@ -47,7 +47,12 @@ pub(crate) fn run(config: Config) -> Exit {
     sources.address = (config.store.urls.len() == 1).then(|| config.store.address());
     warnings::install(sources.clone(), config.log);
     notice::set_quiet(config.quiet);
-    runtime::block_on(async {
+    // A plain `run` never blocks on output under its lock, and a thread would slow it down.
+    let is_plain_run = matches!(
+        &config.task,
+        Task::Run(run) if matches!(run.mode, Mode::Flock { .. }) && !run.verbose
+    );
+    runtime::block_on(!is_plain_run, async {
         let result = dispatch(config).await;
         result.unwrap_or_else(|error| report(error, &sources))
     })

@@ -6,7 +6,6 @@ use std::{panic, thread};
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
-use tokio::time::sleep;
 
 use crate::exit::Exit;
 use crate::output::print_stderr;
@@ -15,10 +14,9 @@ use crate::supervise::reap_orphans;
 
 /// How long the exit waits for the runtime to drop its tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
-/// How long a subcommand runs before it gets a worker thread, which would slow a short one down.
-const WORKER_DELAY: Duration = Duration::from_millis(20);
 
-pub(super) fn block_on(command: impl Future<Output = Exit>) -> Exit {
+/// Runs `command` on this thread, and its tasks too unless it `needs_worker`.
+pub(super) fn block_on(needs_worker: bool, command: impl Future<Output = Exit>) -> Exit {
     exit_if_tokio_lacks_a_thread();
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -30,19 +28,15 @@ pub(super) fn block_on(command: impl Future<Output = Exit>) -> Exit {
     if is_init() {
         runtime.spawn(reap_orphans());
     }
-    let mut command = std::pin::pin!(command);
-    let early_exit = runtime.block_on(async {
-        tokio::select! {
-            // The last poll must not reach `command`: tokio never wakes a future that yields in it.
-            biased;
-            () = sleep(WORKER_DELAY) => None,
-            exit = &mut command => Some(exit),
-        }
-    });
-    let Some(exit) = early_exit else {
+    let command = std::pin::pin!(command);
+    if needs_worker {
         return block_on_with_worker(Arc::new(runtime), command);
-    };
-    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    }
+    let exit = runtime.block_on(command);
+    // Let the tasks of the closed clients end. Dropping the runtime would wait again for a release
+    // that the command has abandoned.
+    runtime.block_on(tokio::task::yield_now());
+    std::mem::forget(runtime);
     exit
 }
 
@@ -78,38 +72,4 @@ fn exit_if_tokio_lacks_a_thread() {
         crate::stderr::flush();
         std::process::exit(Exit::Internal.code().into());
     }));
-}
-
-#[cfg(test)]
-mod tests {
-    use std::task::{Context, Wake, Waker};
-
-    use tokio::sync::Notify;
-
-    use super::*;
-
-    struct Woken(Notify);
-
-    impl Wake for Woken {
-        fn wake(self: Arc<Self>) {
-            self.0.notify_one();
-        }
-    }
-
-    #[test]
-    fn a_future_that_yields_while_the_worker_starts_is_woken() {
-        let woken = Arc::new(Woken(Notify::new()));
-        // As in `FuturesUnordered`, the inner future has its own waker.
-        let waker = Waker::from(Arc::clone(&woken));
-        block_on(async {
-            let start = tokio::time::Instant::now();
-            while start.elapsed() < WORKER_DELAY * 3 {
-                let yielding = std::pin::pin!(tokio::task::yield_now());
-                assert!(yielding.poll(&mut Context::from_waker(&waker)).is_pending());
-                let wait = tokio::time::timeout(leasehold_test::HANG, woken.0.notified());
-                wait.await.unwrap();
-            }
-            Exit::Success
-        });
-    }
 }

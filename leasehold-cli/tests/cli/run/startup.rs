@@ -65,3 +65,10 @@ fn a_worker_that_proc_hides_is_terminated() {
     );
     assert_eq!(result.code, 137, "{result:?}");
 }
+
+#[test]
+fn a_short_run_removes_its_wake_up_socket() {
+    let fixture = Fixture::local();
+    assert_eq!(fixture.run(&[], "true").wait().code, 0);
+    assert_eq!(fs::read_dir(fixture.file("locks/w")).unwrap().count(), 0);
+}
