@@ -53,8 +53,9 @@ pub(super) fn rollback_warning(task: &Count) -> Option<String> {
         return None;
     };
     Some(format!(
-        "the rollback was not confirmed, so semaphore {:?} may have lost permits; if `leasehold \
-         semaphore NAME` shows too few, run `leasehold semaphore NAME release {permits}`",
+        "the store did not confirm the cleanup of the request for semaphore {:?}; if the request \
+         was granted, its permits may be lost; if `leasehold semaphore NAME` shows too few, run \
+         `leasehold semaphore NAME release {permits}`",
         task.name
     ))
 }

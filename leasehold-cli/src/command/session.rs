@@ -193,7 +193,8 @@ impl Cleanup {
     }
 
     /// Runs `close`, which returns whether the store has confirmed every release. Warns if a failed
-    /// acquisition may have left a hold, which would have a full `lease`.
+    /// acquisition may have left a place in a queue, or a hold with a full `lease`. The library
+    /// counts both as unreleased.
     pub(super) async fn close(
         &mut self,
         signals: &mut Signals,
@@ -204,8 +205,10 @@ impl Cleanup {
         self.set_deadline(lease);
         if self.run(signals, close).await != Some(true) && self.is_rollback {
             warn(&format!(
-                "the rollback was not confirmed, so {} may stay locked for {}; if `leasehold \
-                 status NAME` shows pid {}, run `leasehold unlock NAME --force --hold ID`",
+                "the store did not confirm the cleanup of the request for {}; if the request was \
+                 queued, it may delay other waiters; if it was granted, the name may stay locked \
+                 for {}; if `leasehold status NAME` shows pid {} as a holder, run `leasehold \
+                 unlock NAME --force --hold ID`",
                 quoted(&spec.names, " and "),
                 format_duration(lease),
                 std::process::id()

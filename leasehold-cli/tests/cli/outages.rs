@@ -270,3 +270,19 @@ async fn a_signal_rolls_back_a_permit_whose_grant_is_in_transit() {
     grant.resume();
     assert_eq!(waiter.wait().code, 143);
 }
+
+#[test]
+fn the_warning_of_a_fair_waiter_does_not_assume_a_grant() {
+    let fixture = Fixture::redis();
+    assert_eq!(start(&fixture, "acquire k --lease 1h").wait().code, 0);
+    let mut waiter = start(&fixture, "run k --kind fair -- true");
+    eventually("the queue", || {
+        fixture.server().command("KEYS *").contains("queue")
+    });
+    fixture.server().signal("KILL");
+    waiter.signal("TERM");
+    let stderr = waiter.wait().stderr;
+    for case in ["was queued, it may delay", "if it was granted, the name"] {
+        assert!(stderr.contains(case), "{stderr}");
+    }
+}
