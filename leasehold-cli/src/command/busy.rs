@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, RedLock, Refusal};
+use leasehold::{Client, Error, RedLock, Refusal, Status};
 use tokio::task::JoinSet;
 
 use super::client::lock_status;
@@ -55,7 +55,7 @@ fn replied(read: Result<bool, Error>) -> Result<(), Error> {
 /// Describes the holders of the first of `locks` that has any.
 pub(super) async fn holders(client: &Client, locks: &[LockRef]) -> Option<String> {
     for lock in locks {
-        let status = lock_status(client, lock).await.ok()?;
+        let status = read_holders(client, lock).await.ok()?;
         if let Some(holders) = status.as_ref().and_then(view::holders) {
             return Some(match locks {
                 [_] => format!("holder: {holders}"),
@@ -64,6 +64,19 @@ pub(super) async fn holders(client: &Client, locks: &[LockRef]) -> Option<String
         }
     }
     None
+}
+
+/// Tries the reads that have one key first, because they work while a slot migrates.
+async fn read_holders(client: &Client, lock: &LockRef) -> Result<Option<Status>, Error> {
+    if !lock.plain {
+        if let found @ Ok(Some(_)) = client.mutex(&lock.name).status().await {
+            return found;
+        }
+        if let found @ Ok(Some(_)) = client.rw_lock(&lock.name).status().await {
+            return found;
+        }
+    }
+    lock_status(client, lock).await
 }
 
 pub(super) async fn red_lock_holders(lock: &RedLock) -> Option<String> {

@@ -244,11 +244,18 @@ async fn the_rollback_of_a_fixed_lease_outlasts_the_wait_or_is_reported() {
 async fn a_lock_whose_slot_is_migrating_is_busy() {
     let (fixture, cluster) = (Fixture::local(), Cluster::without_replicas(2, &[]).await);
     let run = |line: &str| start(&fixture, &format!("--url {} {line}", cluster.url())).wait();
-    assert_eq!(run("acquire k --lease 1h").code, 0);
-    let from = cluster.master_of("k", None).await;
-    cluster.mark_migrating("k", from, 1 - from).await;
-    let result = run("run -q -w 1 k -- true");
-    assert_eq!(result.code, 75, "{result:?}");
+    for kind in ["mutex", "write"] {
+        let lock = format!("{kind} --kind {kind}");
+        assert_eq!(
+            run(&format!("acquire {lock} --lease 1h --label backup")).code,
+            0
+        );
+        let from = cluster.master_of(kind, None).await;
+        cluster.mark_migrating(kind, from, 1 - from).await;
+        let result = run(&format!("run -w 1 {lock} -- true"));
+        assert_eq!(result.code, 75, "{result:?}");
+        assert!(result.stderr.contains("(backup, "), "{result:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
