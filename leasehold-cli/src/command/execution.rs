@@ -393,6 +393,6 @@ impl Execution<'_> {
     }
 }
 
-fn report_setup_failure(error: &io::Error) {
+pub(super) fn report_setup_failure(error: &io::Error) {
     print_stderr(&format!("cannot start a process for the command: {error}"));
 }

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use super::attempt::{attempt, locks};
 use super::client::dry_run_client;
-use super::execution::execute;
+use super::execution::{execute, report_setup_failure};
 use super::hints::{self, Expected};
 use super::locks::AnyGuard;
 use super::once_per;
@@ -19,6 +19,7 @@ use crate::exit::Exit;
 use crate::output::{print_stderr, quoted};
 use crate::platform::platform;
 use crate::signals::Signals;
+use crate::supervise::SupervisorHandle;
 
 /// How long to wait for the remaining clients to close once a majority has closed.
 const MINORITY_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -101,6 +102,13 @@ async fn run_under_lock(
     signals: &mut Signals,
     cleanup: &mut Cleanup,
 ) -> Result<Exit, CommandError> {
+    // A claim cannot be undone. The client's threads count toward the limit, and exist by now.
+    if matches!(task.mode, Mode::OncePer(_))
+        && let Err(error) = SupervisorHandle::check_process_limit()
+    {
+        report_setup_failure(&error);
+        return Ok(Exit::Internal);
+    }
     let acquisition = Acquisition {
         clients,
         spec: &task.locks,

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use leasehold::Lease;
-use nix::sys::signal::SigSet;
+use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Pid;
 use tokio::io::AsyncReadExt;
@@ -62,6 +62,16 @@ impl Drop for Helpers {
 }
 
 impl SupervisorHandle {
+    /// Fails if the monitor, the supervisor and the command could not be created now.
+    pub(crate) fn check_process_limit() -> io::Result<()> {
+        // A process counts toward the limit until it is reaped.
+        let mut children = Helpers::default();
+        for _ in 0..3 {
+            children.0.push(without_signals(|| sys::fork(None, || {}))?);
+        }
+        Ok(())
+    }
+
     /// Starts the command.
     pub(crate) fn start(job: Job<'_>) -> io::Result<Self> {
         platform().adopt_orphans()?;
@@ -94,15 +104,14 @@ impl SupervisorHandle {
             instruction_reader,
             instruction_writer: &instructions,
         };
-        // The handlers of this process must not run in the fork.
-        SigSet::all().thread_set_mask()?;
-        let monitor = sys::fork_keeping(MONITOR, &keep, |closed| {
-            let result = closed.and_then(|()| monitor::main(&context));
-            result.unwrap_or_else(|error| context.report_failure(&error));
-        });
-        let _ = signal_mask.thread_set_mask();
+        let monitor = without_signals(|| {
+            sys::fork_keeping(MONITOR, &keep, |closed| {
+                let result = closed.and_then(|()| monitor::main(&context));
+                result.unwrap_or_else(|error| context.report_failure(&error));
+            })
+        })?;
         Ok(Self {
-            monitor: monitor?,
+            monitor,
             state,
             reports,
             instructions,
@@ -179,6 +188,14 @@ impl SupervisorHandle {
             }
         }
     }
+}
+
+/// Calls `fork` with all signals blocked, so that no handler of this process runs in the child.
+fn without_signals(fork: impl FnOnce() -> io::Result<Pid>) -> io::Result<Pid> {
+    let previous = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    let child = fork();
+    let _ = previous.thread_set_mask();
+    child
 }
 
 /// Returns when the lease expires, on the shared clock. Reads the clock first, so that a delay

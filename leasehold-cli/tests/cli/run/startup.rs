@@ -31,18 +31,22 @@ fn a_missing_proc_is_named_before_the_period_is_claimed() {
 }
 
 #[test]
-fn the_process_limit_causes_one_line_and_70() {
+fn the_process_limit_causes_one_line_and_70_and_claims_no_period() {
     let fixture = Fixture::redis();
     // The limit does not apply to root. A user namespace has its own count of processes, and the
     // descriptor lets another user execute the binary.
     let is_root = rustix::process::getuid().is_root();
     let user = if is_root { "setpriv --reuid 65534" } else { "" };
-    for host in ["127.0.0.1", "localhost"] {
+    for (host, options) in [
+        ("127.0.0.1", ""),
+        ("localhost", ""),
+        ("127.0.0.1", "--once-per 36500d --tz UTC"),
+    ] {
         let url = format!("redis://{host}:{}", fixture.server().port());
         let enough = (1..12).find(|limit| {
             let script = format!(
                 "{user} unshare --user prlimit --nproc={limit} \
-                 /proc/self/fd/3 run --url {url} job -- true 3< $LEASEHOLD"
+                 /proc/self/fd/3 run --url {url} {options} job -- true 3< $LEASEHOLD"
             );
             let result = shell(&fixture, &script);
             let outcome = (result.code, result.stderr.lines().count());
