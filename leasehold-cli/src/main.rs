@@ -17,6 +17,7 @@ mod stderr;
 mod supervise;
 mod view;
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -34,8 +35,13 @@ fn main() -> ExitCode {
 /// Prints a usage error, or the help or version text, which clap also returns as an error.
 fn report_parse_error(error: clap::Error) -> Exit {
     let error = with_hint(error);
-    // A closed pipe does not change the exit code.
-    let _ = error.print();
+    if error.use_stderr() && !io::stderr().is_terminal() {
+        // When clap removes the colors, it writes each piece separately.
+        stderr::write(error.to_string());
+    } else {
+        // A closed pipe does not change the exit code.
+        let _ = error.print();
+    }
     if error.use_stderr() {
         Exit::Usage
     } else {

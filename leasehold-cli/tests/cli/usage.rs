@@ -333,3 +333,17 @@ fn a_surviving_grandchild_keeps_a_local_lock() {
     crate::support::kill("TERM", &child);
     crate::support::eventually("the release", || fixture.is_free("job"));
 }
+
+#[test]
+fn a_usage_error_is_one_write() {
+    let fixture = Fixture::local();
+    let (reader, writer) = std::os::unix::net::UnixDatagram::pair().unwrap();
+    let mut command = fixture.leasehold(&["run", "--unknown"]);
+    let run = crate::support::Process::spawn(command.stderr(std::os::fd::OwnedFd::from(writer)));
+    assert_eq!(run.wait().code, 64);
+    let mut first = [0; 4096];
+    reader.set_nonblocking(true).unwrap();
+    let length = reader.recv(&mut first).unwrap();
+    let whole = fixture.exec(&["run", "--unknown"]).stderr;
+    assert_eq!(String::from_utf8_lossy(&first[..length]), whole);
+}
