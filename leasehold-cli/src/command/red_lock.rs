@@ -26,11 +26,17 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The name that `doctor` reads. It never creates the key.
 const PROBE_NAME: &str = "leasehold:doctor";
 
-pub(super) async fn execute(store: &StoreConfig, request: Request) -> Result<Exit, CommandError> {
+pub(super) async fn execute(
+    store: &StoreConfig,
+    mut request: Request,
+) -> Result<Exit, CommandError> {
     if matches!(request, Request::Job(_)) {
         return Err(too_many_urls(store).into());
     }
-    let (clients, _) = connect_all(store, "", WaitLimit::NoWait).await?;
+    let (clients, remaining) = connect_all(store, "", request.wait_limit()).await?;
+    if let Request::Wait(task) = &mut request {
+        task.wait_limit = remaining;
+    }
     let open = |lock: &LockRef| red_lock(&clients, store, &lock.name, lock.plain);
     let result = match &request {
         Request::Status { lock, json } => status(store, open(lock), *json).await,

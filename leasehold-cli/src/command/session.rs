@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::{Client, Error};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::client::{builder, connect};
@@ -28,8 +29,8 @@ const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates one client per URL, and returns the remaining wait limit.
 ///
-/// Several clients connect lazily, because a RedLock tolerates unreachable servers. A single client
-/// connects as in [`connect_within`].
+/// Of several clients, only a majority is awaited, because a RedLock tolerates unreachable servers.
+/// A single client connects as in [`connect_within`].
 pub(super) async fn connect_all(
     store: &StoreConfig,
     label: &str,
@@ -39,12 +40,25 @@ pub(super) async fn connect_all(
         let (client, remaining) = connect_within(store, label, wait_limit).await?;
         return Ok((vec![client], remaining));
     }
+    let start = Instant::now();
     let mut clients = vec![];
     for index in 0..store.urls.len() {
         let (builder, url) = follow_url_file(builder(store, label)?, store, index);
         clients.push(builder.lazy().connect(url).await?);
     }
-    Ok((clients, wait_limit))
+    wait_for_majority(&clients).await;
+    Ok((clients, wait_limit.after(start.elapsed())))
+}
+
+/// Waits until a majority has connected or cannot, so that connecting does not count toward the
+/// RedLock's per-node timeout. The RedLock reports any errors.
+async fn wait_for_majority(clients: &[Client]) {
+    let check = |client: Client| async move { client.check_health().await };
+    let mut checks: JoinSet<_> = clients.iter().cloned().map(check).collect();
+    let mut missing = clients.len() / 2 + 1;
+    while (1..=checks.len()).contains(&missing) {
+        missing -= usize::from(matches!(checks.join_next().await, Some(Ok(Ok(())))));
+    }
 }
 
 /// Connects, and returns the remaining wait limit.

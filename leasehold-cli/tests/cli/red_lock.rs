@@ -2,10 +2,12 @@
 
 use std::fs::{self, File};
 use std::process::Command;
+use std::time::Duration;
 
 use crate::pty::{INTERRUPT, Terminal};
 use crate::support::{Fixture, Process, ProcessOutput, SHORT_WAIT, eventually};
-use leasehold_test::{DURABLE, Server};
+use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::{DURABLE, Proxy, Server};
 use serde_json::{Value, json};
 
 /// Keeps new servers that are not durable out of the quorum for the whole test.
@@ -411,4 +413,24 @@ async fn the_keys_of_different_clients_are_told_apart() {
         &servers,
         &["free", &two, "free"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connecting_does_not_count_toward_the_per_node_timeout() {
+    let (fixture, servers) = (Fixture::local(), start_servers(3, &DURABLE).await);
+    for args in [
+        &["run", "-n", "x", "-c", "true"][..],
+        &["wait", "-w", "0", "y"],
+    ] {
+        let (mut run, mut proxies) = (fixture.leasehold(args), vec![]);
+        for server in &servers {
+            let proxy = Proxy::start(server.port()).await;
+            let delay = Action::Delay(Duration::from_millis(1200));
+            proxy.inject(Trigger::any(), Point::AfterExecution, delay);
+            run.args(["--url", &proxy.url()]);
+            proxies.push(proxy);
+        }
+        let result = Process::spawn(&mut run).wait();
+        assert_eq!(result.code, 0, "{result:?}");
+    }
 }
